@@ -15,16 +15,15 @@ from tests.lab.apiclient import Api, ApiError, Unanswered
 
 from . import rate
 from .accidents import agent_start, crash, cut_link, lost_host, lost_leader
-from .names import name_questions
 from .report import ENGINES_ALONE
-from .services import IMAGE, Record, change, now, remove, runs, spec, tasks
+from .services import IMAGE, Record, change, drop_network, now, remove, runs, spec, tasks
 from .systems import OURS, Stage, until
-from .traffic import throughput
 from .updates import updates
 
 Case = Callable[[Stage, Record], Coroutine[Any, Any, None]]
 CLIENTS = ((1, 300), (8, 1000), (64, 1000))  # (clients at once, services created)
 MANY = 100
+SELDOM = 0.2  # seconds between requests for long lists; more of them would take a core from what is measured
 
 
 async def one_manager(stage: Stage, record: Record) -> None:
@@ -33,6 +32,7 @@ async def one_manager(stage: Stage, record: Record) -> None:
     record("swarm init", now() - started)
     tokens = await stage.tokens()
     for host in stage.hosts[1:]:
+        await asyncio.sleep(1)  # the last host still sets up its networks, on the same cores
         started = now()
         await stage.join(host, tokens["Worker"])
         record("join, worker", now() - started)
@@ -47,8 +47,6 @@ async def one_manager(stage: Stage, record: Record) -> None:
         updates,
         overlay,
         name_on_another_host,
-        name_questions,
-        throughput,
         hundred_services,
         thousand_services,
         rates_of_one,
@@ -148,12 +146,17 @@ async def engines_alone(stage: Stage, record: Record, count: int) -> None:
         made = await engine.post(f"/containers/create?name=alone{number}", {"Image": IMAGE})
         await engine.post(f"/containers/{made['Id']}/start")
 
+    async def end(engine: Api, number: int) -> None:
+        await engine.post(f"/containers/alone{number}/stop")
+        await engine.delete(f"/containers/alone{number}")
+
     engines = list(stage.engines.values())
     started = now()
     await asyncio.gather(*(run(engines[number % len(engines)], number) for number in range(count)))
     record(f"{count} containers by the {ENGINES_ALONE}, running", now() - started)
-    for number in range(count):
-        await engines[number % len(engines)].delete(f"/containers/alone{number}?force=1")
+    started = now()
+    await asyncio.gather(*(end(engines[number % len(engines)], number) for number in range(count)))
+    record(f"{count} containers by the {ENGINES_ALONE}, gone", now() - started)
 
 
 async def scaling(stage: Stage, record: Record) -> None:
@@ -194,14 +197,6 @@ async def overlay(stage: Stage, record: Record) -> None:
         if count in (1, 30):
             record(f"remove {count} on an overlay, containers gone", now() - started)
     await drop_network(stage, "net")
-
-
-async def drop_network(stage: Stage, name: str) -> None:
-    async def dropped() -> bool:
-        await stage.first.delete(f"/networks/{name}")
-        return True
-
-    await until(dropped)
 
 
 async def name_on_another_host(stage: Stage, record: Record) -> None:
@@ -246,7 +241,7 @@ async def hundred_services(stage: Stage, record: Record) -> None:
         found = await stage.first.get("/tasks")
         return sum(t["Status"]["State"] == "running" and t["DesiredState"] == "running" for t in found) >= MANY
 
-    await until(all_run)
+    await until(all_run, every=SELDOM)
     record(f"{MANY} services of 1, all RUNNING", now() - started)
     await asyncio.sleep(1)
     ids = [service["ID"] for service in await stage.first.get("/services")]
@@ -266,8 +261,9 @@ async def hundred_services(stage: Stage, record: Record) -> None:
     async def none_left() -> bool:
         return not await any_containers(stage)
 
-    await until(none_left)
+    await until(none_left, every=SELDOM)
     record(f"{MANY} services of 1 removed, containers gone", now() - started)
+    await engines_alone(stage, record, MANY)
 
 
 async def thousand_services(stage: Stage, record: Record) -> None:

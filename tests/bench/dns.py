@@ -4,8 +4,8 @@
     tests/bench/dns.py ask ADDRESS PORT NAME     measure a server that runs (needs only Python: also in a container)
     tests/bench/dns.py serve PORT                our server on 127.0.0.1 with one service, to be asked so
 
-One line each: with 100 questions outstanding, and one at a time. In a task's container ask 127.0.0.11 for the way that
-programs go, and the host's address on the network (the container's --dns) for our server without the engine's.
+One line each: with 100 questions outstanding, and one at a time. In a task's container, /etc/resolv.conf names our
+server first and the engine's resolver second.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ import socket
 import statistics
 import time
 
-SECONDS = 3.0
 OUTSTANDING = 100
 
 
@@ -33,10 +32,10 @@ def answered(packet: bytes) -> bool:
     return packet[3] & 15 == 0 and packet[6:8] != b"\0\0"
 
 
-def flood(asker: socket.socket, name: str) -> float:
+def flood(asker: socket.socket, name: str, seconds: float) -> float:
     """Answers per second with OUTSTANDING questions under way; a lost one is replaced after 0.1 s of silence."""
     packets = [question(name, number) for number in range(OUTSTANDING)]
-    count, end = 0, time.perf_counter() + SECONDS
+    count, end = 0, time.perf_counter() + seconds
     asker.setblocking(False)
     for packet in packets:
         asker.send(packet)
@@ -45,20 +44,20 @@ def flood(asker: socket.socket, name: str) -> float:
             for packet in packets:
                 asker.send(packet)
         try:
-            while True:
+            while time.perf_counter() < end:
                 answer = asker.recv(2048)
                 count += answered(answer)
                 asker.send(packets[answer[1]])
         except BlockingIOError:
             pass
-    return count / SECONDS
+    return count / seconds
 
 
-def one_by_one(asker: socket.socket, name: str) -> list[float]:
+def one_by_one(asker: socket.socket, name: str, seconds: float) -> list[float]:
     """Latencies in seconds, sorted."""
     asker.setblocking(True)
     asker.settimeout(2)
-    found, end, number = [], time.perf_counter() + SECONDS, 1000
+    found, end, number = [], time.perf_counter() + seconds, 1000
     while time.perf_counter() < end:
         number = 1000 + (number + 1) % 50000
         began = time.perf_counter()
@@ -69,14 +68,14 @@ def one_by_one(asker: socket.socket, name: str) -> list[float]:
     return sorted(found)
 
 
-def measure(address: str, port: int, name: str, as_json: bool) -> None:
+def measure(address: str, port: int, name: str, seconds: float, as_json: bool) -> None:
     """Print both figures of a server, for people or as JSON (names per second; seconds)."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asker:
         asker.connect((address, port))
-        rate = flood(asker, name)
+        rate = flood(asker, name, seconds)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asker:
         asker.connect((address, port))
-        times = one_by_one(asker, name)
+        times = one_by_one(asker, name, seconds)
     p99 = times[len(times) * 99 // 100]
     if as_json:
         print(json.dumps({"rate": rate, "median": statistics.median(times), "p99": p99}))
@@ -111,12 +110,13 @@ def main() -> None:
     asking.add_argument("address")
     asking.add_argument("port", type=int)
     asking.add_argument("name")
+    asking.add_argument("--seconds", type=float, default=3.0)
     asking.add_argument("--json", action="store_true")
     serving = verbs.add_parser("serve")
     serving.add_argument("port", type=int)
     arguments = parser.parse_args()
     if arguments.verb == "ask":
-        measure(arguments.address, arguments.port, arguments.name, arguments.json)
+        measure(arguments.address, arguments.port, arguments.name, arguments.seconds, arguments.json)
     else:
         asyncio.run(serve(arguments.port))
 

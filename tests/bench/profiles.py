@@ -109,11 +109,7 @@ async def measure(lab: Lab, seconds: float) -> list[Profile]:
     rest, manager, creating, placing = (Profile(title, seconds) for title in titles)
     removing = Profile(f"A manager removes {MANY} services of one task", REMOVAL)
     async with Stage(lab, OURS) as stage:
-        await stage.init()
-        token = (await stage.tokens())["Worker"]
-        for host in stage.hosts[1:]:
-            await stage.join(host, token)
-        await stage.settle()
+        await stage.form()
         await stage.first.post("/services/create", spec("rest", 3))
         await runs(stage, "rest", 3)
         await asyncio.sleep(5)

@@ -19,7 +19,7 @@ from tests.lab.clusterkit import with_agents
 from tests.lab.labkit import ROOT, Lab
 from tests.lab.playbooks import play
 
-from . import cases, report, systems
+from . import cases, report, systems, traffic
 
 CASES = ("creates", "scaling", "overlay", "throughput", "rates_of_one")
 BEFORE = ROOT / ".cache" / "before"
@@ -45,13 +45,11 @@ def build(commit: str, python: str, machine: str) -> str:
 
 async def measure(lab: Lab, system: str, chosen: frozenset[str], figures: report.Figures) -> None:
     """One round of one version."""
-
-    def record(case: str, value: float) -> None:
-        figures.add(case, system, value)
-        print(f"    {system:6} {case}: {value:.3f} {report.unit(case)}", flush=True)
-
+    record = figures.recorder(system)
     async with systems.Stage(lab, systems.OURS, only=chosen) as stage:
         await cases.one_manager(stage, record)
+        await stage.form()
+        await cases.each(stage, record, traffic.throughput)
 
 
 def main() -> None:

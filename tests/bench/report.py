@@ -7,6 +7,7 @@ import math
 import os
 import platform
 import statistics
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from html import escape
 from pathlib import Path
@@ -24,6 +25,15 @@ class Figures:
 
     def add(self, case: str, system: str, value: float) -> None:
         self.values.setdefault(case, {}).setdefault(system, []).append(value)
+
+    def recorder(self, system: str) -> Callable[[str, float], None]:
+        """A function that adds and prints a system's figures."""
+
+        def record(case: str, value: float) -> None:
+            self.add(case, system, value)
+            print(f"    {system:6} {case}: {value:.3f} {unit(case)}", flush=True)
+
+        return record
 
     def save(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -49,7 +59,7 @@ def unit(case: str) -> str:
         return "Gbit/s"
     if case.startswith("latency"):
         return "µs"
-    if case.startswith("GET"):
+    if case.startswith(("GET", "web p99")):
         return "ms"
     if "processor" in case:
         return "%"

@@ -83,3 +83,13 @@ async def gone(stage: Stage, name: str) -> None:
 async def remove(stage: Stage, name: str) -> None:
     await stage.first.delete(f"/services/{name}")
     await gone(stage, name)
+
+
+async def drop_network(stage: Stage, name: str) -> None:
+    """Remove a network as soon as its last task has ended."""
+
+    async def dropped() -> bool:
+        await stage.first.delete(f"/networks/{name}")
+        return True
+
+    await until(dropped)

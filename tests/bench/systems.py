@@ -84,6 +84,14 @@ class Stage:
         }
         await self.apis[host.name].post("/swarm/join", body)
 
+    async def form(self) -> None:
+        """Make a cluster with one manager."""
+        await self.init()
+        token = (await self.tokens())["Worker"]
+        for host in self.hosts[1:]:
+            await self.join(host, token)
+        await self.settle()
+
     async def settle(self) -> None:
         """Wait until all hosts are ready, and learn their ids."""
 

@@ -317,9 +317,9 @@ def test_loopback_of_a_host_stays_closed_to_its_containers(bed: Bed) -> None:
         run(f"ip netns exec {task.namespace} ip route add 127.0.0.1 via 10.0.1.11")
         run(f"ip netns exec {task.namespace} ip route flush table local")
         run(f"ip netns exec {task.namespace} sysctl -qw net.ipv4.conf.eth0.route_localnet=1")
-        before = bed.hosts[0].run("iptables -t raw -nvxL SWARM-RAW")
+        before = bed.hosts[0].run("iptables -t raw -nvxL SWARM-LINKS")
         assert call(bed, task, "127.0.0.1", 9000)[0].startswith("error")
-        after = bed.hosts[0].run("iptables -t raw -nvxL SWARM-RAW")
+        after = bed.hosts[0].run("iptables -t raw -nvxL SWARM-LINKS")
         assert dropped(after) > dropped(before)
     finally:
         listener.kill()

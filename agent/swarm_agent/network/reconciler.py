@@ -238,7 +238,7 @@ class NetworkManager:
             self._kernel.known = None
         operations, kernel_failures = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
         stale = stale_connections(self._rows, rows, duals_of(tables.networks))
-        stale_failures = await asyncio.to_thread(conntrack.drop, stale)
+        stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
         engine_failures += await self._bridges.change(removals)
         if removals:  # a bridge of ours may be left where the engine's own had been deleted by others
             self._kernel.known = None

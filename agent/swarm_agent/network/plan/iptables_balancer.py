@@ -17,7 +17,7 @@ PUBLISH_CHAIN = "SWARM-PUBLISH"  # entered for packets to addresses of the host
 VIRTUAL_CHAIN = "SWARM-VIP"  # entered for packets to addresses of cluster networks
 REFUSE_CHAIN = "SWARM-REFUSE"  # filter: VIPs without targets
 _RESTORE_PUBLISHED = (
-    f"-m conntrack --ctdir ORIGINAL -m connmark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x} "
+    f"-m connmark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x} -m conntrack --ctdir ORIGINAL "
     f"-j CONNMARK --restore-mark --nfmask {PUBLISHED_BIT:#x} --ctmask {PUBLISHED_BIT:#x}"
 )
 

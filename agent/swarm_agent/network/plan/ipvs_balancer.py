@@ -50,7 +50,7 @@ _MARKED = f"-m mark ! --mark 0x0/{_ANY_BIT:#x}"
 _PUBLISHED = f"-m mark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"
 _VIRTUAL = f"-m connmark --mark {VIP_BIT:#x}/{VIP_BIT:#x}"
 _RESTORE = (
-    f"-m conntrack --ctdir ORIGINAL -m connmark ! --mark 0x0/{_ANY_BIT:#x} "
+    f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -m conntrack --ctdir ORIGINAL "
     f"-j CONNMARK --restore-mark --nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}"
 )
 _NEW = "-m conntrack --ctstate NEW -j SWARM-NEW"
@@ -106,6 +106,7 @@ class IpvsBalancer:
             ),
             ("filter", "SWARM-BALANCED"): _ACCEPT,
             ("filter", "SWARM-INPUT"): (
+                f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
                 # A VIP serves its own network alone.
                 *(
                     f"! -i {bridge_name(network_id)} -d {subnet} {_VIRTUAL} -j DROP"

@@ -34,6 +34,7 @@ BRIDGES = BRIDGE_PREFIX + "+"  # iptables' wildcard for our bridges
 _FROM_HOST = f"-m connmark ! --mark 0x0/{HOST_MASK:#x}"
 _PUBLISHED = f"{PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"
 _VIRTUAL = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
+_KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
 _PORTED = ("tcp", "udp", "sctp")
 MESH_PORTS = "1024-32767"
 """Source ports of connections in the tunnel: not those that clients commonly use (Linux from 32768, others from 49152).
@@ -76,12 +77,12 @@ def surrounding_chains(
     raw_guard, output_guard = guards(facts.port) if encrypted else ((), ())
     overlays = sorted(networks, key=lambda network: network.bridge)
     subnets = [network.subnet for network in overlays]
-    raw = []
+    zones = []
     hosts = []
     tunnel = ["-m addrtype --src-type LOCAL -j SWARM-OWN"]
     for address, number in sorted(others.items()):
         mac = mesh_mac(address)
-        raw.append(f"-i {MESH_LINK} -m mac --mac-source {mac} -j CT --zone-orig {number}")
+        zones.append(f"-m mac --mac-source {mac} -j CT --zone-orig {number}")
         hosts.append(f"-m mac --mac-source {mac} -j CONNMARK --set-xmark {number << 16:#x}/{HOST_MASK:#x}")
         tunnel.append(f"-s {address}/32 -j SWARM-OWN")
     tunnel += [f"-s {subnet} -j SWARM-OWN" for subnet in subnets]
@@ -92,18 +93,17 @@ def surrounding_chains(
         ("raw", "SWARM-RAW"): (
             *raw_guard,
             f"-p udp -m udp --dport {facts.port} -j SWARM-PATH",
-            f"-i {MESH_LINK} -d 127.0.0.0/8 -j DROP",
-            f"-i {BRIDGES} -d 127.0.0.0/8 -j DROP",
-            *raw,
-            # Engines from 28 on drop packets for a container that enter by another link than its bridge, as those of
-            # the mesh and answers to plain containers do. SWARM-FORWARD decides about them.
-            f"-i {MESH_LINK} -j ACCEPT",
-            f"-i {BRIDGES} -j ACCEPT",
+            f"-i {BRIDGES} -j SWARM-LINKS",
+            f"-i {MESH_LINK} -j SWARM-ZONES",
         ),
+        ("raw", "SWARM-ZONES"): (*zones, "-j SWARM-LINKS"),
+        # Engines from 28 on drop packets for a container that enter by another link than its bridge, as those of the
+        # mesh and answers to plain containers do. SWARM-FORWARD decides about them.
+        ("raw", "SWARM-LINKS"): ("-d 127.0.0.0/8 -j DROP", "-j ACCEPT"),
         ("raw", "SWARM-PATH"): _data_path(sorted({*others, *sources})),
         ("mangle", "SWARM-MARK"): (
             f"-i {MESH_LINK} -m conntrack --ctstate NEW -j SWARM-HOSTS",
-            f"! -i {MESH_LINK} -m conntrack --ctdir REPLY {_FROM_HOST} "
+            f"! -i {MESH_LINK} {_FROM_HOST} -m conntrack --ctdir REPLY "
             f"-j CONNMARK --restore-mark --nfmask {HOST_MASK:#x} --ctmask {HOST_MASK:#x}",
             "-j SWARM-FRONT",
         ),
@@ -129,20 +129,24 @@ def surrounding_chains(
         ("nat", "SWARM-TUNNEL"): tuple(tunnel),
         ("nat", "SWARM-OWN"): (*own, f"-j SNAT --to-source {facts.underlay}"),
         ("filter", "SWARM-FORWARD"): (
-            f"-j {REFUSE_CHAIN}",
+            f"-i {BRIDGES} -o {BRIDGES} {_KNOWN} -j ACCEPT",  # most packets
             f"-m connmark --mark {_PUBLISHED} -j ACCEPT",
             f"-i {MESH_LINK} {_FROM_HOST} -j ACCEPT",
             f"-o {MESH_LINK} {_FROM_HOST} -j ACCEPT",
+            f"-j {REFUSE_CHAIN}",
             f"-i {MESH_LINK} -j DROP",
             # Where tasks' addresses have no other route (plan.py), other networks' containers are led here.
             f"-o {MESH_LINK} -j DROP",
             *guard(overlays),
         ),
         # Containers ask this host for names, whatever else its firewall lets in.
-        ("filter", "SWARM-NAMES"): tuple(
-            f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport 53 -j ACCEPT"
-            for network in overlays
-            for protocol in ("udp", "tcp")
+        ("filter", "SWARM-NAMES"): (
+            f"! -i {BRIDGES} -j RETURN",
+            *(
+                f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport 53 -j ACCEPT"
+                for network in overlays
+                for protocol in ("udp", "tcp")
+            ),
         ),
     }
 
@@ -167,7 +171,7 @@ def guard(networks: Iterable[EngineNetwork]) -> Chain:
     links = [(network.bridge, network.internal) for network in networks]
     internal = [link for link, is_internal in links if is_internal]
     return (
-        *(f"{way} {BRIDGES} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT" for way in ("-i", "-o")),
+        *(f"{way} {BRIDGES} {_KNOWN} -j ACCEPT" for way in ("-i", "-o")),
         *(f"-i {link} -o {link} -j ACCEPT" for link, _ in links),
         *(f"{way} {link} -j DROP" for link in internal for way in ("-i", "-o")),
         f"-o {BRIDGES} -m conntrack --ctstate DNAT -m connmark ! --mark {_VIRTUAL} -j ACCEPT",

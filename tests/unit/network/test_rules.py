@@ -1,0 +1,32 @@
+"""What our rules cost the packets that do not belong to the cluster."""
+
+from __future__ import annotations
+
+from swarm_agent.network.plan.rules import JUMPS, surrounding_chains
+from swarm_agent.network.plan.state import EngineNetwork
+from swarm_agent.network.plan.tables import HostFacts
+
+
+def rules_on_arrival(size: int) -> int:
+    """How many rules a packet for the host itself meets, with so many other hosts and networks."""
+    hosts = {f"10.99.1.{number}": number for number in range(1, size + 1)}
+    networks = [
+        EngineNetwork(
+            network_id=f"n{n}", name=f"n{n}", bridge=f"swb-{n}", subnet=f"10.0.{n}.0/24", gateway=f"10.0.{n}.2",
+            ip_range="", mtu=1450, internal=False,
+        )
+        for n in range(size)
+    ]  # fmt: skip
+    chains = surrounding_chains(HostFacts("h1", "10.99.0.1"), hosts, networks, (), (), encrypted=False)
+    count = 0
+    for jump in JUMPS:
+        if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat":
+            for rule in chains[jump.table, jump.target]:
+                count += 1
+                if rule == "! -i swb-+ -j RETURN":
+                    break
+    return count
+
+
+def test_the_hosts_own_traffic_meets_no_more_rules_in_a_larger_cluster() -> None:
+    assert rules_on_arrival(200) == rules_on_arrival(1) < 10

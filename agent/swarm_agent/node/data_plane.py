@@ -284,7 +284,8 @@ class DataPlane:
 
     async def activate(self, row: EndpointRow) -> None:
         """Publish a task's row. Returns when every live host has applied it, or after ACK_TIMEOUT."""
-        await self._publish(self._signed(row))
+        if row.addresses:  # other hosts have nothing to apply for a task without cluster networks
+            await self._publish(self._signed(row))
 
     async def deactivate(self, task_id: str) -> None:
         """Take new traffic from a task. Returns when every live host has applied that, or after ACK_TIMEOUT."""

@@ -14,6 +14,7 @@ from swarm_agent.model.errors import NotFound, Unavailable
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.store.view import View
+from swarm_agent.worker.container_config import attaches
 
 from . import engine_metrics, metrics
 from .membership import Membership
@@ -45,7 +46,7 @@ class Introspection:
         stored = [task.id for task in view.all(Task) if task.id.startswith(term)] if view is not None and term else []
         tasks = sorted({*known, *stored})[:MAX_MATCHES]
         if not tasks:
-            hint = "" if view is not None else "; this host is a worker, ask on a manager for tasks that run nowhere"
+            hint = "" if view is not None else "; this host is a worker, ask on a manager about other tasks"
             raise NotFound(f"no node and no task {term!r} is known here{hint}")
         return [line for id in tasks for line in explain_task(gossip, view, id)]
 
@@ -121,6 +122,8 @@ def explain_task(gossip: GossipNode, view: View | None, id: str) -> list[str]:
     rows = inspect.explain_key(gossip.core, ENDPOINTS, id)
     if rows:
         return [*lines, *rows]
+    if task is not None and task.node_id and not attaches(task):
+        return [*lines, "It is on no cluster network, so other hosts need no row of it."]
     if task is not None and task.node_id:
         return [*lines, inspect.explain_row(gossip.core, ENDPOINTS, id, task.node_id)]
     return [*lines, f"No host has published a row of task {id}: only tasks that run have one."]

@@ -6,6 +6,7 @@ import dataclasses
 import socket
 
 from swarm_agent.model.objects import Node
+from swarm_agent.model.rows import ENDPOINTS, EndpointRow
 from swarm_agent.model.session import ManagerPeer, Welcome
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.settings import Settings
@@ -23,6 +24,9 @@ class NoKernel:
     async def stop(self): ...
     def update(self, tables):
         return 1
+
+    async def wait_applied(self, generation, timeout):
+        return True
 
 
 def welcome() -> Welcome:
@@ -79,3 +83,13 @@ async def test_leaving_during_the_start_frees_the_gossip_port_for_the_next_clust
             await kernel.asked.wait()  # gossip has its port by now
         await plane.stop(leave=True)
         assert kernel.stopped
+
+
+async def test_a_task_without_cluster_networks_is_not_announced(tmp_path, monkeypatch):
+    plane = plane_at(free_port(), tmp_path, monkeypatch, NoKernel())
+    plane.welcome(welcome())
+    await plane._started.wait()
+    await plane.activate(EndpointRow("t1", "s1", "web", 1, "c1", ()))
+    announced = list(plane.parts.gossip.rows(ENDPOINTS))
+    await plane.stop(leave=False)
+    assert announced == []

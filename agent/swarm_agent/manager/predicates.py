@@ -7,6 +7,7 @@ until it is seen to have ended, also while it is being stopped.
 from __future__ import annotations
 
 import enum
+from functools import cached_property
 
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ServiceSpec
@@ -29,12 +30,12 @@ class Mode(enum.StrEnum):
     REPLICATED_JOB = "replicated-job"
     GLOBAL_JOB = "global-job"
 
-    @property
+    @cached_property
     def is_job(self) -> bool:
         """Its tasks are meant to end."""
         return self in (Mode.REPLICATED_JOB, Mode.GLOBAL_JOB)
 
-    @property
+    @cached_property
     def is_per_node(self) -> bool:
         """It has one task on each node."""
         return self in (Mode.GLOBAL, Mode.GLOBAL_JOB)

@@ -25,13 +25,9 @@ def parse_rfc3339(text: str) -> int:
     head, _, tail = text.partition(".")
     if not tail:
         return int(datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()) * SECOND
-    digits = ""
-    for char in tail:
-        if not char.isdigit():
-            break
-        digits += char
-    zone = tail[len(digits) :].replace("Z", "+00:00") or "+00:00"
-    whole = int(datetime.datetime.fromisoformat(head + zone).timestamp())
+    zone = tail.lstrip("0123456789")
+    digits = tail.removesuffix(zone)
+    whole = int(datetime.datetime.fromisoformat(head + (zone or "Z")).timestamp())
     return whole * SECOND + int(digits[:9].ljust(9, "0"))
 
 

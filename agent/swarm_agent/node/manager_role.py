@@ -6,6 +6,7 @@ One task starts and stops the control loops as raft says, so two sets of them ne
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import random
 import secrets
@@ -43,6 +44,9 @@ from .state import SavedState, StateFolder
 T = TypeVar("T")
 
 log = logging.getLogger(__name__)
+
+GC_THRESHOLDS = (5000, 10, 40)
+"""A full garbage collection visits the whole store. With Python's defaults, each plan of a large service causes one."""
 
 HAND_OVER_TIMEOUT = 3.0  # seconds that an orderly stop waits for a successor
 
@@ -168,6 +172,7 @@ class ManagerRole:
 
         `bootstrap`: this becomes the only member of the cluster whose state is on its disk, or of a new one.
         """
+        gc.set_threshold(*GC_THRESHOLDS)
         keys = (await asyncio.to_thread(self._certificates.keys.raft_keys)).raw
         self._started.push_async_callback(self.transport.stop)
         self._raft = raft = await RaftNode.start(

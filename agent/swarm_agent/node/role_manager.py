@@ -39,7 +39,8 @@ class RolePlan:
 def plan(nodes: list[Node], status: Status) -> RolePlan:
     """Compare the nodes with the raft members, from the leader's view. Pure."""
     members = {member.id: member for member in status.members}
-    by_raft_id = {node.raft_id: node for node in nodes if node.raft_id}
+    managers = [node for node in nodes if node.raft_id or node.manager_status is not None]
+    by_raft_id = {node.raft_id: node for node in managers if node.raft_id}
     surplus = [
         member
         for member in status.members
@@ -48,7 +49,7 @@ def plan(nodes: list[Node], status: Status) -> RolePlan:
     ]
     remove = next((member.id for member in surplus if member.id != status.id), 0)
     must_go = any(member.id == status.id for member in surplus)
-    changed = tuple(fresh for node in nodes if (fresh := _described(node, members, status)) != node)
+    changed = tuple(fresh for node in managers if (fresh := _described(node, members, status)) != node)
     return RolePlan(remove, 0 if remove else _successor(by_raft_id, status, must_go=must_go), changed)
 
 

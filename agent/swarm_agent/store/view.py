@@ -97,7 +97,7 @@ class Tables:
     def apply(self, index: int, puts: Iterable[tuple[Kind, str, Any]]) -> list[Change]:
         """Carry out the changes of one log entry; what changed is returned in order."""
         self._current = None
-        changes = []
+        changes, views = [], list(self._views)
         for kind, id_, put in puts:
             new = self.parts.share(put)
             old = self.tables[kind].put(id_, new)
@@ -105,7 +105,7 @@ class Tables:
                 continue
             if new is None:
                 self._forget_parts(old)
-            for view in self._views:
+            for view in views:
                 view.overlay.setdefault(kind, {}).setdefault(id_, old)
             changes.append(Change(kind.type, old, new))
         self.index = index

@@ -87,9 +87,11 @@ def is_told(task: Task) -> bool:
 
 def nodes_to_tell(old: Task | None, new: Task | None) -> set[str]:
     """The nodes that have to hear of a task's change. None for most changes: they are what the node itself reported."""
-    tasks = [task for task in (old, new) if task is not None]
-    known = [(is_told(task), task.status.state.is_terminal, _essence(task)) for task in tasks]
-    return {task.node_id for task in tasks} if known[:1] != known[1:] else set()
+    nodes = {task.node_id for task in (old, new) if task is not None and is_told(task)}
+    if not nodes or old is None or new is None or is_told(old) != is_told(new):
+        return nodes
+    same = old.status.state.is_terminal == new.status.state.is_terminal and _essence(old) == _essence(new)
+    return set() if same else nodes
 
 
 class Outbox:
@@ -156,7 +158,8 @@ class Outbox:
             return None
         self._marked.clear()
         self._files_marked = False
-        tasks, gone = [], []
+        tasks: list[Task] = []
+        gone = []
         for task_id in looked_at:
             task = view.get(Task, task_id)
             known = self._tasks.get(task_id)
@@ -171,7 +174,8 @@ class Outbox:
                 self._welcome_marked |= bool(task.networks_attachments)
             if known is None or _essence(known) != _essence(task):
                 tasks.append(task)
-        self._named = dict.fromkeys(named for task in self._tasks.values() for named in _files_of(task))
+        if self._named or any(any(_files_of(task)) for task in tasks):
+            self._named = dict.fromkeys(named for task in self._tasks.values() for named in _files_of(task))
         secrets, gone_secrets = self._changed_files(view, Secret)
         configs, gone_configs = self._changed_files(view, Config)
         if not (complete or tasks or gone or secrets or gone_secrets or configs or gone_configs):

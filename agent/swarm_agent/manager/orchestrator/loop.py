@@ -95,6 +95,8 @@ class Orchestrator:
                 service_id = (new or old).service_id
                 if service_id and (old is None or new is None or self._matters(old, new)):
                     self._services.mark(service_id)
+            elif change.kind is Service and new is None and not self._store.view().find(Task, service_id=old.id):
+                self._forget(old.id)
             elif change.kind is Service:
                 self._services.mark(change.id)
             elif change.kind is Node:
@@ -163,8 +165,7 @@ class Orchestrator:
             if plan.new_status is not None:
                 log.info("service %s (%s): %s", plan.service.spec.name, service_id, plan.new_status.message)
         elif not plan.tasks:
-            self._memory.pop(service_id, None)
-            self._room.pop(service_id, None)
+            self._forget(service_id)
             return
         if plan.more:
             self._services.mark(service_id)
@@ -173,6 +174,10 @@ class Orchestrator:
             self._services.wake_at(service_id, plan.wake)
         if len(plan.tasks) > REST_FROM:
             self._services.rest(service_id, plan.now + len(plan.tasks) * REST_PER_TASK)
+
+    def _forget(self, service_id: str) -> None:
+        self._memory.pop(service_id, None)
+        self._room.pop(service_id, None)
 
     async def _enforce(self, node_id: str) -> None:
         now = rfc3339(self._clock())

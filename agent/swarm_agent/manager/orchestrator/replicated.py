@@ -24,6 +24,8 @@ def plan_replicated(plan: ServicePlan, memory: UpdateMemory) -> None:
     """Bring a replicated service closer to what is declared."""
     judge_update(plan, lambda: _standing(plan), memory)
     _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
+    if plan.full:
+        return
     for tasks in plan.slots().values():
         if plan.full:
             return

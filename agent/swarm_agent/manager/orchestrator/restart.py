@@ -63,10 +63,12 @@ def should_restart(task: Task, history: Iterable[Task]) -> bool:
     return len(attempts) < policy.attempts
 
 
-def updatable(tasks: Sequence[Task], *, rolling_back: bool) -> list[Task]:
+def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
     """The tasks that stand for a slot, oldest first: its live ones, or the newest one when that ended and is not to be
     restarted, so that nothing fills the slot and an update reaches it. None: the slot is to be filled again. A rollback
     always leads to a full service."""
+    if len(tasks) == 1 and is_live(tasks[0]):
+        return tasks
     live = [task for task in tasks if is_live(task)]
     if live:
         return live

@@ -124,7 +124,8 @@ class ServicePlan(TaskPlan):
                 if task.desired_state is not TaskState.REMOVE:
                     self._slots.setdefault(slot_of(task, self.mode), []).append(task)
             for tasks in self._slots.values():
-                tasks.sort(key=age_order)
+                if len(tasks) > 1:
+                    tasks.sort(key=age_order)
         return self._slots
 
     def current(self, tasks: Iterable[Task]) -> list[Task]:

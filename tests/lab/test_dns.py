@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from swarm_agent.dns.resolvconf import nameservers
 from tests.lab.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
 from tests.lab.labkit import Host, Lab, eventually
 
@@ -128,6 +129,47 @@ def test_a_task_that_ends_leaves_its_service(lab, host1):
     eventually(lambda: look_up(host1, "web", "tasks.short")["tasks.short"] == addresses(host1, "short", "front"))
     host1.docker("service rm short")
     eventually(lambda: isinstance(look_up(host1, "web", "short")["short"], int))
+
+
+def servers(host: Host, container: str) -> list[str]:
+    return nameservers(host.engine("exec", container, "cat", "/etc/resolv.conf").out)
+
+
+def test_a_task_asks_its_host_directly_and_other_hosts_while_the_agent_is_away(lab, host1):
+    host = lab.host("host3")
+    [container] = task_containers(host, "web")
+    gateway = host.engine("inspect", "--format", "{{.NetworkSettings.Networks.front.Gateway}}", container).out
+    assert servers(host, container) == [gateway, "127.0.0.11"]
+    # A task knows the hosts that were on its network when it was created.
+    host1.docker(f"service create {BRIEFLY} --name late --network front --constraint node.hostname==host3 whoami")
+    host.exec("systemctl stop swarm-agent")
+    try:
+        assert look_up(host, "late", "web") == {"web": [vip(host1, "web", "front")]}
+    finally:
+        host.exec("systemctl start swarm-agent")
+        host1.docker("service rm late")
+
+
+def test_a_task_that_joins_a_network_of_the_engine_finds_the_names_there(lab, host1):
+    [container] = task_containers(host1, "both")
+    host1.engine("network create near")
+    host1.engine("run --detach --name neighbour --network near alpine sleep 1d")
+    host1.engine("network", "connect", "near", container)
+    try:
+        eventually(lambda: all(isinstance(one, list) for one in look_up(host1, "both", "neighbour", "web").values()))
+    finally:
+        host1.engine("network", "disconnect", "near", container)
+        host1.engine("rm --force neighbour")
+        host1.engine("network rm near")
+
+
+def test_a_task_has_its_hostname_before_it_is_healthy(lab, host1):
+    health = "--health-cmd false --health-start-period 1h"
+    host1.docker(f"service create --detach --name slow --hostname early --network front {health} alpine sleep 1d")
+    try:
+        eventually(lambda: all(isinstance(look_up(host, "web", "early")["early"], list) for host in lab))
+    finally:
+        host1.docker("service rm slow")
 
 
 def test_the_host_itself_asks_with_swarmctl(lab, host1):

@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -100,7 +100,7 @@ class Attachments:
             with contextlib.suppress(EngineError):  # it may be gone meanwhile
                 container = await self._engine.inspect(one.id)
                 if container.state.running and container.resolv_conf_path:
-                    await container_names.ask(container, "")
+                    await container_names.ask(container, [])
 
     def assign(self, message: Assignments) -> Assignments:
         """Take the attachments out of the message; the rest is the worker's."""
@@ -160,13 +160,21 @@ class Attachments:
     # --- keeping up --------------------------------------------------------------------------------------------------
 
     async def _watch(self) -> None:
-        """Compare again after every event of a container."""
+        """Compare again after every event of a container or network."""
         while True:
             with contextlib.suppress(EngineError):
-                async for _ in self._engine.events([]):
+                async for event in self._engine.events([], "network"):
+                    if event is not None and event.action == "connect":
+                        await self._connected(event.actor.attributes or {})
                     if self._tasks or self._rows:
                         self._wake.set()
             await asyncio.sleep(RETRY)
+
+    async def _connected(self, event: Mapping[str, str]) -> None:
+        """A task that joins one of the engine's own networks needs the engine's resolver for the names there."""
+        container_id, ours = event.get("container", ""), {network.spec.name for network in self.networks}
+        if event.get("name") not in ours and self._plane.names.has_row(container_id):
+            await self.changed(container_id)
 
     async def _run(self) -> None:
         while True:

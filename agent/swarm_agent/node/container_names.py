@@ -1,8 +1,10 @@
 """Which DNS servers this host's containers ask, and whom this host's DNS asks for names outside the cluster.
 
-A task gets its DNS servers when its container is created. A plain container may come to a cluster network later, and
-`docker network connect` cannot add DNS servers. So `settle` writes this host's DNS into the container's
-/etc/resolv.conf, which is a file on the host. This host's DNS then asks the engine's resolver inside the container, so
+A task gets its DNS servers when its container is created, and the engine's resolver forwards to them. That is slow, so
+`ask_directly` puts this host's DNS first in the container's /etc/resolv.conf, which is a file on the host.
+
+A plain container may come to a cluster network later, and `docker network connect` cannot add DNS servers. So `settle`
+writes this host's DNS into its resolv.conf. This host's DNS then asks the engine's resolver inside the container, so
 the container keeps the names of its other networks and the DNS servers that it was created with. The engine writes the
 file anew at each start of the container, and then it has to be changed again.
 """
@@ -28,6 +30,7 @@ from swarm_agent.worker.sockets import socket_inside
 log = logging.getLogger(__name__)
 
 MOST_RESOLVERS = 3  # the engine asks no more than three
+LARGEST_FILE = 64 * 1024  # bytes; a container can write its own resolv.conf, so it may have any size
 MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {ENGINE_RESOLVER}."
 
 
@@ -62,6 +65,10 @@ class ContainerNames:
             return own
         places = {owner: peer.gateway for owner, peer in self.peers if peer.network_id in ids[:1]}
         return resolvers(own, places, self._node_id)
+
+    def has_row(self, container_id: str) -> bool:
+        """Whether the container is on a cluster network."""
+        return any(row.container_id == container_id for row in self._rows.values())
 
     def dns_server(self, address: str) -> str:
         """This host's DNS on the cluster network of an address; "" for addresses of other networks."""
@@ -103,6 +110,15 @@ def resolvers(own: Sequence[str], places: Mapping[str, str], node_id: str) -> li
     return [*own, *(places[node] for node in after)][: max(len(own), MOST_RESOLVERS)]
 
 
+async def ask_directly(task: Task, container: Container) -> None:
+    """Let a running task ask this host's DNS first. The engine's resolver stays as the second server: it asks other
+    hosts while this agent restarts. It is the only one if the container has a network that the task does not name."""
+    overlays = [one for one in task.networks_attachments if one.network.is_overlay]
+    given = container.host_config.dns
+    if container.state.running and given and not all(one.network.spec.ingress for one in overlays):
+        await ask(container, [given[0], ENGINE_RESOLVER] if len(container.places) == len(overlays) else [])
+
+
 async def settle(container: Container, names: ContainerNames) -> None:
     """Let a running container ask this host's DNS while it is on a cluster network, unless it was created with that
     DNS. Afterwards it asks the engine's again."""
@@ -113,36 +129,36 @@ async def settle(container: Container, names: ContainerNames) -> None:
     for address in servers:
         names.ask_inside(address, inside)
     if container.state.running and container.resolv_conf_path:
-        await ask(container, next(iter(servers.values()), "") if inside else "")
+        await ask(container, list(servers.values())[:1] if inside else [])
 
 
-async def ask(container: Container, server: str) -> None:
-    """Write the DNS server into the container's resolv.conf; "" stands for the engine's resolver."""
+async def ask(container: Container, servers: Sequence[str]) -> None:
+    """Write the DNS servers into the container's resolv.conf; none stands for the engine's resolver."""
     try:
-        await asyncio.to_thread(_rewrite, Path(container.resolv_conf_path), server)
+        await asyncio.to_thread(_rewrite, Path(container.resolv_conf_path), servers)
     except OSError as error:
         log.warning("cannot set the DNS server of container %s: %s", container.name.removeprefix("/"), error)
 
 
-def _rewrite(path: Path, server: str) -> None:
+def _rewrite(path: Path, servers: Sequence[str]) -> None:
     """Write in place, because the container has this file mounted."""
     with path.open("r+b", buffering=0) as file:
-        old = file.read()
-        new = with_server(old.decode(errors="surrogateescape"), server).encode(errors="surrogateescape")
-        if new != old:
+        old = file.read(LARGEST_FILE)
+        new = with_servers(old.decode(errors="surrogateescape"), servers).encode(errors="surrogateescape")
+        if new != old and len(old) < LARGEST_FILE:
             file.seek(0)
             file.write(new.ljust(len(old), b"\n"))  # one write, so that nobody reads half of it
             file.truncate(len(new))
 
 
-def with_server(text: str, server: str) -> str:
-    """The resolv.conf with another DNS server; "" stands for the engine's resolver. A file that names neither the
+def with_servers(text: str, servers: Sequence[str]) -> str:
+    """The resolv.conf with other DNS servers; none stands for the engine's resolver. A file that names neither the
     engine's resolver nor ours is the user's, and stays as it is."""
     lines = text.splitlines()
     if MARK not in lines and nameservers(text) != [ENGINE_RESOLVER]:
         return text
-    if not server and MARK not in lines:
+    if not servers and MARK not in lines:
         return text
     kept = [line for line in lines if line != MARK and line.split()[:1] != ["nameserver"]]
-    new = [MARK, f"nameserver {server}"] if server else [f"nameserver {ENGINE_RESOLVER}"]
+    new = [MARK, *(f"nameserver {server}" for server in servers)] if servers else [f"nameserver {ENGINE_RESOLVER}"]
     return "\n".join([*kept, *new, ""])

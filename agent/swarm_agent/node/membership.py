@@ -31,6 +31,7 @@ from swarm_agent.worker.worker import Worker
 
 from .attachments import Attachments
 from .certificates import CertificateHolder
+from .container_names import ask_directly
 from .data_plane import DataPlane
 from .engine_streams import EngineStreams
 from .keys import NodeKeys
@@ -94,6 +95,7 @@ class Membership:
             endpoints=self.data_plane,
             report=self.session.report,
             resolvers=self.data_plane.names.resolvers,
+            inspected=ask_directly,
             images=self.images,
         )
         self.samples = Samples(self.worker.statuses)

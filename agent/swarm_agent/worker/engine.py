@@ -148,10 +148,10 @@ class Engine(EngineHttp):
         pools = [pool for network in networks for pool in (network.get("IPAM") or {}).get("Config") or []]
         return [pool["Subnet"] for pool in pools if pool.get("Subnet")]
 
-    async def events(self, labels: list[str]) -> AsyncIterator[Event | None]:
-        """Container events from now on. Yields None once when the stream stands, so that a listing made after it
-        cannot miss a change. Ends or raises `EngineGone` when the engine goes away."""
-        filters = json.dumps({"type": ["container"], "label": labels})
+    async def events(self, labels: list[str], *kinds: str) -> AsyncIterator[Event | None]:
+        """Events of containers and of further `kinds`, from now on. Yields None once when the stream stands, so that a
+        listing made after it cannot miss a change. Ends or raises `EngineGone` when the engine goes away."""
+        filters = json.dumps({"type": ["container", *kinds], "label": labels})
         async with self.stream("GET", "/events", {"filters": filters}) as content:
             yield None
             async for line in lines(content):

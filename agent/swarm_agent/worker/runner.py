@@ -13,7 +13,7 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol, TypeVar
 
@@ -30,7 +30,7 @@ from swarm_agent.model.task_rows import wishes
 from swarm_agent.model.times import rfc3339
 
 from . import container_config, task_state, templates
-from .engine import Engine
+from .engine import Container, Engine
 from .files import FilesError, FileStore, MissingDependency, plan_files
 from .gotemplate import TemplateError
 from .observe import (
@@ -97,6 +97,7 @@ class Host:
     node: Node
     clock: Callable[[], int]
     resolvers: Callable[[Task], list[str]]
+    inspected: Callable[[Task, Container], Awaitable[None]]
     changed: Callable[[Runner], None]
     engine_lost: Callable[[], None]
     # Set while the engine is reachable and all containers were looked at since it came.
@@ -160,7 +161,9 @@ class Runner:
             return
         ticket = next(self._tickets)
         try:
-            view: ContainerView | None = view_of(await self.host.engine.inspect(known))
+            container = await self.host.engine.inspect(known)
+            await self.host.inspected(self.task, container)
+            view: ContainerView | None = view_of(container)
         except EngineRefusal as error:
             if error.status != 404:
                 raise
@@ -336,7 +339,7 @@ class Runner:
         except EngineRefusal:
             await host.engine.remove(created)
             raise
-        self.see(ContainerView(created, Life.CREATED))
+        self.see(ContainerView(created, Life.CREATED, hostname=spec.hostname))
 
     async def _adopt_by_name(self, name: str, conflict: EngineRefusal) -> None:
         """The name is taken: by ourselves before a crash (then it is ours), or by something else."""

@@ -13,7 +13,7 @@ import asyncio
 import logging
 import platform
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import msgspec
@@ -28,7 +28,7 @@ from swarm_agent.model.states import TaskState
 
 from . import statefile
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
-from .engine import Engine, Event, ListedContainer
+from .engine import Container, Engine, Event, ListedContainer
 from .files import FileStore
 from .observe import ENGINE_WENT, STOPPED, Life, describe
 from .pull import Puller
@@ -50,6 +50,10 @@ LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # and for an engine that is away
 
 
+async def _ignore(task: Task, container: Container) -> None:
+    pass
+
+
 class Worker:
     """See the module. `report` gets the tasks' new observed states, those of one turn of the loop in one list."""
 
@@ -65,10 +69,12 @@ class Worker:
         endpoints: Endpoints,
         report: Callable[[list[TaskStatusUpdate]], None],
         resolvers: Callable[[Task], list[str]] | None = None,
+        inspected: Callable[[Task, Container], Awaitable[None]] = _ignore,
         images: OwnImages | None = None,
     ) -> None:
         """`resolvers` names the DNS servers of a task on cluster networks; none means the engine's own. `images` gets
-        images from other hosts; none means that there are only the engine's."""
+        images from other hosts; none means that there are only the engine's. `inspected` is called each time that a
+        task's container was inspected."""
         self._engine = engine
         self._node_id = node_id
         self._report = report
@@ -84,6 +90,7 @@ class Worker:
             node=Node(id=node_id),
             clock=time.time_ns,
             resolvers=resolvers or (lambda task: []),
+            inspected=inspected,
             changed=self._changed,
             engine_lost=self._engine_lost,
         )
@@ -185,8 +192,9 @@ class Worker:
         for task_id in gone_tasks:
             if task_id in self._runners:
                 self._runners[task_id].leave()
-        for runner in self._runners.values():
-            runner.wake()
+        if assignments.complete or assignments.secrets or assignments.configs:  # tasks may wait for these
+            for runner in self._runners.values():
+                runner.wake()
         self._save_wanted.set()
 
     async def describe(self) -> NodeDescription:

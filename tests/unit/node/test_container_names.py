@@ -6,6 +6,7 @@ import os
 import random
 import subprocess
 import sys
+import tracemalloc
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -17,7 +18,10 @@ from dnslib import DNSRecord
 
 from swarm_agent.dns.forward import Forwarder
 from swarm_agent.dns.messages import read_question
-from swarm_agent.node.container_names import MARK, settle, with_server
+from swarm_agent.dns.resolvconf import nameservers
+from swarm_agent.model.objects import Network, NetworkAttachment, Task
+from swarm_agent.model.specs import NetworkSpec
+from swarm_agent.node.container_names import MARK, ask_directly, settle, with_servers
 from swarm_agent.worker.engine import Container
 from swarm_agent.worker.sockets import socket_inside
 
@@ -91,7 +95,37 @@ async def test_a_file_that_cannot_be_written_is_told(tmp_path: Path, caplog: Any
 
 @pytest.mark.parametrize("written", ["nameserver 9.9.9.9\n", "nameserver 127.0.0.11\nnameserver 9.9.9.9\n", "", "\n"])
 def test_a_file_that_the_user_wrote_stays(written: str) -> None:
-    assert with_server(written, "10.0.1.2") == written
+    assert with_servers(written, ["10.0.1.2"]) == written
+
+
+def task(*networks: str) -> Task:
+    specs = [NetworkSpec(name=name, ingress=name == "ingress") for name in networks]
+    return Task(networks_attachments=[NetworkAttachment(network=Network(spec=spec)) for spec in specs])
+
+
+async def test_a_task_asks_this_host_first_while_it_has_only_its_own_networks(file: Path) -> None:
+    given = ("10.0.1.2", "10.0.1.3")
+    await ask_directly(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", dns=given))
+    assert text(file) == OURS + "nameserver 127.0.0.11\n"
+    await ask_directly(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", "172.18.0.2", dns=given))
+    assert nameservers(text(file)) == ["127.0.0.11"]
+
+
+@pytest.mark.parametrize("networks", [(), ("ingress",)])
+async def test_a_task_without_cluster_names_keeps_the_engines_file(file: Path, networks: tuple[str, ...]) -> None:
+    await ask_directly(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)))
+    assert text(file) == ENGINES
+
+
+async def test_a_container_cannot_fill_the_agents_memory_with_its_file(file: Path) -> None:
+    size = 1 << 25
+    os.truncate(file, size)
+    tracemalloc.start()
+    await settle(container(file, "10.0.1.7"), Plane())
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < size / 10
+    assert os.stat(file).st_size == size
 
 
 PROGRAM = """

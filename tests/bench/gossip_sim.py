@@ -26,7 +26,7 @@ from typing import Any
 sys.path[:0] = [str(Path(__file__).parents[2]), str(Path(__file__).parents[2] / "agent")]
 
 from swarm_agent.gossip.config import GossipConfig  # noqa: E402
-from swarm_agent.gossip.context import Kernel  # noqa: E402
+from swarm_agent.gossip.context import GossipContext  # noqa: E402
 from swarm_agent.gossip.core import GossipCore  # noqa: E402
 from swarm_agent.gossip.suspicion import Awareness  # noqa: E402
 from swarm_agent.gossip.types import State  # noqa: E402
@@ -51,7 +51,7 @@ MEMBERLIST = GossipConfig(
 )
 
 
-class _LogSpread(Kernel):
+class _LogSpread(GossipContext):
     """memberlist's sends per fact: 4 · ceil(log10(N + 1))."""
 
     @property

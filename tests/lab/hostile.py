@@ -222,8 +222,8 @@ class Member:
         def ask() -> None:
             address = self._liar.rng.choice(self._liar.hosts), GOSSIP
             ticket = self._liar.value(ImageTicket)
-            with contextlib.suppress(OSError, exchange.Refused):
-                with contextlib.closing(exchange.Supplier(address, self._context, ticket)) as host:
+            with contextlib.suppress(OSError, exchange.SourceError):
+                with contextlib.closing(exchange.LayerClient(address, self._context, ticket)) as host:
                     host.contents()
                 self.sent["images stolen"] += 1
 

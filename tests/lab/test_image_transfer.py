@@ -21,12 +21,12 @@ from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images import engine_archive, exchange
+from swarm_agent.images.cache import LayerCache
 from swarm_agent.images.contents import digest_of
 from swarm_agent.images.engine_archive import EngineArchive
 from swarm_agent.images.engine_store import find_layers
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.images.stock import Stock
 from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket, LayerRequest
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
@@ -73,13 +73,13 @@ class Cluster:
         return ImageOffer(ticket=sign_ticket(self.key, ticket), exact=True, sources=self.sources)
 
     @contextlib.asynccontextmanager
-    async def source(self, name: str, address: str, disturb: Callable[[Stock], Stock] = lambda stock: stock):
+    async def source(self, name: str, address: str, disturb: Callable[[LayerCache], LayerCache] = lambda cache: cache):
         """A host that has saved the image and gives it, with gossip's listener in front of it."""
         member = self.member(name)
         await member.start()
-        for _ in member._stock.prepare(self.image):
+        for _ in member._cache.prepare(self.image):
             pass
-        member._stock = disturb(member._stock)
+        member._cache = disturb(member._cache)
         streams = StreamServer(b"cluster1", Keyring([bytes(32)]), lambda message: b"", lambda reason: None)
         streams.guests[GREETING] = member.serve
         server = await asyncio.start_server(streams.handle, address, self.port)
@@ -122,11 +122,11 @@ async def cluster(engine: PrivateEngine, tmp_path: Path, monkeypatch: pytest.Mon
         engine.docker("rmi", "-f", cluster.image)
 
 
-class Disturbed(Stock):
+class Disturbed(LayerCache):
     """Gives layers through `pieces`, which may do what it wants with them."""
 
-    def __init__(self, stock: Stock, pieces: Callable[[Iterable[bytes]], Iterator[bytes]]) -> None:
-        self.__dict__ = stock.__dict__
+    def __init__(self, cache: LayerCache, pieces: Callable[[Iterable[bytes]], Iterator[bytes]]) -> None:
+        self.__dict__ = cache.__dict__
         self.pieces = pieces
         self.sent = 0
 
@@ -187,8 +187,8 @@ def test_layers_in_the_engines_store_are_those_that_docker_save_writes(engine: P
 async def test_only_the_layer_that_is_missing_is_sent(cluster: Cluster, engine: PrivateEngine) -> None:
     counted: list[Disturbed] = []
 
-    def count(stock: Stock) -> Stock:
-        counted.append(Disturbed(stock, iter))
+    def count(cache: LayerCache) -> LayerCache:
+        counted.append(Disturbed(cache, iter))
         return counted[0]
 
     async with cluster.source("host1", "127.0.0.1", count):
@@ -208,8 +208,8 @@ async def test_a_transfer_continues_from_another_source_at_the_same_byte(
                 raise ConnectionError("the host lost its power")
             yield piece
 
-    def disturb(pieces: Callable[[Iterable[bytes]], Iterator[bytes]]) -> Callable[[Stock], Stock]:
-        return lambda stock: stocks.append(Disturbed(stock, pieces)) or stocks[-1]  # type: ignore[func-returns-value]
+    def disturb(pieces: Callable[[Iterable[bytes]], Iterator[bytes]]) -> Callable[[LayerCache], LayerCache]:
+        return lambda cache: stocks.append(Disturbed(cache, pieces)) or stocks[-1]  # type: ignore[func-returns-value]
 
     async with (
         cluster.source("host1", "127.0.0.1", disturb(dies)),
@@ -226,7 +226,7 @@ async def test_wrong_bytes_never_reach_the_engine_as_an_image(cluster: Cluster, 
             yield piece[:-1] + b"!"
 
     async with (
-        cluster.source("host1", "127.0.0.1", lambda stock: Disturbed(stock, planted)),
+        cluster.source("host1", "127.0.0.1", lambda cache: Disturbed(cache, planted)),
         cluster.source("host2", "127.0.0.2"),
     ):
         await fetched(cluster, engine)
@@ -244,8 +244,8 @@ async def test_another_source_takes_over_from_a_slow_one(
 
     disturbed: list[Disturbed] = []
 
-    def disturb(stock: Stock) -> Stock:
-        disturbed.append(Disturbed(stock, slow))
+    def disturb(cache: LayerCache) -> LayerCache:
+        disturbed.append(Disturbed(cache, slow))
         return disturbed[0]
 
     async with cluster.source("host1", "127.0.0.1", disturb), cluster.source("host2", "127.0.0.2"):
@@ -288,7 +288,7 @@ async def test_only_the_host_that_the_leader_let_have_the_image_gets_it(
         await thief.start()
         with pytest.raises(EngineRefusal, match="host1: the leader did not let node thief have this image"):
             await thief.get(f"app:1@{cluster.image}", cluster.offer("target"), lambda text: None)
-        assert not thief._stock._parcels, "other hosts would wait for an image that does not come"
+        assert not thief._cache._entries, "other hosts would wait for an image that does not come"
         await thief.stop()
 
 

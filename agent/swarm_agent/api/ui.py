@@ -30,7 +30,7 @@ from swarm_agent.overview.hosts import host_of
 from swarm_agent.overview.picture import Picture
 from swarm_agent.overview.service_page import service_page
 from swarm_agent.overview.services import host_name
-from swarm_agent.overview.shapes import Heard, HostPage, ServicePage
+from swarm_agent.overview.shapes import HostPage, MemberRow, ServicePage
 from swarm_agent.store.view import Change, View
 
 from .message import Request, Response, Stream, raw_json
@@ -86,7 +86,7 @@ class Pages:
         try:
             async with asyncio.timeout(PATIENCE), EngineHttp(f"agent of node {node.id}", connect) as agent:
                 members = (await agent.get(dict[str, Any], "/swarm-agent/v1/members"))["Members"][1:]
-                hears = [Heard(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
+                hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
                 samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
         except (ClusterError, TimeoutError) as error:
             log.info("node %s does not tell how it fares: %s", node.id, error or "timeout")

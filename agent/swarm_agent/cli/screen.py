@@ -30,7 +30,7 @@ SERVICE_STYLES = [f"color({n})" for n in (31, 35, 67, 71, 97, 101, 130, 133, 136
 """They can be read on dark and on light backgrounds."""
 
 
-class Task(NamedTuple):
+class TaskCell(NamedTuple):
     """A task on a host, in the colour of its service."""
 
     name: str
@@ -43,13 +43,13 @@ class Task(NamedTuple):
         return text if self.state == "running" else text.append(f"({self.state})", "yellow")
 
 
-class Host(NamedTuple):
+class HostColumn(NamedTuple):
     """A column. `note`: what is special about the host."""
 
     name: str
     note: str
     style: str
-    tasks: list[Task]
+    tasks: list[TaskCell]
 
 
 def apply(state: State, change: State) -> None:
@@ -119,22 +119,22 @@ def present(state: State) -> list[dict[str, Any]]:
     return [task for task in state["tasks"].values() if task["state"] not in ENDED and task["desired"] not in STOPPING]
 
 
-def columns(state: State) -> list[Host]:
+def columns(state: State) -> list[HostColumn]:
     """All hosts by name, and before them the tasks that have no host yet."""
-    on: dict[str, list[Task]] = {}
+    on: dict[str, list[TaskCell]] = {}
     names = {id: service["name"] for id, service in state["services"].items()}
     by_name = sorted(present(state), key=lambda task: (natural(names.get(task["service"], "")), task["slot"]))
     for task in by_name:
         name = names.get(task["service"], task["service"])
-        shown = Task(f"{name}.{task['slot']}" if task["slot"] else name, colour(task["service"]), task["state"])
+        shown = TaskCell(f"{name}.{task['slot']}" if task["slot"] else name, colour(task["service"]), task["state"])
         on.setdefault(task["node"], []).append(shown)
-    found = [Host("no host yet", "", "yellow", on[""])] if "" in on else []
+    found = [HostColumn("no host yet", "", "yellow", on[""])] if "" in on else []
     for node in sorted(state["nodes"].values(), key=lambda node: natural(node["name"])):
         notes = ("leader" if node["role"] == "leader" else "", node["state"], node["availability"])
         note = ", ".join(note for note in notes if note not in ("", "ready", "active"))
         well = node["state"] == "ready" and node["availability"] == "active"
         style = "green" if well else "red" if node["state"] == "down" else "yellow"
-        found.append(Host(node["name"], note, style, on.get(node["id"], [])))
+        found.append(HostColumn(node["name"], note, style, on.get(node["id"], [])))
     return found
 
 
@@ -162,7 +162,7 @@ def hosts(state: State, width: int, height: int) -> list[Text]:
     return [*lines, Text(f"  … and {hidden} more hosts", "dim")]
 
 
-def with_names(host: Host, width: int) -> Iterator[Text]:
+def with_names(host: HostColumn, width: int) -> Iterator[Text]:
     """The host, and below it the names of its tasks."""
     yield title(host)
     line = Text()
@@ -175,7 +175,7 @@ def with_names(host: Host, width: int) -> Iterator[Text]:
         yield line
 
 
-def with_squares(host: Host, width: int) -> Iterator[Text]:
+def with_squares(host: HostColumn, width: int) -> Iterator[Text]:
     """The host, and below it a square for each task; an empty one does not run yet."""
     yield title(host)
     for start in range(0, len(host.tasks), width):
@@ -183,22 +183,22 @@ def with_squares(host: Host, width: int) -> Iterator[Text]:
         yield Text.assemble(*(("■" if task.state == "running" else "□", task.style) for task in some))
 
 
-def with_number(host: Host, width: int) -> Iterator[Text]:
+def with_number(host: HostColumn, width: int) -> Iterator[Text]:
     """The host, and how many tasks it has, or what is wrong with it."""
     note = str(len(host.tasks)) if host.style == "green" else host.note
     yield title(host._replace(note=note))
 
 
-def title(host: Host) -> Text:
+def title(host: HostColumn) -> Text:
     return Text.assemble(("● ", host.style), (host.name, "bold"), (f" {host.note}", "dim"))
 
 
-Cell = Callable[[Host, int], Iterator[Text]]
+Cell = Callable[[HostColumn, int], Iterator[Text]]
 FORMS: tuple[tuple[int, Cell], ...] = ((20, with_names), (16, with_squares), (16, with_number))
 """From much to little: the narrowest column, and what it shows."""
 
 
-def grid(found: Sequence[Host], cell: Cell, least: int, width: int, height: int) -> list[Text]:
+def grid(found: Sequence[HostColumn], cell: Cell, least: int, width: int, height: int) -> list[Text]:
     """Cells side by side, in as many rows as they need, but not more than `height` lines."""
     across = max(1, min(len(found), width // least))
     each = width // across

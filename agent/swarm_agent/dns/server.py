@@ -1,6 +1,6 @@
-"""Sockets on one address: UDP read in batches, TCP with limits. A `Desk` for each asker makes the answers.
+"""Sockets on one address: UDP read in batches, TCP with limits. A `Responder` for each asker makes the answers.
 
-IP_FREEBIND lets the sockets outlive their bridge, and work on when it comes back. A desk keeps its answers by the
+IP_FREEBIND lets the sockets outlive their bridge, and work on when it comes back. A responder keeps its answers by the
 question's bytes, so the usual question costs one look-up and one send.
 """
 
@@ -30,7 +30,7 @@ IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
 LARGEST_QUESTION = 4096
 DRAIN = 64  # datagrams per wake-up
 RECEIVE_BUFFER = 1 << 20
-MOST_ANSWERS = 4096  # kept per desk
+MOST_ANSWERS = 4096  # kept per responder
 MOST_ASKERS = 4096  # remembered per listener
 MOST_FORWARDED = 512  # questions of one listener that wait for resolvers outside
 MOST_STREAMS = 128
@@ -46,7 +46,7 @@ class Outside(NamedTuple):
     forwarder: Forwarder
 
 
-class Desk:
+class Responder:
     """Answers askers who see the same zones. `view` None: they see nothing and are refused.
 
     Without a `forwarder`, names that are not the cluster's are refused too.
@@ -80,12 +80,12 @@ class Desk:
 
 
 class Listener:
-    """Port `port` of one address of this host. `desk_for(source address)` finds who answers; see `forget`."""
+    """Port `port` of one address of this host. `responder_for(source address)` finds who answers; see `forget`."""
 
-    def __init__(self, address: str, port: int, desk_for: Callable[[str], Desk], rng: random.Random) -> None:
+    def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder], rng: random.Random) -> None:
         self.address = address
         self.port = port
-        self._desk = lru_cache(MOST_ASKERS)(desk_for)
+        self._responder = lru_cache(MOST_ASKERS)(responder_for)
         self._rng = rng
         self._packets: socket.socket | None = None
         self._server: asyncio.Server | None = None
@@ -119,7 +119,7 @@ class Listener:
 
     def forget(self) -> None:
         """The zones changed: who sees what is asked anew."""
-        self._desk.cache_clear()
+        self._responder.cache_clear()
 
     # --- UDP ---------------------------------------------------------------------------------------------------------
 
@@ -134,7 +134,7 @@ class Listener:
                 return
             except OSError:
                 continue  # a delayed ICMP error of an earlier answer
-            answer = self._desk(peer[0]).answer(data, UDP)
+            answer = self._responder(peer[0]).answer(data, UDP)
             if isinstance(answer, Answer):
                 self._send(answer.packet(data[:2], self._rng), peer)
             elif answer is not None:
@@ -185,7 +185,7 @@ class Listener:
             if length > LARGEST_QUESTION:
                 return None
             data = await reader.readexactly(length)
-        answer = self._desk(source).answer(data, TCP)
+        answer = self._responder(source).answer(data, TCP)
         if isinstance(answer, Outside):
             return await self._outside_answer(answer, data, TCP)
         return answer.packet(data[:2], self._rng) if answer is not None else None

@@ -25,7 +25,7 @@ from swarm_agent.model.rows import EndpointRow
 from .answers import ZoneView
 from .forward import PORT, Forwarder, OpenSocket
 from .resolvconf import host_resolvers
-from .server import Desk, Listener
+from .server import Listener, Responder
 from .zones import Directory, Zone, build
 
 log = logging.getLogger("swarm.dns")
@@ -37,7 +37,7 @@ RETRY = 2.0  # seconds between attempts at an address that is taken
 
 
 @dataclass(frozen=True, slots=True)
-class Others:
+class CustomResolvers:
     """DNS servers of one asker, and how to open sockets to them."""
 
     servers: tuple[str, ...]
@@ -58,7 +58,7 @@ class DnsService:
         forward_port: int = PORT,
         resolv_conf: Path = Path("/etc/resolv.conf"),
         rng: random.Random | None = None,
-        others: Callable[[str], Others | None] = lambda address: None,
+        others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
         self._rng = rng or random.SystemRandom()
         self._shuffle = random.Random(self._rng.getrandbits(64))  # cheap; nothing rests on it
@@ -72,8 +72,8 @@ class DnsService:
         self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # of askers with `others`, while in use
         self._directory = Directory()
         self._own: dict[str, str] = {}  # network id → this host's address there
-        self._desks: dict[tuple[Zone, ...], Desk] = {}
-        self._refusing = Desk(None)
+        self._responders: dict[tuple[Zone, ...], Responder] = {}
+        self._refusing = Responder(None)
         self._listeners: dict[tuple[str, str], Listener] = {}  # (network id, address); loopback has no network
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -91,8 +91,10 @@ class DnsService:
         balances VIPs of IPv6; always the same."""
         self._directory = build(networks, endpoints, self._directory, vips6=vips6)
         zones = self._directory.zones
-        self._desks = {
-            seen: desk for seen, desk in self._desks.items() if all(zones.get(zone.network_id) is zone for zone in seen)
+        self._responders = {
+            seen: responder
+            for seen, responder in self._responders.items()
+            if all(zones.get(zone.network_id) is zone for zone in seen)
         }
         own = {network_id: ip_of(address) for network_id, address in own.items() if network_id in zones}
         for listener in self._listeners.values():
@@ -133,7 +135,7 @@ class DnsService:
         for key in sorted(wanted - self._listeners.keys()):
             network_id, address = key
             port = self._port if network_id else self._loopback_port
-            self._listeners[key] = Listener(address, port, partial(self._desk, network_id), self._shuffle)
+            self._listeners[key] = Listener(address, port, partial(self._responder, network_id), self._shuffle)
             try:
                 await self._listeners[key].start()
                 self._complaints.pop(key, None)
@@ -143,22 +145,22 @@ class DnsService:
                     log.error("cannot serve DNS on %s; retrying", error)
                 self._complaints[key] = str(error)
 
-    def _desk(self, network_id: str, source: str) -> Desk:
+    def _responder(self, network_id: str, source: str) -> Responder:
         """Who answers `source` on a network's listener, or on loopback's (network_id "")."""
         if not network_id:  # every network, by names with their network; the host asks others on its own
-            return Desk(ZoneView(tuple(self._directory.zones.values()), qualified=True))
+            return Responder(ZoneView(tuple(self._directory.zones.values()), qualified=True))
         zone = self._directory.zones.get(network_id)
         if zone is None or not zone.contains(ipaddress.ip_address(source).packed):
             return self._refusing
         seen = self._directory.visible(network_id, source)
         others = self._others(source)
         if others is not None:
-            return Desk(ZoneView(seen), self._own_forwarder(others))
-        if seen not in self._desks:
-            self._desks[seen] = Desk(ZoneView(seen), self._forwarder)
-        return self._desks[seen]
+            return Responder(ZoneView(seen), self._own_forwarder(others))
+        if seen not in self._responders:
+            self._responders[seen] = Responder(ZoneView(seen), self._forwarder)
+        return self._responders[seen]
 
-    def _own_forwarder(self, others: Others) -> Forwarder:
+    def _own_forwarder(self, others: CustomResolvers) -> Forwarder:
         """Keeps no answers, because the engine's names change with each container."""
         servers = list(others.servers)
         forwarder = Forwarder(

@@ -17,7 +17,7 @@ from aiohttp import web
 from . import certificate
 from .rules import Role, User
 from .server import Gateway
-from .sign_in import ClusterTokens, OnePerson
+from .sign_in import ClusterTokens, LocalSignIn
 from .upstream import Upstream
 
 Say = Callable[[str], None]
@@ -35,7 +35,7 @@ async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> 
     def invite(token: str) -> None:
         say(f"http://127.0.0.1:{actual}/?token={token}")
 
-    sign_in = OnePerson(User(name, Role.VIEW if view else Role.OPERATE), invite)
+    sign_in = LocalSignIn(User(name, Role.VIEW if view else Role.OPERATE), invite)
     say("Open this address. It works once; then the next one is printed. Ctrl-C ends the page.")
     invite(sign_in.invitation)
     upstream = Upstream(socket)

@@ -23,7 +23,7 @@ from aiohttp import web
 
 from . import files, terminal
 from .rules import LOOPBACK, Role, User, host_name, is_allowed, is_same_origin
-from .sign_in import ClusterTokens, OnePerson
+from .sign_in import ClusterTokens, LocalSignIn
 from .upstream import Upstream, send
 
 log = logging.getLogger(__name__)
@@ -63,7 +63,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 class Gateway:
     """Serves the page. `local`: only this host can reach it, so only loopback names are right, and it needs no TLS."""
 
-    def __init__(self, upstream: Upstream, sign_in: OnePerson | ClusterTokens, *, local: bool) -> None:
+    def __init__(self, upstream: Upstream, sign_in: LocalSignIn | ClusterTokens, *, local: bool) -> None:
         self._upstream = upstream
         self._sign_in = sign_in
         self._local = local

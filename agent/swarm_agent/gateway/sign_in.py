@@ -25,7 +25,7 @@ FRESH = 5.0
 """Seconds for which the cluster's list of tokens is used. A revoked token works for that long."""
 
 
-class OnePerson:
+class LocalSignIn:
     """For the person who started the program. `invite(token)` is called with each token that works next, once."""
 
     trouble = ""

@@ -9,7 +9,7 @@ the number of hosts per change. If acknowledgements were spread to all, it would
 from __future__ import annotations
 
 from . import messages as m
-from .context import Kernel
+from .context import GossipContext
 from .tables import RowLog
 from .timers import Timer
 from .types import AckChanged, Address, RowVersion
@@ -18,7 +18,7 @@ MAX_ASKED = 64  # members asked per turn
 
 
 class Acks:
-    def __init__(self, kernel: Kernel, own: RowLog) -> None:
+    def __init__(self, kernel: GossipContext, own: RowLog) -> None:
         self.kernel = kernel
         self._own = own
         self._acked: dict[str, int] = {}  # member: sequence of ours it has applied, for our present epoch

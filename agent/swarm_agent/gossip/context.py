@@ -20,7 +20,7 @@ from .timers import ROUNDING, Timer, Timers
 from .types import Address, Effect, OpenExchange, SendPacket, StreamKind
 
 
-class Kernel:
+class GossipContext:
     """Shared state of one node. `me`: this node, as others know it. Its `epoch` names this process in row versions."""
 
     def __init__(

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from . import messages as m
 from .config import GossipConfig
-from .context import Kernel
+from .context import GossipContext
 from .members import Peer
 from .membership import MembershipRules
 from .rows import Rows
@@ -52,7 +52,7 @@ class GossipCore:
     ) -> None:
         me = Peer(id, host, port, incarnation, incarnation, meta, now)
         self._admit = admit
-        self.kernel = Kernel(me, config or GossipConfig(), rng, ring, label, session, now)
+        self.kernel = GossipContext(me, config or GossipConfig(), rng, ring, label, session, now)
         self.rows = Rows(self.kernel)
         self.sync = AntiEntropy(self.kernel, self.rows)
         self.membership = MembershipRules(self.kernel, self.rows, self.sync)

@@ -20,7 +20,7 @@ other implementations had:
 from __future__ import annotations
 
 from . import messages as m
-from .context import Kernel
+from .context import GossipContext
 from .members import Peer
 from .probe import Prober
 from .rows import Rows
@@ -35,7 +35,7 @@ TELL_GAP = 0.1  # seconds between corrections of one peer
 class MembershipRules:
     """Applies facts to kernel.members and spreads them."""
 
-    def __init__(self, kernel: Kernel, rows: Rows, sync: AntiEntropy) -> None:
+    def __init__(self, kernel: GossipContext, rows: Rows, sync: AntiEntropy) -> None:
         self.kernel = kernel
         self.prober = Prober(kernel, self.suspect)
         self._rows = rows

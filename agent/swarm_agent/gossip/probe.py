@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from . import messages as m
-from .context import Kernel
+from .context import GossipContext
 from .members import Peer
 from .timers import Timer
 from .types import Address, State, StreamKind
@@ -37,7 +37,7 @@ class Round:
 class Prober:
     """`suspect(id, incarnation, by)` is called for a member that did not answer."""
 
-    def __init__(self, kernel: Kernel, suspect: Callable[[str, int, str], None]) -> None:
+    def __init__(self, kernel: GossipContext, suspect: Callable[[str, int, str], None]) -> None:
         self.kernel = kernel
         self._suspect = suspect
         self._rounds: dict[int, Round] = {}

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from . import messages as m
 from .acks import Acks
 from .broadcast import Rank
-from .context import Kernel
+from .context import GossipContext
 from .members import Peer
 from .tables import BASELINE, RowLog
 from .types import Address, Row, RowsChanged, RowTooLarge, RowVersion, StreamKind
@@ -32,7 +32,7 @@ class _Repair:
 
 
 class Rows:
-    def __init__(self, kernel: Kernel) -> None:
+    def __init__(self, kernel: GossipContext) -> None:
         self.kernel = kernel
         self.own = RowLog(kernel.me.id, kernel.me.epoch)
         self.acks = Acks(kernel, self.own)

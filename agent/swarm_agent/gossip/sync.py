@@ -20,14 +20,14 @@ import math
 from collections.abc import Iterable
 
 from . import messages as m
-from .context import Kernel
+from .context import GossipContext
 from .members import Peer
 from .rows import Rows
 from .types import Address, OpenExchange, State, StreamKind
 
 
 class AntiEntropy:
-    def __init__(self, kernel: Kernel, rows: Rows) -> None:
+    def __init__(self, kernel: GossipContext, rows: Rows) -> None:
         self.kernel = kernel
         self.rows = rows
         self._differs: dict[str, tuple[int, float]] = {}  # peer: (our digest, since when it differs)

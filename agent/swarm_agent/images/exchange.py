@@ -41,15 +41,15 @@ PIECE = 1024 * 1024
 MAX_LINE = 16 * 1024 * 1024  # bytes; the contents of an image are sent as one answer
 
 
-class Refused(Exception):
+class SourceError(Exception):
     """The other host does not give this. The text says why."""
 
 
-class Slow(Refused):
+class SlowSource(SourceError):
     """The other host gives it, but slowly."""
 
 
-class Supplier:
+class LayerClient:
     """A connection to a host that has an image."""
 
     def __init__(self, address: tuple[str, int], context: ssl.SSLContext, ticket: ImageTicket) -> None:
@@ -70,12 +70,12 @@ class Supplier:
         self._socket.close()
 
     def contents(self) -> bytes:
-        """The encoded contents of the image. Raises OSError, Refused."""
+        """The encoded contents of the image. Raises OSError, SourceError."""
         return b"".join(map(bytes, self._ask(LayerRequest(self._ticket))))
 
     def layer(self, digest: str, offset: int, size: int) -> Iterator[memoryview]:
         """The bytes of a layer of this size from `offset` on. Each piece is valid until the next one. Raises OSError,
-        Refused."""
+        SourceError."""
         yield from self._ask(LayerRequest(self._ticket, digest, offset), size - offset)
 
     def _ask(self, request: LayerRequest, expected: int | None = None) -> Iterator[memoryview]:
@@ -87,9 +87,9 @@ class Supplier:
             line = (line + byte).lstrip()  # empty lines: it is still preparing the image
         answer = msgspec.json.decode(line, type=LayerAnswer)
         if answer.error:
-            raise Refused(answer.error)
+            raise SourceError(answer.error)
         if answer.size != expected if expected is not None else answer.size > MAX_LINE:
-            raise Refused(f"it sends {answer.size} bytes, which is wrong")
+            raise SourceError(f"it sends {answer.size} bytes, which is wrong")
         left, buffer = answer.size, memoryview(bytearray(min(PIECE, answer.size)))
         since, got = time.monotonic(), 0
         while left:
@@ -99,7 +99,7 @@ class Supplier:
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise Slow(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
+                    raise SlowSource(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
                 since, got = now, 0
 
     def _receive(self, buffer: memoryview) -> int:
@@ -114,8 +114,8 @@ class Supplier:
         return count
 
 
-class Shop(Protocol):
-    """What a server gives. Both methods raise Refused."""
+class LayerProvider(Protocol):
+    """What a server gives. Both methods raise SourceError."""
 
     def prepare(self, image: str) -> Iterator[None]:
         """Yields from time to time until the image can be given."""
@@ -124,7 +124,9 @@ class Shop(Protocol):
         """Send what is asked for: its size and its pieces."""
 
 
-def serve(plain: socket.socket, context: ssl.SSLContext, key: str, shop: Shop, proven: Callable[[], None]) -> None:
+def serve(
+    plain: socket.socket, context: ssl.SSLContext, key: str, provider: LayerProvider, proven: Callable[[], None]
+) -> None:
     """Answer the requests on a connection whose greeting was read. `key`: public key of the leader's signatures.
     `proven()` is called when the other side has shown a valid ticket."""
     plain.settimeout(SILENCE)
@@ -144,19 +146,19 @@ def serve(plain: socket.socket, context: ssl.SSLContext, key: str, shop: Shop, p
             try:
                 check_ticket(request.ticket, node_id, key, time.time())
                 proven()
-                for _ in shop.prepare(request.ticket.image):
+                for _ in provider.prepare(request.ticket.image):
                     secure.sendall(b"\n")
-                shop.give(request, send)
-            except Refused as refusal:
+                provider.give(request, send)
+            except SourceError as refusal:
                 secure.sendall(msgspec.json.encode(LayerAnswer(error=str(refusal))) + b"\n")
 
 
 def check_ticket(ticket: ImageTicket, node_id: str, key: str, now: float) -> None:
-    """Raise Refused unless the leader lets this node have the image now."""
+    """Raise SourceError unless the leader lets this node have the image now."""
     if not key or ticket.node_id != node_id or not is_ticket(key, ticket):
-        raise Refused(f"the leader did not let node {node_id} have this image")
+        raise SourceError(f"the leader did not let node {node_id} have this image")
     if ticket.expires < now:
-        raise Refused("the permission for this image has expired; check the clocks of the hosts")
+        raise SourceError("the permission for this image has expired; check the clocks of the hosts")
 
 
 def _next(requests: IO[bytes]) -> LayerRequest | None:

@@ -18,11 +18,11 @@ import msgspec
 from swarm_agent.engine import EngineRefusal
 
 from .archive import pack
+from .cache import LayerCache
 from .contents import Contents, check
 from .engine_archive import EngineArchive
-from .exchange import Refused, Supplier
+from .exchange import LayerClient, SourceError
 from .layer_files import LayerFile
-from .stock import Stock
 
 ROOM = 3
 """Times an image's size that its host needs on the disk: the transfer, the engine's own copy of it, the layers."""
@@ -38,11 +38,11 @@ class ImageUnavailable(EngineRefusal):
 class Receiver:
     """One image on its way. `tag`: its name in the engine."""
 
-    def __init__(self, image: str, tag: str, engine: EngineArchive, stock: Stock) -> None:
+    def __init__(self, image: str, tag: str, engine: EngineArchive, cache: LayerCache) -> None:
         self._image = image
         self._tag = tag
         self._engine = engine
-        self._stock = stock
+        self._cache = cache
         self._present = 0  # layers that the engine has
         self._may_omit = True
         self._restart()
@@ -51,7 +51,7 @@ class Receiver:
         self._files: list[LayerFile] | None = None
         self._digests: dict[str, Any] = {}
         self._loaded: Future[None] = Future()
-        self._parcel = self._stock.expect(self._image)
+        self._entry = self._cache.expect(self._image)
 
     @property
     def size(self) -> int:
@@ -62,17 +62,17 @@ class Receiver:
     def received(self) -> int:
         return sum(file.received for file in self._files or ())
 
-    def take(self, supplier: Supplier, progress: Callable[[], None]) -> None:
-        """Get all that is missing from this source. Raises OSError, Refused, ImageUnavailable, EngineError."""
-        with closing(supplier):
+    def take(self, client: LayerClient, progress: Callable[[], None]) -> None:
+        """Get all that is missing from this source. Raises OSError, SourceError, ImageUnavailable, EngineError."""
+        with closing(client):
             if self._files is None:
-                self._files = self._begin(supplier.contents())
+                self._files = self._begin(client.contents())
             for file in self._files:
-                self._fill(file, supplier, progress)
+                self._fill(file, client, progress)
 
     def load(self) -> None:
-        """Wait until the engine has loaded the image. Raises EngineError, OSError, and Refused when it must come again
-        with all its layers."""
+        """Wait until the engine has loaded the image. Raises EngineError, OSError, and SourceError when it must come
+        again with all its layers."""
         try:
             self._loaded.result()
         except EngineRefusal as error:
@@ -80,25 +80,25 @@ class Receiver:
                 raise
             self._may_omit = False
             self._restart()
-            raise Refused(f"the engine needs all layers: {error}") from error
+            raise SourceError(f"the engine needs all layers: {error}") from error
 
     def give_up(self) -> None:
         """End the load, and forget what arrived."""
-        self._stock.drop(self._image)
+        self._cache.drop(self._image)
 
     def _begin(self, data: bytes) -> list[LayerFile]:
         try:
             contents = msgspec.json.decode(data, type=Contents)
             check(self._image, contents)
         except ValueError as error:  # msgspec's errors, too
-            raise Refused(f"it sent something else: {error}") from error
+            raise SourceError(f"it sent something else: {error}") from error
         self._present = self._engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._present :]))
-        needed, free = sum(layer.size for layer in wanted) * ROOM, self._stock.free()
+        needed, free = sum(layer.size for layer in wanted) * ROOM, self._cache.free()
         if needed > free:
             raise ImageUnavailable(f"no space left on device: it needs {show(needed)}, and {show(free)} are free")
-        files = [LayerFile(self._parcel.folder, layer) for layer in wanted]
-        self._parcel.fill(contents, files)
+        files = [LayerFile(self._entry.folder, layer) for layer in wanted]
+        self._entry.fill(contents, files)
         by_digest = {file.layer.digest: file for file in files}
         parts = pack(contents, self._tag, wanted)
         archive = [part if isinstance(part, bytes) else by_digest[part.digest] for part in parts]
@@ -112,18 +112,18 @@ class Receiver:
         except Exception as error:
             loaded.set_exception(error)
 
-    def _fill(self, file: LayerFile, supplier: Supplier, progress: Callable[[], None]) -> None:
+    def _fill(self, file: LayerFile, client: LayerClient, progress: Callable[[], None]) -> None:
         layer = file.layer
         if file.received == layer.size:
             return
         digest = self._digests.setdefault(layer.digest, hashlib.sha256())
-        for piece in supplier.layer(layer.digest, file.received, layer.size):
+        for piece in client.layer(layer.digest, file.received, layer.size):
             if self._loaded.done():
                 self.load()  # the engine refused the archive: no need to get the rest
             digest.update(piece)
             if file.received + len(piece) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
                 self._restart()  # an earlier source may be to blame, so nothing of it is used
-                raise Refused(f"layer {layer.digest} is not what its name says")
+                raise SourceError(f"layer {layer.digest} is not what its name says")
             file.append(piece)
             progress()
 

@@ -29,10 +29,10 @@ from swarm_agent.pki.files import NodeCertificate
 
 from . import exchange
 from .arrivals import Arrival, Arrivals
+from .cache import LayerCache
 from .engine_archive import EngineArchive
 from .lookup import OwnImages, find, name_for
 from .receiving import ImageUnavailable, Receiver, show
-from .stock import Stock
 
 T = TypeVar("T")
 
@@ -75,7 +75,7 @@ class ImageSharing(OwnImages):
     ) -> None:
         super().__init__(engine)
         self._archive = EngineArchive(Path(engine.socket))
-        self._stock = Stock(folder / "layers", self._archive)
+        self._cache = LayerCache(folder / "layers", self._archive)
         self._arrivals = Arrivals(folder / "arrived.json", engine)
         self._post = post
         self._certificate = certificate
@@ -87,7 +87,7 @@ class ImageSharing(OwnImages):
 
     async def start(self) -> None:
         """Remove what an earlier process left, and go on removing what is unused. Raises OSError."""
-        await asyncio.to_thread(self._stock.open)
+        await asyncio.to_thread(self._cache.open)
         self._work.add(asyncio.create_task(self._tidy(), name="image-tidying"))
 
     async def stop(self, *, leave: bool = False) -> None:
@@ -100,7 +100,7 @@ class ImageSharing(OwnImages):
         while True:
             for _ in range(LOOKS):
                 await asyncio.sleep(TIDY)
-                self._stock.tidy()
+                self._cache.tidy()
             await self._remove_unused(self._keep)
 
     async def _remove_unused(self, keep: float) -> None:
@@ -151,13 +151,13 @@ class ImageSharing(OwnImages):
             while offer.ticket is not None and vain < VAIN:
                 if receiver is None:
                     tag = await self._tag(offer.ticket.image, reference)
-                    receiver = Receiver(offer.ticket.image, tag, self._archive, self._stock)
+                    receiver = Receiver(offer.ticket.image, tag, self._archive, self._cache)
                 before = receiver.received
                 for source in offer.sources:
                     names[source.node_id] = source.hostname
                     try:
                         await _in_thread(partial(self._take, receiver, source, offer.ticket, report))
-                    except (OSError, exchange.Refused) as failure:
+                    except (OSError, exchange.SourceError) as failure:
                         log.info("image %s from %s: %s", reference, source.hostname, failure)
                         failures[source.node_id] = str(failure) or type(failure).__name__
                     else:
@@ -186,7 +186,7 @@ class ImageSharing(OwnImages):
                 report(f"{show(receiver.received)} of {show(receiver.size)} from {source.hostname}")
 
         context = tls.client_context(self._certificate())
-        receiver.take(exchange.Supplier((source.address, self._port), context, ticket), progress)
+        receiver.take(exchange.LayerClient((source.address, self._port), context, ticket), progress)
         report(f"unpacking {show(receiver.size)}")
         receiver.load()
 
@@ -234,7 +234,7 @@ class ImageSharing(OwnImages):
 
         def work() -> None:
             try:
-                exchange.serve(connection, context, self._key(), self._stock, tell)
+                exchange.serve(connection, context, self._key(), self._cache, tell)
             except OSError as error:
                 log.debug("a host that was getting an image went away: %s", error)
 

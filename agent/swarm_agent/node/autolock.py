@@ -34,7 +34,7 @@ class Autolock(SingleLoop):
     """Runs on every manager. Calls `relocked()` after a change of the lock, because the TLS key should be new then
     too."""
 
-    NAME = "lock-keeper"
+    NAME = "autolock"
     KINDS = (Cluster,)
 
     def __init__(

@@ -38,7 +38,7 @@ from swarm_agent.store.view import View
 
 from .address_change import first_manager
 from .addresses import Resolved
-from .bootstrap import Beginning, sole_manager
+from .bootstrap import NewCluster, sole_manager
 from .manager_role import ManagerRole
 from .server.signing import sign
 from .state import SavedState, StateFolder
@@ -122,7 +122,7 @@ def identity_for(view: View, hostname: str, fresh: str) -> str:
     return namesakes[0].id if len(namesakes) == 1 else fresh
 
 
-async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> Beginning:
+async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> NewCluster:
     """The backup's cluster with this host as its only manager. `fresh` is a new node id. Raises ClusterError when an
     external CA does not sign."""
     cluster = saved.view.all(Cluster)[0]
@@ -130,7 +130,7 @@ async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> Be
     key = await asyncio.to_thread(authority.new_key)
     identity, now = Identity(state.node_id, "manager", cluster.id), datetime.datetime.now(datetime.UTC)
     cert = await sign(cluster, authority.new_signing_request(key), identity, now, tls.root_only_context)
-    return Beginning(
+    return NewCluster(
         state,
         NodeCertificate(cluster.trust_bundle, cert, key),
         locking.parse_unlock_key(cluster.unlock_key),

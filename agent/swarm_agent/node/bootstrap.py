@@ -116,7 +116,7 @@ def check_availability(text: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Beginning:
+class NewCluster:
     """What a host needs to become the only manager of a cluster, which is new or comes from a backup."""
 
     state: SavedState
@@ -128,7 +128,7 @@ class Beginning:
 
 def begin(
     settings: ClusterSettings, where: Resolved, hostname: str, now: datetime.datetime, rng: random.Random
-) -> Beginning:
+) -> NewCluster:
     """Make ids, keys and objects of a new cluster; takes some milliseconds. Raises InvalidArgument when the request
     brings a root that cannot be used."""
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
@@ -139,7 +139,7 @@ def begin(
     key, identity = authority.new_key(), Identity(state.node_id, "manager", state.cluster_id)
     cert = root.issue(authority.new_signing_request(key), identity, now, datetime.timedelta(days=90))
     certificate = NodeCertificate(root.cert, cert, key)
-    return Beginning(state, certificate, locking.parse_unlock_key(first.cluster.unlock_key), first.create)
+    return NewCluster(state, certificate, locking.parse_unlock_key(first.cluster.unlock_key), first.create)
 
 
 def found(

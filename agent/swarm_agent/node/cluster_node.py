@@ -182,7 +182,7 @@ class ClusterNode:
     async def start(self) -> None:
         """Resume the membership in the state folder, if any. Returns before its parts have started."""
         self._watching = [
-            asyncio.create_task(self._look_for_moves(), name="whereabouts"),
+            asyncio.create_task(self._look_for_moves(), name="address-change"),
             asyncio.create_task(self.introspection.lag.watch(), name="loop-lag"),
         ]
         state = await asyncio.to_thread(self._folder.load)
@@ -341,7 +341,7 @@ class ClusterNode:
             log.info("cluster %s restored from the snapshot of %s", new.state.cluster_id, saved.head.created)
             return node_id
 
-    async def _found(self, new: bootstrap.Beginning) -> str:
+    async def _found(self, new: bootstrap.NewCluster) -> str:
         membership = self._member(new.state, new.certificate, new.lock)
         await self._enter(membership, membership.found(new, READY_TIMEOUT))
         return new.state.node_id

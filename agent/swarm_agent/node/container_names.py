@@ -19,7 +19,7 @@ from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
 from swarm_agent.dns.resolvconf import nameservers
-from swarm_agent.dns.service import ENGINE_RESOLVER, Others
+from swarm_agent.dns.service import ENGINE_RESOLVER, CustomResolvers
 from swarm_agent.model.addresses import ip_of, is_address, is_ipv4
 from swarm_agent.model.objects import Task
 from swarm_agent.model.rows import EndpointRow, PeerRow
@@ -86,14 +86,14 @@ class ContainerNames:
                 del self._inside[address]
             self._changed()
 
-    def others_of(self, address: str) -> Others | None:
+    def others_of(self, address: str) -> CustomResolvers | None:
         """The DNS servers that a container of this host wants for names outside the cluster."""
         pid = self._inside.get(address)
         if pid:
-            return Others((ENGINE_RESOLVER,), partial(socket_inside, pid))
+            return CustomResolvers((ENGINE_RESOLVER,), partial(socket_inside, pid))
         rows = (row for row in self._rows.values() if any(place.ip == address for place in row.addresses))
         servers = next((self._own_dns.get(row.task_id) for row in rows), None)
-        return Others(servers) if servers else None
+        return CustomResolvers(servers) if servers else None
 
 
 def _own_dns(task: Task) -> tuple[str, ...]:

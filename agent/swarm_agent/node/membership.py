@@ -44,7 +44,7 @@ from .state import SavedState, StateFolder
 if TYPE_CHECKING:
     from swarm_agent.store.tx import Tx
 
-    from .bootstrap import Beginning
+    from .bootstrap import NewCluster
     from .manager_role import ManagerRole
     from .server.manager_routes import ApiHandler
 
@@ -145,7 +145,7 @@ class Membership:
             await self.welcomed.wait()
         return manager
 
-    async def found(self, new: Beginning, timeout: float) -> None:
+    async def found(self, new: NewCluster, timeout: float) -> None:
         """Start as the only manager of a new or restored cluster."""
         await asyncio.to_thread(self.certificates.keys.save_certificate, new.certificate)
         if new.lay_down is not None:

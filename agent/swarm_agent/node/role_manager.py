@@ -103,7 +103,7 @@ def _described(node: Node, members: dict[int, MemberStatus], status: Status) -> 
 class RoleManager(SingleLoop):
     """The loop around `plan`."""
 
-    NAME = "role-keeper"
+    NAME = "role-manager"
     KINDS = (Node,)
 
     def __init__(self, store: Store, raft: RaftNode) -> None:

@@ -6,15 +6,15 @@ from collections.abc import Iterable
 
 from swarm_agent.model.objects import Node
 
-from .shapes import Host, Problem
+from .shapes import HostRow, Problem
 
 
-def host_of(node: Node) -> Host:
+def host_of(node: Node) -> HostRow:
     """The node as the page shows it."""
     manager, about = node.manager_status, node.description
     role = "worker" if manager is None else "leader" if manager.leader else "manager"
     state = node.status.state or "unknown"
-    return Host(
+    return HostRow(
         id=node.id,
         name=about.hostname or node.id,
         address=node.status.addr,
@@ -30,7 +30,7 @@ def host_of(node: Node) -> Host:
     )
 
 
-def trouble_of(node: Node, host: Host) -> Problem | None:
+def trouble_of(node: Node, host: HostRow) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if node.status.state not in ("down", "disconnected"):
         return None
@@ -38,7 +38,7 @@ def trouble_of(node: Node, host: Host) -> Problem | None:
     return Problem(kind="node", id=node.id, name=host.name, text=text, reason=node.status.message, severity="bad")
 
 
-def trouble_of_managers(hosts: Iterable[Host], *, has_leader: bool) -> Problem | None:
+def trouble_of_managers(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:
     """Whether the cluster can still be changed, and whether the next failure would end that."""
     managers = [host for host in hosts if host.role != "worker"]
     up = sum(host.state != "down" for host in managers)

@@ -14,8 +14,8 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Change, Reader
 
 from .hosts import host_of, trouble_of, trouble_of_managers
-from .services import Look, look_at
-from .shapes import Delta, Happening, Host, Problem, ServiceRow, State, Summary, TaskBlock
+from .services import ServiceSummary, look_at
+from .shapes import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
 from .story import told_by, told_by_node, told_by_tasks
 
 EVENTS = 200
@@ -32,8 +32,8 @@ class Picture:
 
     def __init__(self, host: str, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> None:
         self._host = host
-        self._nodes: dict[str, Host] = {}
-        self._services: dict[str, Look] = {}
+        self._nodes: dict[str, HostRow] = {}
+        self._services: dict[str, ServiceSummary] = {}
         self._troubles: dict[str, Problem] = {}  # of nodes
         self._has_leader = has_leader
         past = [told for event in history for told in told_by(event)] + told_by_tasks(view, view.all(Task))
@@ -51,9 +51,9 @@ class Picture:
             yield
         self._summary = self._sum_up()
 
-    def state(self, now: int) -> State:
+    def state(self, now: int) -> Overview:
         """All of it."""
-        return State(
+        return Overview(
             now=times.rfc3339(now),
             host=self._host,
             summary=self._summary,
@@ -63,7 +63,7 @@ class Picture:
             events=list(reversed(self._events)),
         )
 
-    def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> Delta | None:
+    def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
         """Follow the store; None when the page stays as it is."""
         self._has_leader = has_leader
         node_ids = dict.fromkeys(change.id for change in changes if change.kind is Node)
@@ -79,7 +79,7 @@ class Picture:
         self._summary = summary
         if not (changed or nodes or services or tasks or events):
             return None
-        return Delta(
+        return OverviewChange(
             now=times.rfc3339(now),
             summary=summary if changed else None,
             nodes=nodes,
@@ -90,9 +90,9 @@ class Picture:
 
     def _look(
         self, view: Reader, node_ids: Iterable[str], service_ids: Iterable[str], now: int
-    ) -> tuple[dict[str, Host | None], dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
+    ) -> tuple[dict[str, HostRow | None], dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
         """Look at these objects; what is now different."""
-        nodes: dict[str, Host | None] = {}
+        nodes: dict[str, HostRow | None] = {}
         for id_ in node_ids:
             node = view.get(Node, id_)
             host = host_of(node) if node is not None else None
@@ -114,9 +114,9 @@ class Picture:
             _put(self._services, id_, look)
         return nodes, services, tasks
 
-    def _tell(self, view: Reader, changes: Sequence[Change], now: int) -> list[Happening]:
+    def _tell(self, view: Reader, changes: Sequence[Change], now: int) -> list[EventRow]:
         """The new events, newest first."""
-        told: list[Happening] = []
+        told: list[EventRow] = []
         for change in changes:
             event = event_of(change, now) if change.kind is not Task else None
             told += told_by(event) if event is not None else []
@@ -140,7 +140,9 @@ class Picture:
 
 
 def _put(
-    table: dict[str, object] | dict[str, Host] | dict[str, Problem] | dict[str, Look], id_: str, new: object
+    table: dict[str, object] | dict[str, HostRow] | dict[str, Problem] | dict[str, ServiceSummary],
+    id_: str,
+    new: object,
 ) -> bool:
     """Set an entry, or remove it when there is nothing; True when that changed something."""
     if table.get(id_) == new:

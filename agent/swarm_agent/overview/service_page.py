@@ -15,7 +15,7 @@ from swarm_agent.store.view import Reader
 
 from .compose import compose, network_name
 from .services import block, ports_of
-from .shapes import Progress, ServicePage, Slot, TaskStory
+from .shapes import ServicePage, Slot, TaskStory, UpdateProgress
 
 HISTORY = 10
 """Tasks shown of a slot at most."""
@@ -44,7 +44,7 @@ def _slot(facts: ClusterFacts, history: list[Task], *, per_node: bool) -> Slot:
     return Slot(slot=newest[0].slot, node=newest[0].node_id if per_node else "", tasks=tasks)
 
 
-def _progress(facts: ClusterFacts, service: Service, slots: Iterable[list[Task]], now: int) -> Progress | None:
+def _progress(facts: ClusterFacts, service: Service, slots: Iterable[list[Task]], now: int) -> UpdateProgress | None:
     status = service.update_status
     if status is None or not status.state:
         return None
@@ -53,7 +53,7 @@ def _progress(facts: ClusterFacts, service: Service, slots: Iterable[list[Task]]
     new = [[task for task in tasks if not is_dirty(service, task, facts.nodes.get(task.node_id))] for tasks in live]
     coming = min((task for tasks in new for task in tasks if not is_running(task)), key=age_order, default=None)
     waits = state_of(facts, coming, now) if coming is not None and status.state in ACTIVE else ""
-    return Progress(
+    return UpdateProgress(
         state=status.state,
         message=status.message,
         done=sum(any(map(is_running, tasks)) for tasks in new),

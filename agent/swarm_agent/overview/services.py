@@ -27,7 +27,7 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class ServiceSummary:
     """What the page shows of a service. `busy`: tasks come up or are being replaced, and nothing is wrong. `again`:
     when to look again even if nothing changes (nanoseconds since the epoch); 0: never."""
 
@@ -38,7 +38,7 @@ class Look:
     again: int = 0
 
 
-def look_at(view: Reader, service: Service, now: int) -> Look:
+def look_at(view: Reader, service: Service, now: int) -> ServiceSummary:
     """`now`: nanoseconds since the epoch."""
     tasks = view.find(Task, service_id=service.id)
     live = [task for task in tasks if is_live(task)]
@@ -66,12 +66,12 @@ def look_at(view: Reader, service: Service, now: int) -> Look:
     text, reason = _trouble(view, service, live, failed, wanted - running, shaky=steady > now)
     if not text:
         active = status is not None and status.state in ACTIVE
-        return Look(row, shown, busy=active or (running < wanted and not mode.is_job))
+        return ServiceSummary(row, shown, busy=active or (running < wanted and not mode.is_job))
     severity = "bad" if running == 0 and wanted and not mode.is_job else "warning"
     problem = Problem(
         kind="service", id=service.id, name=service.spec.name, text=text, reason=reason, severity=severity
     )
-    return Look(row, shown, problem, again=steady if steady > now else 0)
+    return ServiceSummary(row, shown, problem, again=steady if steady > now else 0)
 
 
 def block(task: Task) -> TaskBlock:

@@ -31,7 +31,7 @@ class Summary(Shape, frozen=True):
     problems: list[Problem] = []
 
 
-class Host(Shape, frozen=True):
+class HostRow(Shape, frozen=True):
     """A node. `role`: leader, manager or worker. `since`: when it joined, or was last changed if it is not ready."""
 
     id: str
@@ -93,7 +93,7 @@ class TaskBlock(Shape, frozen=True):
     container: str
 
 
-class Happening(Shape, frozen=True):
+class EventRow(Shape, frozen=True):
     """An event as a sentence. `service` and `node`: ids, or empty."""
 
     id: str
@@ -104,33 +104,33 @@ class Happening(Shape, frozen=True):
     node: str = ""
 
 
-class State(Shape, frozen=True):
+class Overview(Shape, frozen=True):
     """Everything that the first screen shows. `host`: the manager that answers."""
 
     now: str
     host: str
     summary: Summary
-    nodes: dict[str, Host]
+    nodes: dict[str, HostRow]
     services: dict[str, ServiceRow]
     tasks: dict[str, TaskBlock]
-    events: list[Happening]
+    events: list[EventRow]
 
 
-class Delta(Shape, frozen=True, omit_defaults=True):
+class OverviewChange(Shape, frozen=True, omit_defaults=True):
     """What changed since the last state or delta. None as a value: the object is gone. `events`: only new ones."""
 
     now: str
     summary: Summary | None = None
-    nodes: dict[str, Host | None] = {}
+    nodes: dict[str, HostRow | None] = {}
     services: dict[str, ServiceRow | None] = {}
     tasks: dict[str, TaskBlock | None] = {}
-    events: list[Happening] = []
+    events: list[EventRow] = []
 
 
 # --- one node --------------------------------------------------------------------------------------------------------
 
 
-class Heard(Shape, frozen=True):
+class MemberRow(Shape, frozen=True):
     """Another member as the node sees it. `heard`: seconds since it spoke."""
 
     node: str
@@ -138,12 +138,12 @@ class Heard(Shape, frozen=True):
     heard: float
 
 
-class HostPage(Host, frozen=True):
+class HostPage(HostRow, frozen=True):
     """`hears` is empty and `samples` None when the node's agent does not answer. `samples`: see worker/samples.py."""
 
     certificate_expires: str
     labels: dict[str, str]
-    hears: list[Heard]
+    hears: list[MemberRow]
     samples: msgspec.Raw | None
 
 
@@ -164,7 +164,7 @@ class Slot(Shape, frozen=True):
     tasks: list[TaskStory]
 
 
-class Progress(Shape, frozen=True):
+class UpdateProgress(Shape, frozen=True):
     """How far an update is. `waits_for`: what the next step needs, or empty."""
 
     state: str
@@ -181,7 +181,7 @@ class ServicePage(Shape, frozen=True):
     id: str
     name: str
     slots: list[Slot]
-    update: Progress | None
+    update: UpdateProgress | None
     can_roll_back: bool
     reach: list[str]
     compose: str

@@ -16,7 +16,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
 
 from .services import host_name
-from .shapes import Happening
+from .shapes import EventRow
 
 _UPDATES = {
     "completed": "The update of {} is complete",
@@ -34,14 +34,14 @@ _MOVES = {
 _TOLD = (*_MOVES, Cause.RESTART)
 
 
-def told_by(event: Event) -> list[Happening]:
+def told_by(event: Event) -> list[EventRow]:
     """The sentences of one of the cluster's events (manager/events.py)."""
     actor, kind = event["Actor"], event["Type"]
     moment = times.rfc3339(event["timeNano"])
     service = actor["ID"] if kind == "service" else ""
     node = actor["ID"] if kind == "node" else ""
     return [
-        Happening(id=f"{moment}.{actor['ID']}.{what}", time=moment, text=text, kind=what, service=service, node=node)
+        EventRow(id=f"{moment}.{actor['ID']}.{what}", time=moment, text=text, kind=what, service=service, node=node)
         for what, text in _sentences(kind, event["Action"], actor["Attributes"])
     ]
 
@@ -86,16 +86,16 @@ def _of_node(name: str, action: str, about: dict[str, str]) -> Iterator[tuple[st
         yield "node", f"{name} is back"
 
 
-def told_by_node(node: Node) -> list[Happening]:
+def told_by_node(node: Node) -> list[EventRow]:
     """When the node's certificate was renewed last."""
     if not node.renewed_at:
         return []
     text = f"The certificate of {node.description.hostname or node.id} was renewed"
     id_ = f"{node.renewed_at}.{node.id}.certificate"
-    return [Happening(id=id_, time=node.renewed_at, text=text, kind="certificate", node=node.id)]
+    return [EventRow(id=id_, time=node.renewed_at, text=text, kind="certificate", node=node.id)]
 
 
-def told_by_tasks(view: Reader, tasks: Iterable[Task]) -> list[Happening]:
+def told_by_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
     """Why tasks were made that replace others: one sentence for each service, host and minute, oldest first."""
     groups: dict[tuple[str, str, str, str], list[tuple[Task, Task]]] = {}
     before: dict[str, dict[str, Task]] = {}  # by service
@@ -121,7 +121,7 @@ def _predecessors(view: Reader, service_id: str) -> dict[str, Task]:
     return found
 
 
-def _of_group(view: Reader, service_id: str, cause: str, node_id: str, group: list[tuple[Task, Task]]) -> Happening:
+def _of_group(view: Reader, service_id: str, cause: str, node_id: str, group: list[tuple[Task, Task]]) -> EventRow:
     first, before = group[0]
     host, count = host_name(view, node_id), len(group)
     what = f"{count} tasks of {first.service_name}" if count > 1 else f"A task of {first.service_name}"
@@ -132,7 +132,7 @@ def _of_group(view: Reader, service_id: str, cause: str, node_id: str, group: li
             "failure",
             f"{what} failed on {host} and {'are' if count > 1 else 'is'} replaced: {before.status.err}",
         )
-    return Happening(
+    return EventRow(
         id=f"{first.created_at}.{first.id}",
         time=first.created_at,
         text=text,

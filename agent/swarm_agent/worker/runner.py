@@ -85,7 +85,7 @@ class Endpoints(Protocol):
 
 
 @dataclass(slots=True)
-class Host:
+class RunnerContext:
     """What all runners of a host share."""
 
     engine: Engine
@@ -119,7 +119,7 @@ class Host:
 class Runner:
     """One task on this host. `status` is what was last observed and reported."""
 
-    def __init__(self, host: Host, task: Task, status: TaskStatus) -> None:
+    def __init__(self, host: RunnerContext, task: Task, status: TaskStatus) -> None:
         self.host = host
         self.task = task
         self.status = status

@@ -32,7 +32,7 @@ from .engine import Container, Engine, Event, ListedContainer
 from .files import FileStore
 from .observe import ENGINE_WENT, STOPPED, Life, describe
 from .pull import Puller
-from .runner import Endpoints, Host, Runner, TaskNetworks
+from .runner import Endpoints, Runner, RunnerContext, TaskNetworks
 
 log = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ class Worker:
         self._report = report
         self._path = state_dir / STATE_FILE
         self._file = statefile.StateFile(self._path)
-        self._host = Host(
+        self._host = RunnerContext(
             engine=engine,
             networks=networks,
             endpoints=endpoints,

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from swarm_agent.dns.answers import ZoneView
 from swarm_agent.dns.messages import Answer, MalformedMessage, aged, lifetimes, make_answer, read_question
-from swarm_agent.dns.server import Desk
+from swarm_agent.dns.server import Responder
 from swarm_agent.dns.zones import Directory, build
 from swarm_agent.model.rows import PortRow
 from tests.unit.dns.tables import NETWORKS, row
@@ -30,7 +30,7 @@ def ask(name: str, qtype: str = "A", *, transport: int = 0, edns: int | None = N
     if edns is not None:
         question.add_ar(EDNS0(udp_len=edns))
     data = bytes(question.pack())
-    answer = Desk(VIEW, forwarder=object()).answer(data, transport)
+    answer = Responder(VIEW, forwarder=object()).answer(data, transport)
     if not isinstance(answer, Answer):
         return None
     packet = answer.packet(data[:2], random.Random(seed))
@@ -116,7 +116,7 @@ def test_other_classes_operations_and_versions_are_turned_down():
     version += b"\0\0\x29\x04\xd0\0\x01\0\0\0\0"
     rcodes = []
     for data in (chaos, notify, version):
-        packet = Desk(VIEW).answer(bytes(data), 0).packet(bytes(data[:2]), random.Random(0))
+        packet = Responder(VIEW).answer(bytes(data), 0).packet(bytes(data[:2]), random.Random(0))
         rcodes.append(packet[3] & 15)
     assert rcodes == [RCODE.REFUSED, RCODE.NOTIMP, 0]  # the third's is in its EDNS part
     assert packet[-6] == 1  # the upper bits of BADVERS, 16
@@ -125,7 +125,7 @@ def test_other_classes_operations_and_versions_are_turned_down():
 def test_an_answer_is_never_answered():
     data = bytearray(DNSRecord.question("web").pack())
     data[2] |= 0x80
-    assert Desk(VIEW).answer(bytes(data), 0) is None
+    assert Responder(VIEW).answer(bytes(data), 0) is None
     with pytest.raises(MalformedMessage):
         read_question(b"short")
 
@@ -134,7 +134,7 @@ def test_an_answer_is_never_answered():
 def test_any_bytes_get_an_answer_or_silence(data, plausible):
     if plausible and len(data) >= 6:
         data = data[:2] + b"\x01\0\0\x01\0\0\0\0\0\0" + data[2:]
-    answer = Desk(VIEW).answer(data, 0)
+    answer = Responder(VIEW).answer(data, 0)
     if answer is not None:
         packet = answer.packet(data[:2], random.Random(0))
         assert len(packet) <= 1232 and packet[2] & 0x80

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
-from swarm_agent.dns.service import DnsService, Others
+from swarm_agent.dns.service import CustomResolvers, DnsService
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
@@ -83,7 +83,7 @@ async def test_who_asks_decides_what_is_seen(dns, outside):
 async def test_a_container_that_was_connected_later_knows_the_clusters_names_and_the_engines(dns, outside, others):
     engine = Resolver(saying("172.18.0.5"))
     await engine.start("127.0.0.11", outside.port)
-    others["127.71.1.30"] = Others(("127.0.0.11",))
+    others["127.71.1.30"] = CustomResolvers(("127.0.0.11",))
     server = ("127.71.1.2", outside.port)
     for address in ("172.18.0.5", "172.18.0.6"):  # the engine's names may change at any time
         engine.reply = saying(address)

@@ -17,7 +17,7 @@ from aiohttp.test_utils import TestServer
 from swarm_agent.api.ui import Screen
 from swarm_agent.gateway.rules import Role, User, is_allowed, is_same_origin
 from swarm_agent.gateway.server import Gateway
-from swarm_agent.gateway.sign_in import ClusterTokens, OnePerson
+from swarm_agent.gateway.sign_in import ClusterTokens, LocalSignIn
 from swarm_agent.gateway.upstream import Upstream
 from swarm_agent.model import times
 from swarm_agent.model.objects import Service
@@ -62,7 +62,7 @@ def test_requests_of_other_sites_are_recognised() -> None:
 class Browser:
     """A client with cookies, and the gateway that it uses."""
 
-    def __init__(self, server: TestServer, sign_in: OnePerson) -> None:
+    def __init__(self, server: TestServer, sign_in: LocalSignIn) -> None:
         self.sign_in = sign_in
         self.url = f"http://127.0.0.1:{server.port}"
         self.http = aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True))
@@ -84,7 +84,7 @@ class Browser:
 
 @pytest.fixture
 async def browser(swarm: Door) -> AsyncIterator[Browser]:
-    sign_in = OnePerson(User("anna", Role.VIEW))
+    sign_in = LocalSignIn(User("anna", Role.VIEW))
     upstream = Upstream(swarm.path)
     gateway = Gateway(upstream, sign_in, local=True)
     async with TestServer(gateway.app) as server:

@@ -263,7 +263,7 @@ def test_any_history_gives_no_address_twice_and_a_new_leader_sees_the_same(seed:
     world.now += 2 * LINGER
     world.plan()
     for network_id in ("ing", "net-a", "net-b"):
-        pool = world.core._holdings.pool(network_id)
+        pool = world.core._reservations.pool(network_id)
         assert pool is not None
         held = {number for number in range(pool.first, pool.last + 1) if pool.is_held(number)}
         expected = {

@@ -107,7 +107,7 @@ def test_removing_a_service_frees_its_ports_at_once_but_its_vip_only_after_its_t
     (vip,) = world.vips(web)
     world.drop(world.get(web))
     assert PortTable(world.core._services.values()).choose("tcp", ()) == 30000
-    pool = world.core._holdings.pool("ing")
+    pool = world.core._reservations.pool("ing")
     assert pool is not None
     assert pool.is_held(int(ipaddress.IPv4Interface(vip).ip))
     world.end(running)

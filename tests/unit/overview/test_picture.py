@@ -15,7 +15,7 @@ from swarm_agent.model.objects import Node, NodeStatus, Service, Task, TaskStatu
 from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.overview.picture import Picture
-from swarm_agent.overview.shapes import Delta
+from swarm_agent.overview.shapes import OverviewChange
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
@@ -63,7 +63,7 @@ class World:
 
         await self.store.update(write)
 
-    def look(self, *, has_leader: bool = True) -> Delta | None:
+    def look(self, *, has_leader: bool = True) -> OverviewChange | None:
         """What pages are sent now."""
         changes, self.changes[:] = list(self.changes), []
         return self.picture.update(self.store.view(), changes, now=time.time_ns(), has_leader=has_leader)

@@ -55,7 +55,7 @@ class AllocatorCore:
 
     def __init__(self) -> None:
         self._cluster = Cluster()
-        self._holdings = Reservations()
+        self._reservations = Reservations()
         self._networks: dict[str, Network] = {}
         self._services: dict[str, Service] = {}
         self._nodes: dict[str, Node] = {}
@@ -96,10 +96,10 @@ class AllocatorCore:
             old, self._cluster = self._cluster, obj
             if (old.default_addr_pool, old.subnet_size) != (obj.default_addr_pool, obj.subnet_size):
                 pools = obj.default_addr_pool or DEFAULT_POOL
-                self._holdings.subnets.cut_from(pools, obj.subnet_size or DEFAULT_SUBNET_SIZE)
+                self._reservations.subnets.cut_from(pools, obj.subnet_size or DEFAULT_SUBNET_SIZE)
                 self._freed = True
         else:
-            self._freed |= self._holdings.put(obj)
+            self._freed |= self._reservations.put(obj)
             self._know(obj)
 
     def _know(self, obj: Any) -> None:
@@ -143,7 +143,7 @@ class AllocatorCore:
     def _drop(self, kind: type[Any], id_: str) -> None:
         if kind is Cluster:
             return
-        self._freed |= self._holdings.drop(kind, id_)
+        self._freed |= self._reservations.drop(kind, id_)
         self._dirty[kind].pop(id_, None)
         self._waiting[kind].pop(id_, None)
         self._shortages.pop(id_, None)
@@ -180,7 +180,7 @@ class AllocatorCore:
     def plan(self, limit: int, now: int) -> list[Any]:
         """New versions of about `limit` objects. Networks come alone: tasks hold copies of them, which are to be
         those stored."""
-        self._freed |= self._holdings.settle()
+        self._freed |= self._reservations.settle()
         if self._freed:
             self._freed = False
             self._scarce.clear()
@@ -224,7 +224,7 @@ class AllocatorCore:
 
     def _decide(self, obj: Any, decisions: list[Any]) -> None:
         if obj is not None:
-            self._holdings.expect(obj)
+            self._reservations.expect(obj)
             self._know(obj)
             self._dirty[type(obj)].pop(obj.id, None)
             decisions.append(obj)
@@ -233,7 +233,7 @@ class AllocatorCore:
 
     def _plan_network(self, network: Network) -> Network | None:
         try:
-            found = allocated(network, self._holdings.subnets, self._holdings.vnis)
+            found = allocated(network, self._reservations.subnets, self._reservations.vnis)
         except Shortage as shortage:
             self._waiting[Network][network.id] = None
             self._shortages[network.id] = str(shortage)
@@ -271,7 +271,7 @@ class AllocatorCore:
         return self._find(network.id)
 
     def _address(self, network: Network, what: str) -> tuple[AddressPool, int]:
-        pool = self._holdings.pool(network.id)
+        pool = self._reservations.pool(network.id)
         number = pool.peek() if pool is not None else None
         if pool is None or number is None:
             self._scarce.add(network.id)
@@ -281,7 +281,7 @@ class AllocatorCore:
     def _task_address(self, network: Network, task: Task) -> tuple[AddressPool, int]:
         if not task.wanted_address:
             return self._address(network, f"an address for task {task.id}")
-        pool, number = self._holdings.pool(network.id), to_int(task.wanted_address)
+        pool, number = self._reservations.pool(network.id), to_int(task.wanted_address)
         if pool is None or not pool.can_give(number):
             held = pool is not None and pool.is_held(number)
             why = "it is in use" if held else "the network has no such address to give"
@@ -379,7 +379,7 @@ class AllocatorCore:
 
     def _plan_node(self, node: Node, now: int) -> Node | None:
         used = {each.id for each in self._networks.values() if each.spec.ingress} | set(self._needed.of(node.id))
-        wanted = {network_id for network_id in used if self._holdings.pool(network_id) is not None}
+        wanted = {network_id for network_id in used if self._reservations.pool(network_id) is not None}
         unused = self._unused.pop(node.id, {})
         attachments = {}
         for network_id, address in node.attachments.items():

@@ -67,7 +67,7 @@ class Dispatcher:
         self._sessions: dict[str, Session] = {}
         self._nodes = Liveness()
         self._reports = Reports(store)
-        self._changes = reported.Pace()
+        self._changes = reported.RateLimit()
         self._removed: set[str] = set()
         self._watch = RepeatedCall("dispatcher-liveness", self._watch_nodes, every=self._nodes.interval, retry=RETRY)
         self._orphans = RepeatedCall("dispatcher-orphans", self._orphan, every=ORPHAN_CHECK, retry=RETRY)

@@ -33,7 +33,7 @@ BURST, PAUSE = 5, 2.0
 """A node may change its description so often at once, and then every so many seconds."""
 
 
-class Pace:
+class RateLimit:
     """Keeps nodes from filling the log with changes of themselves. Times are seconds of any clock."""
 
     def __init__(self) -> None:

@@ -34,7 +34,7 @@ from .names import (
     sealed_port,
     vxlan_name,
 )
-from .plan_cache import PlanCache, ServicePart, Surroundings, Ways, all_published, all_virtual
+from .plan_cache import PlanCache, PlanContext, ServicePart, Ways, all_published, all_virtual
 from .rules import JUMPS, surrounding_chains
 from .state import Bridge, EngineNetwork, KernelPlan, KernelState, Rule, Vxlan
 from .tables import HostFacts, NetworkTables, duals_of, mtu_of, vni_of
@@ -58,7 +58,7 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     ingress_id = next((item.id for item in tables.networks if item.spec.ingress), "")
     encrypted = {item.id for item in tables.networks if item.is_overlay and is_encrypted(item)}
     duals = {network_id: dual for network_id, dual in duals_of(tables.networks).items() if network_id in networks}
-    around = Surroundings(facts.node_id, ingress_id, hosts, frozenset(networks), duals)
+    around = PlanContext(facts.node_id, ingress_id, hosts, frozenset(networks), duals)
     parts = (cache or PlanCache()).parts(tables.endpoints, around, endpoint_fault)
     for part in parts:
         problems += part.problems
@@ -167,7 +167,7 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
     )
 
 
-def _ways(parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: Surroundings) -> Ways:
+def _ways(parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext) -> Ways:
     """The ways to other hosts' gateways (`places`) and tasks."""
     ways = Ways()
     for owner, peer in places:

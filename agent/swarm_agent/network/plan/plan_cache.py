@@ -31,7 +31,7 @@ OwnedRow = tuple[str, EndpointRow]
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class PlanContext:
     """All that a service's part depends on besides its rows."""
 
     node_id: str
@@ -49,7 +49,7 @@ class Ways:
     neighbours: dict[tuple[str, str], str] = field(default_factory=dict)
     routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)
 
-    def remote(self, around: Surroundings, network_id: str, ip: str, mac: str, underlay: str) -> None:
+    def remote(self, around: PlanContext, network_id: str, ip: str, mac: str, underlay: str) -> None:
         """The address is on that host."""
         link = vxlan_name(network_id)
         self.fdb[link, mac] = underlay
@@ -80,13 +80,13 @@ class PlanCache:
     """The parts of the last plan. Not for two plans at a time."""
 
     def __init__(self) -> None:
-        self._around: Surroundings | None = None
+        self._around: PlanContext | None = None
         self._rows: dict[str, list[OwnedRow]] = {}
         self._parts: dict[str, ServicePart] = {}
         self._faults: dict[str, dict[EndpointRow, str]] = {}  # of each service's rows
 
     def parts(
-        self, endpoints: Iterable[OwnedRow], around: Surroundings, fault: Callable[[EndpointRow], str]
+        self, endpoints: Iterable[OwnedRow], around: PlanContext, fault: Callable[[EndpointRow], str]
     ) -> list[ServicePart]:
         """The parts of all services, ordered by the services' ids. `fault`: what is wrong with a row, or ""."""
         rows: dict[str, list[OwnedRow]] = defaultdict(list)
@@ -104,7 +104,7 @@ class PlanCache:
         return list(parts.values())
 
 
-def _part(owned: Sequence[OwnedRow], around: Surroundings, faults: Mapping[EndpointRow, str]) -> ServicePart:
+def _part(owned: Sequence[OwnedRow], around: PlanContext, faults: Mapping[EndpointRow, str]) -> ServicePart:
     usable, problems = [], []
     for owner, row in sorted(owned, key=lambda item: (item[1].active, item[1].task_id, item[0])):
         if owner not in around.hosts:
@@ -129,7 +129,7 @@ def _part(owned: Sequence[OwnedRow], around: Surroundings, faults: Mapping[Endpo
     )
 
 
-def _add_remote(ways: Ways, around: Surroundings, underlay: str, row: EndpointRow) -> None:
+def _add_remote(ways: Ways, around: PlanContext, underlay: str, row: EndpointRow) -> None:
     for address in row.addresses:
         if address.network_id in around.networks:
             ways.remote(around, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)

@@ -1,6 +1,6 @@
 """POST /v1/image on the leader: a member asks where it can get an image.
 
-A node gets a ticket only for images that its tasks need, or that a manager has ordered for it (`ImageDesk.order`).
+A node gets a ticket only for images that its tasks need, or that a manager has ordered for it (`ImageRoutes.order`).
 
 The image is found by asking engines. An id proves itself, so any node may have that image. What a tag or a registry's
 digest means is for managers to say, or for two nodes that agree. So no single worker can bring an image to others.
@@ -41,7 +41,7 @@ REMEMBERED = 10.0  # seconds for which the answer is used that no engine has an 
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
 
 
-class ImageDesk:
+class ImageRoutes:
     """The leader's knowledge of images."""
 
     def __init__(self, manager: ManagerRole, streams: StreamBroker) -> None:

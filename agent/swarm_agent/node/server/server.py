@@ -45,7 +45,7 @@ from swarm_agent.store.tx import Tx
 
 from .attachment_routes import AttachmentRoutes
 from .engine_streams import StreamBroker
-from .image_routes import ImageDesk
+from .image_routes import ImageRoutes
 from .manager_routes import API, MAX_API_REQUEST, ManagerRoutes
 from .peers import SOCKETS, answer, body_of, leading, member_of, peer_certificate, websocket
 from .signing import sign
@@ -90,7 +90,7 @@ class ManagementServer:
         self._app.router.add_post("/v1/renew", self._renew)
         self._app.router.add_get("/v1/session", self._session)
         self._app.router.add_get("/v1/stream/{id}", self.streams.accept)
-        self.images = ImageDesk(manager, self.streams)
+        self.images = ImageRoutes(manager, self.streams)
         self.images.add_to(self._app.router)
         AttachmentRoutes(manager).add_to(self._app.router)
         ManagerRoutes(manager, self.streams).add_to(self._app.router)

@@ -22,7 +22,7 @@ from .archive import file_name
 from .contents import Contents
 from .engine_archive import EngineArchive
 from .engine_store import StoredLayer
-from .exchange import Refused
+from .exchange import SourceError
 from .layer_files import LayerFile
 
 KEPT = 120.0
@@ -32,7 +32,7 @@ UPLOADS = 4
 """Layers that this host sends at the same time. Others try another source, or again."""
 
 
-class Parcel:
+class CachedImage:
     """An image, or the part of it that this host lacked, as files. `ready`: there are contents, or an `error`."""
 
     def __init__(self, folder: Path) -> None:
@@ -58,13 +58,13 @@ class Parcel:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-class Stock:
+class LayerCache:
     """See the module."""
 
     def __init__(self, folder: Path, engine: EngineArchive) -> None:
         self._folder = folder
         self._engine = engine
-        self._parcels: dict[str, Parcel] = {}  # by image
+        self._entries: dict[str, CachedImage] = {}  # by image
         self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._saving = threading.Lock()  # one image at a time, so that others can use the disk
@@ -80,77 +80,77 @@ class Stock:
         """Bytes that the disk has left."""
         return shutil.disk_usage(self._folder).free
 
-    def _new(self, image: str) -> Parcel:
-        parcel = self._parcels[image] = Parcel(self._folder / f"{file_name(image)}-{next(self._numbers)}")
-        return parcel
+    def _new(self, image: str) -> CachedImage:
+        entry = self._entries[image] = CachedImage(self._folder / f"{file_name(image)}-{next(self._numbers)}")
+        return entry
 
-    def expect(self, image: str) -> Parcel:
-        """The image is on its way. Those who ask for it wait until its parcel is filled or dropped."""
+    def expect(self, image: str) -> CachedImage:
+        """The image is on its way. Those who ask for it wait until its entry is filled or dropped."""
         self.drop(image)
         return self._new(image)
 
     def drop(self, image: str) -> None:
         """Forget the image and remove its files."""
-        parcel = self._parcels.pop(image, None)
-        if parcel is not None:
-            parcel.close("it could not get the image itself")
+        entry = self._entries.pop(image, None)
+        if entry is not None:
+            entry.close("it could not get the image itself")
 
     def tidy(self) -> None:
         """Remove what nobody has asked for lately."""
         oldest = time.monotonic() - KEPT
-        for image, parcel in list(self._parcels.items()):
-            if parcel.ready.is_set() and parcel.used < oldest:
+        for image, entry in list(self._entries.items()):
+            if entry.ready.is_set() and entry.used < oldest:
                 self.drop(image)
 
     def prepare(self, image: str) -> Iterator[None]:
-        """Yields each second until the image can be given. Raises Refused."""
+        """Yields each second until the image can be given. Raises SourceError."""
         with self._lock:
-            parcel = self._parcels.get(image)
-            if parcel is None:
-                parcel = self._new(image)
-                threading.Thread(target=self._save, args=(image, parcel), daemon=True).start()
-        while not parcel.ready.wait(1):
+            entry = self._entries.get(image)
+            if entry is None:
+                entry = self._new(image)
+                threading.Thread(target=self._save, args=(image, entry), daemon=True).start()
+        while not entry.ready.wait(1):
             yield
-        if parcel.error:
-            raise Refused(parcel.error)
+        if entry.error:
+            raise SourceError(entry.error)
 
-    def _save(self, image: str, parcel: Parcel) -> None:
+    def _save(self, image: str, entry: CachedImage) -> None:
         try:
             with self._saving:
-                contents, files = self._engine.layers(image, parcel.folder)
-            parcel.fill(contents, files)
+                contents, files = self._engine.layers(image, entry.folder)
+            entry.fill(contents, files)
         except (EngineRefusal, OSError) as error:
-            parcel.close(f"its engine does not save the image: {error}")
-            if self._parcels.get(image) is parcel:
-                del self._parcels[image]
+            entry.close(f"its engine does not save the image: {error}")
+            if self._entries.get(image) is entry:
+                del self._entries[image]
 
     def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
-        """Send what is asked for: its size and its pieces. Call `prepare` first. Raises Refused."""
-        parcel = self._parcels.get(request.ticket.image)
-        if parcel is None or not parcel.ready.is_set():
-            raise Refused("it does not have the image any more")
-        parcel.used = time.monotonic()
+        """Send what is asked for: its size and its pieces. Call `prepare` first. Raises SourceError."""
+        entry = self._entries.get(request.ticket.image)
+        if entry is None or not entry.ready.is_set():
+            raise SourceError("it does not have the image any more")
+        entry.used = time.monotonic()
         if not request.digest:
-            data = msgspec.json.encode(parcel.contents)
+            data = msgspec.json.encode(entry.contents)
             send(len(data), (data,))
             return
-        file = parcel.files.get(request.digest)
+        file = entry.files.get(request.digest)
         if file is None:
-            if all(one.received == one.layer.size for one in parcel.files.values()):
+            if all(one.received == one.layer.size for one in entry.files.values()):
                 self.drop(request.ticket.image)  # at the next request the engine saves all layers
-            raise Refused(f"it has no copy of layer {request.digest} yet")
+            raise SourceError(f"it has no copy of layer {request.digest} yet")
         if not 0 <= request.offset <= file.layer.size:
-            raise Refused(f"layer {request.digest} has {file.layer.size} bytes")
+            raise SourceError(f"layer {request.digest} has {file.layer.size} bytes")
         if not self._uploads.acquire(blocking=False):
-            raise Refused("it is busy with other hosts")
+            raise SourceError("it is busy with other hosts")
         try:
-            send(file.layer.size - request.offset, _noted(parcel, file.read(request.offset)))
+            send(file.layer.size - request.offset, _noted(entry, file.read(request.offset)))
         finally:
             self._uploads.release()
 
 
-def _noted(parcel: Parcel, pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """The pieces; the parcel stays in use as long as they are sent."""
+def _noted(entry: CachedImage, pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """The pieces; the entry stays in use as long as they are sent."""
     for piece in pieces:
-        parcel.used = time.monotonic()
+        entry.used = time.monotonic()
         yield piece

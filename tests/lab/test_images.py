@@ -6,11 +6,12 @@ import json
 import os
 import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, cluster, running, tasks, with_agents
+from tests.lab.clusterkit import BRIEFLY, cluster, running, task_containers, tasks, with_agents
 from tests.lab.labkit import Host, Lab, eventually
 from tests.unit.collection.conftest import run_module
 
@@ -149,3 +150,37 @@ def test_sharing_can_be_turned_off(first: Host) -> None:
     first.docker("service", "rm", "off")
     labels = json.loads(first.exec("curl -s --unix-socket /run/swarm-agent/docker.sock http://x/swarm").out)
     assert "swarm.images" not in (labels["Spec"].get("Labels") or {})
+
+
+@pytest.fixture
+def containerd_store(first: Host, lab: Lab) -> Iterator[None]:
+    """host1 and host2 use the containerd image store, which is the default of engine 29. host3 keeps its store."""
+    if int(first.engine("version --format {{.Server.Version}}").out.partition(".")[0]) < 28:
+        pytest.skip("this engine has no complete containerd image store")
+    before = {host: host.exec("cat /etc/docker/daemon.json").json for host in (first, lab.host("host2"))}
+
+    def configure(options: dict[str, object]) -> None:
+        for host, old in before.items():
+            eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.task").out)
+            restart = "cat > /etc/docker/daemon.json && systemctl reset-failed docker && systemctl restart docker"
+            host.exec(restart, stdin=json.dumps(old | options), timeout=120)
+
+    configure({"features": {"containerd-snapshotter": True}})
+    yield
+    first.docker("service rm stores", check=False)
+    configure({})
+
+
+def test_builds_reach_hosts_with_either_image_store(first: Host, lab: Lab, containerd_store: None) -> None:
+    assert "io.containerd.snapshotter" in first.engine("info").out
+    lab.images("alpine", on=["host1"])
+    for content, command in (
+        ("one", f"service create {BRIEFLY} --name stores --mode global stores:1"),
+        ("two", "service update --update-parallelism 0 --image stores:1 stores"),
+    ):
+        build(first, "stores:1", content)
+        first.docker(command, timeout=120)
+        for host in lab:
+            [container] = task_containers(host, "stores")
+            assert host.engine("exec", container, "sh", "-c", "echo $BUILD").out == content
+    assert {task["error"] for task in tasks(first, "stores")} == {""}

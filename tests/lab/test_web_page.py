@@ -154,6 +154,30 @@ def test_who_may_only_look_sees_no_buttons(host1: Host, chrome: Browser) -> None
         page.close()
 
 
+def test_a_token_signs_in_until_it_expires(host1: Host, chrome: Browser) -> None:
+    host1.exec("systemd-run --unit=sign-in --collect swarmctl ui --listen :8444")
+    page = chrome.new_page(ignore_https_errors=True)  # the page signs its own certificate
+
+    def sign_in(token: str) -> None:
+        page.get_by_label("Token").fill(token)
+        page.get_by_role("button", name="Sign in").click()
+
+    try:
+        eventually(lambda: ":8444" in host1.exec("ss -ltn").out)
+        page.goto(f"https://{host1.address}:8444/#/services/web")
+        sign_in("guessed")
+        expect(page.get_by_role("alert")).to_contain_text("this token is wrong")
+        token = host1.exec("swarmctl ui token create --role operate --expires 15s olga").out
+        sign_in(token)
+        expect(page.get_by_role("button", name="Scale", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="Sign in")).to_be_visible(timeout=2 * PATIENCE)
+        sign_in(token)
+        expect(page.get_by_role("alert")).to_contain_text("has expired")
+    finally:
+        page.close()
+        host1.exec("systemctl stop sign-in")
+
+
 def test_a_lost_host_and_a_new_leader_are_told_as_they_happen(page: Page, lab: Lab, host1: Host) -> None:
     show(page, "")
     lab.host("host3").kill()

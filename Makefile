@@ -9,12 +9,13 @@ SWEEPS ?= 5
 SEED   ?= 1
 ROUNDS ?= 3
 MINUTES ?= 30
+CHURN_MINUTES ?= 60
 BEFORE ?= HEAD~1
 FUZZ_SECONDS ?= 120
 UV     := 0.13.15
 FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks
+.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -129,9 +130,11 @@ test: $(VENV)/.made ## all tests that need no virtual machine, in less than an h
 	$(MAKE) test-lab
 	tests/lab/lab down
 
-bench: $(VENV)/.made ## half an hour: beside Docker Swarm on the same hosts, into docs/benchmarks/docker-swarm.md (ROUNDS=3)
-	command -v dnsmasq >/dev/null || apt-get install -y -qq --no-install-recommends dnsmasq-base
+bench: $(VENV)/.made ## an hour: beside Docker Swarm on the same hosts, into docs/benchmarks/docker-swarm.md (ROUNDS=3)
 	$(BIN)/python -m tests.bench --rounds $(ROUNDS)
+
+bench-vm: $(VENV)/.made ## an hour: web requests beside Docker Swarm, on virtual machines with IPVS (ROUNDS=3)
+	$(BIN)/python -m tests.bench.on_vms --rounds $(ROUNDS)
 
 bench-quick: $(VENV)/.made ## some minutes: this checkout beside an earlier commit, in turn on the same hosts (BEFORE=HEAD~1)
 	$(BIN)/python -m tests.bench.quick --before $(BEFORE)
@@ -155,7 +158,8 @@ bench-gossip: $(VENV)/.made ## minutes: the gossip on real sockets beside Debian
 	$(BIN)/python -m tests.bench.gossip_driver
 	$(BIN)/python -m tests.bench.gossip_sizes
 
-bench-soak: $(VENV)/.made ## half an hour: CPU hogs on every lab host, nobody may be declared down (MINUTES=30)
+bench-soak: $(VENV)/.made ## services come and go (CHURN_MINUTES=60), then CPU hogs run and no host may be declared down (MINUTES=30)
+	$(BIN)/python -m tests.bench.churn --minutes $(CHURN_MINUTES)
 	$(BIN)/python -m tests.bench.gossip_soak --minutes $(MINUTES)
 
 fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SECONDS=120)

@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from html import escape
 from pathlib import Path
 
+from .rows import IMPORTANT, sentence
+
 OURS, SWARM = "ours", "Swarm"
 ENGINES_ALONE = "engines alone"  # in the name of a case whose figure is no system's, but the limit of both
 
@@ -85,16 +87,25 @@ def table(figures: Figures, names: tuple[str, str] = ("this project", "Docker Sw
     return "\n".join(lines)
 
 
+def explained(figures: Figures) -> str:
+    """The table with one more column, which says what each row measures."""
+    cells = ["What it measures", "---", *map(sentence, figures.values)]
+    return "\n".join(f"{line} {text} |" for line, text in zip(table(figures).splitlines(), cells, strict=True))
+
+
 def picture(figures: Figures) -> str:
-    """Bars of the ratio for all that is measured in time: left of the line is faster than Swarm. Logarithmic."""
-    timed = (case for case in figures.values if unit(case) in ("s", "ms", "µs") and ENGINES_ALONE not in case)
-    rows = [(case, ratio) for case in timed if (ratio := figures.ratio(case))]
+    """Logarithmic bars of the most important rows. Rates are inverted, so left of the line is always faster."""
+    rows = [
+        (case, 1 / ratio if unit(case).endswith("/s") else ratio)
+        for case in IMPORTANT
+        if case in figures.values and (ratio := figures.ratio(case))
+    ]
     height, left, width, middle = 22 * len(rows) + 50, 380, 900, 640
     parts = [
         f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{height}" font-family="sans-serif" '
         'font-size="12">',
         f'<rect width="{width}" height="{height}" fill="white"/>',
-        f'<text x="{middle}" y="18" text-anchor="middle" font-weight="bold">time compared with Docker Swarm</text>',
+        f'<text x="{middle}" y="18" text-anchor="middle" font-weight="bold">time for the same work, Swarm = 1</text>',
     ]
     scale = (middle - left - 40) / math.log(16)
     for number, (case, ratio) in enumerate(rows):
@@ -113,7 +124,7 @@ def picture(figures: Figures) -> str:
 
 def over_the_limit(figures: Figures, created: str = "create 30, all RUNNING") -> str:
     """How far both systems are from what the engines alone can do; "" when that was not measured."""
-    alone = next((by_system for case, by_system in figures.values.items() if ENGINES_ALONE in case), None)
+    alone = figures.values.get(f"30 containers by the {ENGINES_ALONE}, running")
     if alone is None or created not in figures.values:
         return ""
     limit = statistics.median([value for values in alone.values() for value in values])
@@ -154,20 +165,20 @@ above 1).
 Machine: {machine()}. It runs all three hosts, both systems and the client.
 Load average at the start of each round: {loads}.
 
-{table(figures)}
-{over_the_limit(figures)}
-![Ratios of time](docker-swarm.svg)
+![The ten most important rows](docker-swarm.svg)
 
+{explained(figures)}
+{over_the_limit(figures)}
 How to read it:
 
-- Times run from just before the request or the failure until the API shows the result. The client asks every 20 ms.
+- Times run from just before the request or the failure until the API shows the result. The client asks every 20 ms,
+  and every 200 ms about 100 services.
 - This project's agent runs beside the engine, Swarm inside it. So the idle figures of `agent` come on top of an
   engine's; those of `dockerd` contain it.
 - Services restart without delay, update two tasks at a time with the default monitor, and use an image that stops at
   once.
-- Rates are for services without tasks, through the socket of the leader.
-- Throughput, connections and latency: one client on host2 and one server on host3, in Python. Mesh connections enter
-  at host1. "Host to host" uses neither system. Swarm's VIPs and mesh need IPVS, which lab hosts lack.
-- Names: 100 queries at a time. dnsmasq behind the engine's resolver shows what that resolver costs.
+- For names, traffic and web requests, both systems run at once on three hosts each. Short measurements take turns.
+- The client is on one host and the servers are on another. Published ports are asked at the third. "Host to host" uses
+  no cluster network. Swarm's VIPs and published ports need IPVS; `make bench-vm` compares them on virtual machines.
 - A power failure first cuts the host's link. The time to kill the host is part of both figures.
 """

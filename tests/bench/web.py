@@ -29,7 +29,9 @@ def load_image(host: Host) -> None:
 
 @functools.cache
 def _archive() -> str:
-    """The image's files. Packages are unpacked and not installed, because nginx would start to serve."""
+    """The image's files. nginx is unpacked and not installed, because its package would start a server."""
+    if not shutil.which("wrk"):
+        run(["sh", "-ec", "apt-get update -qq; apt-get install -y -qq --no-install-recommends wrk"], timeout=600)
     with tempfile.TemporaryDirectory() as folder:
         packages, root = Path(folder), Path(folder) / "root"
         run(["sh", "-ec", "apt-get download -qq nginx; dpkg-deb --extract nginx_*.deb ."], cwd=packages, timeout=300)

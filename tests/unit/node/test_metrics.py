@@ -13,7 +13,7 @@ from swarm_agent.api.metrics_port import MetricsPort
 from swarm_agent.gossip import GossipNode
 from swarm_agent.histogram import BOUNDS
 from swarm_agent.manager.counts import Counts
-from swarm_agent.model.objects import Node, NodeStatus, Service, Task, TaskStatus
+from swarm_agent.model.objects import Network, NetworkAttachment, Node, NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.model.states import TaskState
 from swarm_agent.node import engine_metrics, metrics
@@ -180,7 +180,13 @@ async def test_a_task_is_explained_by_its_state_and_its_row() -> None:
         store = memory_store()
         tasks = [
             Task(id="here", node_id="n1", status=TaskStatus(state=TaskState.RUNNING)),
-            Task(id="there", node_id="n9", status=TaskStatus(state=TaskState.FAILED, err="no such image")),
+            Task(id="alone", node_id="n9"),
+            Task(
+                id="there",
+                node_id="n9",
+                networks_attachments=[NetworkAttachment(network=Network())],
+                status=TaskStatus(state=TaskState.FAILED, err="no such image"),
+            ),
             Task(id="waits", status=TaskStatus(state=TaskState.PENDING, message="no suitable node")),
         ]
         await store.update(lambda tx: [tx.create(task) for task in tasks])
@@ -189,6 +195,7 @@ async def test_a_task_is_explained_by_its_state_and_its_row() -> None:
         assert "is visible" in " ".join(explain_task(gossip, view, "here"))
         assert explain_task(gossip, view, "there")[0] == ("Task there is failed on node n9, wanted new: no such image.")
         assert "n9 is no known member" in explain_task(gossip, view, "there")[1]
+        assert "on no cluster network" in explain_task(gossip, view, "alone")[1]
         assert "on no node yet" in explain_task(gossip, view, "waits")[0]
         assert "only tasks that run have one" in explain_task(gossip, None, "nothing")[0]
     finally:

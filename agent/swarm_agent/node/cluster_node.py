@@ -320,7 +320,7 @@ class ClusterNode:
             await fresh.stop()
             await self._take_up(old.state, certificates.keys.lock)
             _fail(error, state)
-        await asyncio.to_thread(self._folder.save, fresh.state)
+        fresh.remember()
         try:
             await manager.store.update(lambda tx: bootstrap.take_over(tx, request, state.node_id, self._rng))
         except ClusterError as error:
@@ -426,7 +426,7 @@ class ClusterNode:
         self._membership = membership
         try:
             await starting
-            await asyncio.to_thread(self._folder.save, membership.state)
+            membership.remember()
         except BaseException as error:
             log.warning("cannot become a member: %s", error)
             self._membership = None

@@ -192,6 +192,7 @@ class Membership:
         await self.role.stop()
 
     def remember(self, **changes: object) -> None:
+        """Save the state with these changes. It blocks, so that two writes of the file never overlap."""
         self.state = replace(self.state, **changes)
         self._folder.save(self.state)
 

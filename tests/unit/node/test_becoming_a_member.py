@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import datetime
+import os
 import random
 import socket
+import time
 
 import pytest
 
@@ -47,6 +49,23 @@ async def test_an_unlocked_manager_is_active_when_the_call_returns(hosts):
     await node.unlock(key)
     assert node.local_state == "active"
     assert node.manager().cluster.unlock_key == key
+
+
+async def test_a_join_on_a_slow_disk_saves_its_state_once_at_a_time(hosts, monkeypatch):
+    """The first Welcome saves the state too."""
+    manager, worker, request = await hosts.make("m"), await hosts.make("w"), init_request()
+    await manager.init(request)
+    rename, delays = os.replace, [1.0]
+
+    def slow(source, target):
+        if str(target).endswith("state.json") and delays:
+            time.sleep(delays.pop())
+        rename(source, target)
+
+    monkeypatch.setattr(os, "replace", slow)
+    token = manager.manager().cluster.join_tokens.worker
+    await worker.join(JoinRequest(remote_addrs=[request.listen_addr], join_token=token))
+    assert [peer.node_id for peer in worker._folder.load().managers] == [manager.node_id]
 
 
 @pytest.fixture

@@ -141,6 +141,7 @@ def test_a_published_port_changes_during_an_update(lab: Lab, host1: Host) -> Non
     host1.docker("service", "update", "--detach", "--publish-add", f"{WEB}:80", "next")  # the port is free again
     eventually(lambda: all(http(host, WEB) for host in lab))
     host1.docker("service rm next")
+    eventually(lambda: not any(host.engine("ps -aq --filter name=next").out for host in lab))
 
 
 def test_what_others_destroy_is_put_back_and_told(lab: Lab, host1: Host) -> None:

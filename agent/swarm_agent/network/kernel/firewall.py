@@ -35,11 +35,15 @@ class Firewall:
         self._printed: Printed = {}  # the same as iptables printed it afterwards
         self._current: Printed | None = None  # all that was printed last
         self._generation: int | None = None  # nftables' count of changes at that time
+        self._compared = False  # `observe` has seen all that others did before the last print
         self._uses_six = True
         self._needs_six = False
 
     def undisturbed(self) -> bool:
-        """Whether nobody has changed anything since we last looked or wrote; False when that cannot be told."""
+        """Whether nobody else has changed anything since the last `observe`; False when that cannot be told."""
+        return self._compared and self._is_current()
+
+    def _is_current(self) -> bool:
         return self._current is not None and self._generation is not None and self._generation == self._count()
 
     def observe(self, wanted: KernelState) -> KernelState:
@@ -48,6 +52,7 @@ class Firewall:
         if self._needs_six:
             self._use_six()
         printed = self._look()
+        self._compared = True
         chains = {
             key: self._written.get(key, DAMAGED) if self._printed.get(key) == rules else DAMAGED
             for key, rules in ours(printed).items()
@@ -98,15 +103,17 @@ class Firewall:
 
     def _remember(self, operation: Restore, after: Printed) -> None:
         for chain, rules in operation.chains:
-            self._written[operation.table, chain] = rules
-            self._printed[operation.table, chain] = list(after.get((operation.table, chain), []))
+            printed = self._printed[operation.table, chain] = list(after.get((operation.table, chain), []))
+            # Somebody may have flushed the chain between the write and the print.
+            self._written[operation.table, chain] = rules if len(printed) == len(rules) else DAMAGED
         for chain in operation.removed:
             self._printed.pop((operation.table, chain), None)
             self._written.pop((operation.table, chain), None)
 
     def _look(self) -> Printed:
         """All chains and rules as they are. Raises OSError."""
-        if self._current is None or not self.undisturbed():
+        if self._current is None or not self._is_current():
+            self._compared = False
             self._generation = self._count()
             output = _output("iptables-save")
             if output is None:

@@ -1,0 +1,48 @@
+"""Another program changes iptables while the agent writes its own rules."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
+
+START = """
+import os
+from swarm_agent.network.kernel import firewall
+from swarm_agent.network.plan.operations import Restore
+from swarm_agent.network.plan.state import KernelState
+ours = firewall.Firewall()
+def write(table):
+    assert not ours.execute([Restore(table, (("SWARM-A", ("-j ACCEPT",)),))])
+write("raw")
+ours.observe(KernelState())
+"""
+FLUSHES = {
+    "before a write": """
+os.system("iptables -t raw -F")
+write("nat")
+""",
+    "between a write and its print": """
+run = firewall._run
+def run_and_flush(*command, text=None):
+    result = run(*command, text=text)
+    if text:
+        os.system("iptables -t raw -F")
+    return result
+firewall._run = run_and_flush
+write("raw")
+""",
+}
+NOTICED = """
+assert not ours.undisturbed()
+assert ours.observe(KernelState()).chains["raw", "SWARM-A"] == firewall.DAMAGED
+"""
+
+
+@pytest.mark.parametrize("when", FLUSHES)
+def test_a_flush_is_noticed(when: str) -> None:
+    subprocess.run(["unshare", "--net", sys.executable, "-c", START + FLUSHES[when] + NOTICED], check=True)

@@ -123,10 +123,11 @@ linearizability: $(VENV)/.made ## a long sweep of accidents on three and five ma
 
 # The tests have hosts of their own, so a cluster of `make up` stays as it is.
 # The hosts come before the unit tests, many of which talk to the engine below the hosts and are skipped without it.
+# `test-oldest` mostly waits, so the three after it run beside it, one after the other.
 test: export LAB_NAME = test
 test: $(VENV)/.made ## all tests that need no virtual machine, in less than an hour on 2 cores
-	$(MAKE) -j2 sanity hosts lint test-pythons
-	$(MAKE) -j2 test-unit test-oldest
+	$(MAKE) -j2 hosts lint
+	$(MAKE) -j2 test-oldest test-unit test-pythons sanity
 	$(MAKE) test-lab
 	tests/lab/lab down
 

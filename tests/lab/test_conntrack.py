@@ -75,3 +75,28 @@ def test_the_same_holds_for_ipv6_and_leaves_ipv4_alone(namespace: str, selection
     entries = subprocess.run([*run, "cat", "/proc/net/nf_conntrack"], capture_output=True, text=True, check=True).stdout
     assert {port for port in ("5001", "5002") if f"dst=fd00:0000:0000:0000:0000:0000:0000:{port}" in entries} == left
     assert all(f"dport={port}" in entries for port in ("5001", "5002"))
+
+
+REUSE = """
+import os, socket
+from swarm_agent.network.kernel import conntrack
+from swarm_agent.network.plan.state import Answers
+os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # the kernel reuses an entry's memory on the same processor
+server = socket.create_server(("", 80))
+def connect(task):
+    os.system(f"iptables -t nat -I OUTPUT -d 127.0.0.9 -j DNAT --to {task}")
+    clients = [socket.create_connection(("127.0.0.9", 80), 5, ("", port)) for port in range(5000, 5050)]
+    return clients, [server.accept()[0] for _ in clients]
+for client, accepted in zip(*connect("127.0.0.2")):
+    accepted.close(), client.recv(1), client.close()
+with conntrack.NetfilterSocket() as link:
+    listed = list(link.dump(conntrack._GET, conntrack.selected(Answers("127.0.0.2"))))
+    kept = connect("127.0.0.3")
+    link.send([conntrack.deletion(entry) for entry in listed])
+print(len(listed), open("/proc/net/nf_conntrack").read().count("ESTABLISHED"))
+"""
+
+
+def test_a_listed_entry_does_not_take_a_new_connection_from_the_same_port_with_it(namespace: str) -> None:
+    command = ["ip", "netns", "exec", namespace, sys.executable, "-c", REUSE]
+    assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == ["50", "50"]

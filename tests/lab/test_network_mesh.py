@@ -464,6 +464,28 @@ def mac_entries(host: Host, mac: str) -> int:
     return host.run("bridge fdb").count(mac)
 
 
+def test_a_stopping_task_leaves_no_closed_connections_for_the_engine_to_delete(bed: Bed) -> None:
+    """The engine would also delete new connections to other tasks that have the same client port."""
+    host = bed.hosts[1]
+    bed.container(host, "c7", 77)  # an address to which no other test connects
+    bed.rows.append(("h2", bed.row("c7", 77)))
+    bed.update()
+    hold = f"import socket; s = socket.create_connection(('{host.address}', 8080)); print(s.recv(99)); open(0).read()"
+
+    def tracked() -> list[str]:
+        lines = host.run("cat /proc/net/nf_conntrack").splitlines()
+        return sorted(line.split()[5] for line in lines if "dport=8080 " in line and "src=10.0.0.77 " in line)
+
+    command = ["ip", "netns", "exec", bed.client, sys.executable, "-uc", hold]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
+        assert client.stdout and client.stdout.readline()
+        call(bed, bed.client, host.address, count=3)
+        assert eventually(lambda: tracked() == ["ESTABLISHED", *["TIME_WAIT"] * 3])
+        bed.rows[:] = [("h2", bed.row("c7", 77, active=False))]
+        bed.update()
+        assert tracked() == ["ESTABLISHED"]
+
+
 # --- repair and removal ----------------------------------------------------------------------------------------------
 
 ROUTES = "ip route show table 1937178624"
@@ -496,6 +518,18 @@ def test_damage_is_repaired(bed: Bed, remote: Container, damage: str) -> None:
     finally:
         for host in bed.hosts:
             host.run("iptables -D FORWARD -d 10.0.0.0/8 -j DROP", check=False)
+
+
+def test_damage_is_repaired_while_changes_come_without_pause(bed: Bed, remote: Container) -> None:
+    host = bed.hosts[0]
+    bed.update([host])
+    host.run("iptables -t raw -F")
+
+    def repaired() -> bool:
+        bed.update([host])
+        return "SWARM-RAW" in host.run("iptables -t raw -S PREROUTING")
+
+    assert eventually(repaired)
 
 
 def missing_parts(host: Host) -> list[str]:

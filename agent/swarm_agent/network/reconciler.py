@@ -40,6 +40,7 @@ from .saved_tables import TableMemory
 log = logging.getLogger("swarm.network")
 
 CHECK_PERIOD = 1.0  # seconds between cheap checks whether anything was changed by others
+BUSY_PERIODS = 5  # so many of these may pass without a check while new tables come without pause
 RETRY_FIRST = 0.1  # seconds until a failed round is tried again; doubles up to CHECK_PERIOD
 REMOVE_TIMEOUT = 20.0  # seconds that leaving waits until all is gone
 ATTACH_TIMEOUT = 20.0  # seconds that a task waits for its network
@@ -81,6 +82,7 @@ class NetworkManager:
         self._generation = 0
         self.applied_generation = 0  # the newest one (from `update`) that is wholly in the kernel
         self._wake = asyncio.Event()
+        self._checked = time.monotonic()
         self._round_done = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
 
@@ -212,14 +214,20 @@ class NetworkManager:
 
     async def _rest(self) -> None:
         """Return when there is something to do: new tables, a time that is over, something changed by others."""
+        if time.monotonic() - self._checked > BUSY_PERIODS * CHECK_PERIOD and await self._disturbed():
+            return
         due = min(self._draining.next_wake(), self._memory.due)
         while not await is_set_within(self._wake, min(CHECK_PERIOD, max(0.0, due - time.monotonic()))):
-            if due <= time.monotonic():
+            if due <= time.monotonic() or await self._disturbed():
                 return
-            # The engine need not be asked: a network of its own that somebody removes takes its bridge with it.
-            if not await asyncio.to_thread(self._kernel.undisturbed):
-                self._kernel.known = None
-                return
+
+    async def _disturbed(self) -> bool:
+        """Whether others may have changed something. Then the next round looks at everything."""
+        self._checked = time.monotonic()
+        # The engine need not be asked: a network of its own that somebody removes takes its bridge with it.
+        if not await asyncio.to_thread(self._kernel.undisturbed):
+            self._kernel.known = None
+        return self._kernel.known is None
 
     async def _round(self) -> tuple[str, ...]:
         """Plan and apply once; returns what failed."""
@@ -237,7 +245,7 @@ class NetworkManager:
         if self._bridges.networks != before:  # a network comes with its bridge
             self._kernel.known = None
         operations, kernel_failures = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
-        stale = stale_connections(self._rows, rows, duals_of(tables.networks))
+        stale = stale_connections(self._rows, rows, duals_of(tables.networks), self._facts.node_id)
         stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
         engine_failures += await self._bridges.change(removals)
         if removals:  # a bridge of ours may be left where the engine's own had been deleted by others

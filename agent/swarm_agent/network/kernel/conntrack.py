@@ -30,6 +30,8 @@ _IP_V6_SRC, _IP_V6_DST = 3, 4
 _PROTO_NUM, _PROTO_DST_PORT = 1, 3
 _FILTER_ORIG_FLAGS, _FILTER_REPLY_FLAGS = 1, 2
 _BY_IP_SRC, _BY_IP_DST, _BY_PROTO, _BY_DST_PORT = 1 << 0, 1 << 1, 1 << 3, 1 << 5
+_TCP_STATE = (4, 1, 1)  # CTA_PROTOINFO, CTA_PROTOINFO_TCP, CTA_PROTOINFO_TCP_STATE
+_TIME_WAIT, _CLOSE = 7, 8
 
 PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 
@@ -40,12 +42,8 @@ def drop(selections: list[Selection]) -> list[str]:
     six = [one for one in selections if ":" in one.ip]
     for selection in (one for one in selections if one not in six):
         try:
-            with NetfilterSocket() as link:
-                (code,) = link.send([Message(_DELETE, 0, selected(selection))])
-            if code == errno.EINVAL:
+            if _only_closed(selection) or not _drop_at_once(selection):
                 drop_each(selection)
-            elif code not in (0, errno.ENOENT):
-                raise OSError(code, os.strerror(code))
         except OSError as error:
             errors.append(f"conntrack entries of {selection}: {error}")
     if six:
@@ -56,10 +54,19 @@ def drop(selections: list[Selection]) -> list[str]:
     return errors
 
 
+def _drop_at_once(selection: Selection) -> bool:
+    """Let the kernel delete the selected IPv4 entries. Returns False if it cannot select them. Raises OSError."""
+    with NetfilterSocket() as link:
+        (code,) = link.send([Message(_DELETE, 0, selected(selection))])
+    if code not in (0, errno.ENOENT, errno.EINVAL):
+        raise OSError(code, os.strerror(code))
+    return code != errno.EINVAL
+
+
 def drop_each(selection: Selection) -> None:
     """List the selected IPv4 entries and delete them one by one. Raises OSError."""
     with NetfilterSocket() as link:
-        _delete(link, list(link.dump(_GET, selected(selection))))
+        _delete(link, [body for body in link.dump(_GET, selected(selection)) if _state_fits(selection, body)])
 
 
 def _drop_six(selections: list[Selection]) -> None:
@@ -104,17 +111,44 @@ def selected(selection: Selection) -> bytes:
 
 def matches(selection: Selection, entry: bytes) -> bool:
     """Whether an entry, as the kernel lists it, has the selected IPv6 address."""
-    parts = dict(attributes(entry, len(_HEAD)))
     direction, kind = (_TUPLE_REPLY, _IP_V6_SRC) if isinstance(selection, Answers) else (_TUPLE_ORIG, _IP_V6_DST)
-    one = dict(attributes(parts.get(direction, b""), 0))
-    if dict(attributes(one.get(_TUPLE_IP, b""), 0)).get(kind) != ipaddress.IPv6Address(selection.ip).packed:
+    if _field(entry, direction, _TUPLE_IP, kind) != ipaddress.IPv6Address(selection.ip).packed:
         return False
-    protocol = dict(attributes(one.get(_TUPLE_PROTO, b""), 0)).get(_PROTO_NUM, b"\0")[0]
-    return not selection.protocol or PROTOCOLS[selection.protocol] == protocol
+    protocol = _number(entry, direction, _TUPLE_PROTO, _PROTO_NUM)
+    return (not selection.protocol or PROTOCOLS[selection.protocol] == protocol) and _state_fits(selection, entry)
+
+
+def _only_closed(selection: Selection) -> bool:
+    return isinstance(selection, Answers) and selection.closed
+
+
+def _state_fits(selection: Selection, entry: bytes) -> bool:
+    """The part of a selection that the kernel cannot test."""
+    if not _only_closed(selection):
+        return True
+    asked = _field(entry, _TUPLE_ORIG, _TUPLE_IP, _IP_V6_DST if ":" in selection.ip else _IP_V4_DST)
+    balanced = asked != socket.inet_pton(entry[0], selection.ip)
+    return balanced and _number(entry, *_TCP_STATE) in (_TIME_WAIT, _CLOSE)
+
+
+def _field(entry: bytes, *path: int) -> bytes:
+    """A nested attribute of an entry; empty if it has none."""
+    value = entry[len(_HEAD) :]
+    for wanted in path:
+        value = next((inner for kind, inner in attributes(value, 0) if kind == wanted), b"")
+    return value
+
+
+def _number(entry: bytes, *path: int) -> int:
+    return int.from_bytes(_field(entry, *path), "big")
 
 
 def deletion(entry: bytes) -> Message:
-    """The message that deletes an entry, as the kernel lists it: its tuple with zones, and its id."""
+    """The message that deletes an entry, as the kernel lists it: its reply tuple with zones, and its id.
+
+    The client may have reused its port since the listing, for a connection to another task. That entry has the same
+    original tuple and often the same id, which is a hash of this tuple and a memory address. Only the reply differs.
+    """
     parts = dict(attributes(entry, len(_HEAD)))
-    body = entry[: len(_HEAD)] + attribute(_TUPLE_ORIG | _NESTED, parts[_TUPLE_ORIG])
+    body = entry[: len(_HEAD)] + attribute(_TUPLE_REPLY | _NESTED, parts[_TUPLE_REPLY])
     return Message(_DELETE, 0, body + b"".join(attribute(kind, parts[kind]) for kind in (_ZONE, _ID) if kind in parts))

@@ -61,18 +61,23 @@ def advance(
 
 
 def stale_connections(
-    before: Sequence[OwnedRow], after: Sequence[OwnedRow], duals: Mapping[str, DualStack] = NO_DUALS
+    before: Sequence[OwnedRow], after: Sequence[OwnedRow], duals: Mapping[str, DualStack] = NO_DUALS, node_id: str = ""
 ) -> list[Selection]:
     """Connection tracking entries to drop when the planned rows change.
 
     - An address that serves no more loses its UDP entries. One that is gone, or is another task's now, loses all.
+    - On its own host (`node_id`), it also loses its closed TCP connections. Otherwise the engine deletes them when
+      the container ends, and with them new connections to other tasks (see kernel.conntrack.deletion).
     - A UDP port or VIP that gets its first task loses the entries from the time when nobody answered.
     - The same goes for the IPv6 addresses beside them, on the networks in `duals`.
     """
     old, new = _Served(before), _Served(after)
     gone = {ip for ip, tasks in old.tasks.items() if ip not in new.tasks or new.tasks[ip] - tasks}
     selections: list[Selection] = [Answers(ip) for ip in sorted(gone)]
-    selections += [Answers(ip, "udp") for ip in sorted(old.active - new.active - gone)]
+    stopping = sorted(old.active - new.active - gone)
+    selections += [Answers(ip, "udp") for ip in stopping]
+    own = {address.ip for owner, row in after if owner == node_id for address in row.addresses}
+    selections += [Answers(ip, "tcp", closed=True) for ip in stopping if ip in own]
     selections += [SentTo("udp", port) for port in sorted(new.udp_ports - old.udp_ports)]
     selections += [SentTo("udp", ip=vip) for vip in sorted(new.vips - old.vips)]
     if not duals:

@@ -142,10 +142,14 @@ class KernelPlan:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """Entries whose answers come from this address (a task's), of one protocol or of all ("")."""
+    """Entries whose answers come from this address (a task's), of one protocol or of all ("").
+
+    `closed`: only TCP connections that this host has balanced to the address and that have ended.
+    """
 
     ip: str
     protocol: str = ""
+    closed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

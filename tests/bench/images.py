@@ -92,8 +92,8 @@ def forget(lab: Lab, first: Host) -> None:
     first.docker("service rm bench")
     for host in lab:
         eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.service.name=bench").out)
-        host.exec("docker images -q bench registry.lab:5000/bench | sort -u | xargs -r docker rmi -f; rm -f /tmp/copy")
-        host.exec("docker image prune -f; rm -rf /var/lib/swarm-agent/images/layers/*")
+        host.exec(f"(docker images -q bench; docker images -q {REGISTRY}/bench) | sort -u | xargs -r docker rmi -f")
+        host.exec("docker image prune -f; rm -rf /tmp/copy /var/lib/swarm-agent/images/layers/*")
 
 
 def measure(lab: Lab, first: Host, hosts: int, megabytes: int) -> dict[str, float]:

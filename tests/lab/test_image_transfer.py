@@ -253,6 +253,55 @@ async def test_another_source_takes_over_from_a_slow_one(
     assert disturbed[0].sent < SIZE / 2
 
 
+async def test_an_image_is_not_cleaned_up_while_it_arrives(
+    cluster: Cluster, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The transfer takes longer than unused layers are kept."""
+
+    def slow(pieces: Iterable[bytes]) -> Iterator[bytes]:
+        for piece in pieces:
+            time.sleep(0.02)
+            yield piece
+
+    async with cluster.source("host1", "127.0.0.1", lambda cache: Disturbed(cache, slow)) as source:
+        await source.stop()  # only the target cleans up
+        monkeypatch.setattr("swarm_agent.images.cache.KEPT", 0)
+        monkeypatch.setattr("swarm_agent.images.sharing.TIDY", 0.02)
+        monkeypatch.setattr("swarm_agent.images.sharing.LOOKS", 1_000_000)
+        await fetched(cluster, engine)
+    assert not any((cluster.folder / "target" / "layers").iterdir())
+
+
+class Malformed(Disturbed):
+    def give(self, request: LayerRequest, send: Callable[..., None]) -> None:
+        send("no size", ())
+
+
+class NegativeSize(Disturbed):
+    def give(self, request: LayerRequest, send: Callable[..., None]) -> None:
+        send(-1, ())
+
+
+class NeverReady(Disturbed):
+    def prepare(self, image: str) -> Iterator[None]:
+        while True:
+            time.sleep(0.05)
+            yield
+
+
+@pytest.mark.timeout(60)
+@pytest.mark.parametrize("hostile", [Malformed, NegativeSize, NeverReady])
+async def test_a_hostile_source_cannot_block_the_next_one(
+    cluster: Cluster, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch, hostile: type[Disturbed]
+) -> None:
+    monkeypatch.setattr(exchange, "ANSWER_TIMEOUT", 1)
+    async with (
+        cluster.source("host1", "127.0.0.1", lambda cache: hostile(cache, iter)),
+        cluster.source("host2", "127.0.0.2"),
+    ):
+        await fetched(cluster, engine)
+
+
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
     """A file system of 20 MB."""

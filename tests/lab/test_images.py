@@ -184,3 +184,15 @@ def test_builds_reach_hosts_with_either_image_store(first: Host, lab: Lab, conta
             [container] = task_containers(host, "stores")
             assert host.engine("exec", container, "sh", "-c", "echo $BUILD").out == content
     assert {task["error"] for task in tasks(first, "stores")} == {""}
+
+    # Between containerd stores, an image keeps its id, and only missing layers are sent.
+    second, counter = lab.host("host2"), "cat /sys/class/net/eth0/statistics/rx_bytes"
+    build(first, "stores:2", "large", megabytes=20)
+    first.exec("swarmctl image push stores:2", timeout=120)
+    first.exec(
+        "cd /tmp/build && printf 'FROM stores:2\\nCOPY Dockerfile /new' > Dockerfile && docker build -t stores:3 ."
+    )
+    before = int(second.exec(counter).out)
+    first.docker("service update --update-parallelism 0 --image stores:3 stores", timeout=120)
+    assert int(second.exec(counter).out) - before < 10_000_000
+    assert images_of(second, "stores") == images_of(first, "stores")

@@ -15,7 +15,8 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
-from swarm_agent.images.lookup import ImageInfo, digest_in, find
+from swarm_agent.images.lookup import ImageInfo, find
+from swarm_agent.images.references import digest_in, image_reference
 from swarm_agent.manager.control.lookup import find as find_object
 from swarm_agent.model.base import Object, always, encode
 from swarm_agent.model.errors import BadRequest, NotFound
@@ -23,7 +24,6 @@ from swarm_agent.model.images import SHARING
 from swarm_agent.model.objects import Node
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.engine_streams import ask_engines
-from swarm_agent.worker.container_config import image_reference
 
 from .context import Context, read_json
 from .engine import EngineClient

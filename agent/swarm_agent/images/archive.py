@@ -15,7 +15,8 @@ from typing import IO
 
 import msgspec
 
-from .contents import MAX_DOCUMENT, Contents, Layer, proof
+from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, proof
+from .references import full_name
 
 PIECE = 1 << 20  # bytes
 _BLOCK = tarfile.BLOCKSIZE
@@ -23,6 +24,13 @@ _BLOCK = tarfile.BLOCKSIZE
 
 def unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
     """Write the layers of an archive to files in `folder`, named by `file_name`. Raises OSError, ValueError."""
+    try:
+        return _unpack(stream, folder, image)
+    except (KeyError, tarfile.TarError) as error:
+        raise ValueError(f"the archive is incomplete: {error}") from error
+
+
+def _unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
     digests: dict[str, Layer] = {}  # by name in the archive
     links: dict[str, str] = {}
     documents: dict[str, bytes] = {}
@@ -34,9 +42,7 @@ def unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
                 digests[member.name] = layer = _write(content, folder)
                 if layer.size <= MAX_DOCUMENT:
                     documents[layer.digest] = (folder / file_name(layer.digest)).read_bytes()
-                    if member.name == "manifest.json":
-                        listing = documents[layer.digest]
-    (entry,) = msgspec.json.decode(listing)
+    (entry,) = msgspec.json.decode(documents[digests["manifest.json"].digest])
     layers = [digests[links.get(name, name)] for name in entry["Layers"]]
     for name in {layer.digest for layer in digests.values()} - {layer.digest for layer in layers}:
         (folder / file_name(name)).unlink()
@@ -63,21 +69,43 @@ def _write(content: IO[bytes], folder: Path) -> Layer:
 def pack(contents: Contents, tag: str, wanted: Iterable[Layer]) -> Iterator[bytes | Layer]:
     """An archive for `docker load` with the `wanted` layers, which gives the image this tag. A layer in it stands for
     its bytes."""
-    configuration = "configuration.json"
-    listing = [
-        {
-            "Config": configuration,
-            "RepoTags": [tag],
-            "Layers": [f"{file_name(layer.digest)}.tar" for layer in contents.layers],
-        }
-    ]
-    for name, data in ((configuration, contents.configuration), ("manifest.json", msgspec.json.encode(listing))):
+    listing = {
+        "Config": _blob(digest_of(contents.configuration)),
+        "RepoTags": [tag],
+        "Layers": [_blob(layer.digest) for layer in contents.layers],
+    }
+    files = {_blob(digest_of(document)): document for document in contents.documents}
+    files["manifest.json"] = msgspec.json.encode([listing])
+    if len(contents.documents) > 1:
+        files |= _oci_layout(contents.documents[0], tag)
+    for name, data in files.items():
         yield _header(name, len(data)) + data + _padding(len(data))
     for layer in dict.fromkeys(wanted):
-        yield _header(f"{file_name(layer.digest)}.tar", layer.size)
+        yield _header(_blob(layer.digest), layer.size)
         yield layer
         yield _padding(layer.size)
     yield bytes(2 * _BLOCK)
+
+
+def _oci_layout(root: bytes, tag: str) -> dict[str, bytes]:
+    """The files that point to the image's own manifest or index. With them, a containerd store keeps the image's id
+    and accepts omitted layers. A classic store ignores them."""
+    document = msgspec.json.decode(root)
+    kind = "index" if "manifests" in document else "manifest"
+    descriptor = {
+        "mediaType": document.get("mediaType") or f"application/vnd.oci.image.{kind}.v1+json",
+        "digest": digest_of(root),
+        "size": len(root),
+        "annotations": {"io.containerd.image.name": full_name(tag)},
+    }
+    return {
+        "oci-layout": b'{"imageLayoutVersion":"1.0.0"}',
+        "index.json": msgspec.json.encode({"schemaVersion": 2, "manifests": [descriptor]}),
+    }
+
+
+def _blob(digest: str) -> str:
+    return f"blobs/sha256/{file_name(digest)}"
 
 
 def _header(name: str, size: int) -> bytes:

@@ -51,7 +51,7 @@ class Arrivals:
 
     async def find(self, reference: str) -> ImageInfo | None:
         """The image that arrived for this reference, if it is still here. Raises EngineError."""
-        for image, arrival in self._known.items():
+        for image, arrival in list(self._known.items()):
             if arrival.reference == reference and (info := await find(self._engine, image)) is not None:
                 return info
         return None
@@ -62,7 +62,7 @@ class Arrivals:
         for image, arrival in list(self._known.items()):
             info = await find(self._engine, image)
             if info is None or set(info.repo_tags or ()) - {arrival.tag}:
-                del self._known[image]  # somebody removed it, or made it his own
+                del self._known[image]  # somebody removed it, or gave it another name
             elif await self._is_used(image):
                 arrival.used = now
             elif now - arrival.used >= keep:

@@ -41,6 +41,7 @@ class CachedImage:
         self.contents = Contents([], [])
         self.files: dict[str, LayerFile | StoredLayer] = {}
         self.error = ""
+        self.arriving = False  # this host's engine still needs the files
         self.used = time.monotonic()
         self.ready = threading.Event()
 
@@ -48,6 +49,11 @@ class CachedImage:
         """Its contents are known. The files may still be empty."""
         self.contents, self.files = contents, {file.layer.digest: file for file in files}
         self.ready.set()
+
+    def arrived(self) -> None:
+        """The engine has loaded the image. The files stay only for other hosts."""
+        self.used = time.monotonic()
+        self.arriving = False
 
     def close(self, error: str) -> None:
         """Remove the files, and tell those who wait for them."""
@@ -87,7 +93,9 @@ class LayerCache:
     def expect(self, image: str) -> CachedImage:
         """The image is on its way. Those who ask for it wait until its entry is filled or dropped."""
         self.drop(image)
-        return self._new(image)
+        entry = self._new(image)
+        entry.arriving = True
+        return entry
 
     def drop(self, image: str) -> None:
         """Forget the image and remove its files."""
@@ -99,7 +107,7 @@ class LayerCache:
         """Remove what nobody has asked for lately."""
         oldest = time.monotonic() - KEPT
         for image, entry in list(self._entries.items()):
-            if entry.ready.is_set() and entry.used < oldest:
+            if entry.ready.is_set() and not entry.arriving and entry.used < oldest:
                 self.drop(image)
 
     def prepare(self, image: str) -> Iterator[None]:
@@ -136,7 +144,7 @@ class LayerCache:
             return
         file = entry.files.get(request.digest)
         if file is None:
-            if all(one.received == one.layer.size for one in entry.files.values()):
+            if not entry.arriving:
                 self.drop(request.ticket.image)  # at the next request the engine saves all layers
             raise SourceError(f"it has no copy of layer {request.digest} yet")
         if not 0 <= request.offset <= file.layer.size:

@@ -58,11 +58,13 @@ def check(image: str, contents: Contents) -> None:
         document = msgspec.json.decode(data)
         expected = set(_names(document))
         stored = [layer["digest"] for layer in document.get("layers") or ()] or stored
-    diff_ids = _diff_ids(document or {})
+    if not isinstance(document, dict) or "rootfs" not in document:
+        raise ValueError(f"the documents do not lead to the configuration of image {image}")
+    diff_ids = _diff_ids(document)
     if len(diff_ids) != len(contents.layers):
         raise ValueError(f"image {image} has {len(diff_ids)} layers, not {len(contents.layers)}")
-    for layer, diff_id, blob in zip(contents.layers, diff_ids, stored or diff_ids, strict=True):
-        if layer.digest not in (diff_id, blob) or layer.size < 0:
+    for layer, digest in zip(contents.layers, stored or diff_ids, strict=True):
+        if layer.digest != digest or layer.size < 0:
             raise ValueError(f"layer {layer.digest} does not belong to image {image}")
 
 

@@ -47,9 +47,11 @@ class EngineArchive:
     def load(self, archive: Sequence[bytes | LayerFile]) -> None:
         """Load the archive that consists of these parts. Its layers may still arrive."""
         with self._answer("POST", "/images/load?quiet=1", archive) as reply:
-            for line in reply:
-                if line.strip() and (problem := msgspec.json.decode(line).get("error")):
+            for message in (msgspec.json.decode(line) for line in reply if line.strip()):
+                if problem := message.get("error"):
                     raise EngineRefusal(500, str(problem))
+                if (text := message.get("stream", "")).startswith("Error unpacking"):  # the containerd store
+                    raise EngineRefusal(500, text.strip())
 
     def present(self, diff_ids: Sequence[str]) -> int:
         """How many of an image's layers, from the lowest on, the engine has in other images."""

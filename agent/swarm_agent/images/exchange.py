@@ -31,6 +31,9 @@ CONNECT_TIMEOUT = 3.0
 SILENCE = 10.0
 """Seconds without a byte after which another source is tried."""
 
+ANSWER_TIMEOUT = 300.0
+"""Seconds that a source may prepare an image before another one is tried."""
+
 SLOW_SECONDS, SLOW_BYTES = 10.0, 10 * 1024 * 1024
 """A source that gives fewer bytes in this time is slow, and another one is tried if there is any."""
 
@@ -80,15 +83,10 @@ class LayerClient:
 
     def _ask(self, request: LayerRequest, expected: int | None = None) -> Iterator[memoryview]:
         self._socket.sendall(msgspec.json.encode(request) + b"\n")
-        line = b""
-        while not line.endswith(b"\n"):  # byte by byte: what follows is not for us
-            if not (byte := self._socket.recv(1)) or len(line) > PIECE:
-                raise ConnectionError("it closed the connection")
-            line = (line + byte).lstrip()  # empty lines: it is still preparing the image
-        answer = msgspec.json.decode(line, type=LayerAnswer)
+        answer = self._answer()
         if answer.error:
             raise SourceError(answer.error)
-        if answer.size != expected if expected is not None else answer.size > MAX_LINE:
+        if answer.size != expected if expected is not None else not 0 <= answer.size <= MAX_LINE:
             raise SourceError(f"it sends {answer.size} bytes, which is wrong")
         left, buffer = answer.size, memoryview(bytearray(min(PIECE, answer.size)))
         since, got = time.monotonic(), 0
@@ -101,6 +99,19 @@ class LayerClient:
                 if got < SLOW_BYTES and left:
                     raise SlowSource(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
                 since, got = now, 0
+
+    def _answer(self) -> LayerAnswer:
+        line, deadline = b"", time.monotonic() + ANSWER_TIMEOUT
+        while not line.endswith(b"\n"):  # byte by byte, because the layer follows the line
+            if not (byte := self._socket.recv(1)) or len(line) > PIECE:
+                raise ConnectionError("it closed the connection")
+            if time.monotonic() > deadline:
+                raise SourceError(f"it did not prepare the image in {ANSWER_TIMEOUT:.0f} s")
+            line = (line + byte).lstrip()  # empty lines: it is still preparing the image
+        try:
+            return msgspec.json.decode(line, type=LayerAnswer)
+        except (ValueError, RecursionError) as error:
+            raise SourceError(f"its answer is malformed: {error}") from error
 
     def _receive(self, buffer: memoryview) -> int:
         """Fill the buffer, or a part of it if that takes longer than `STEP`. One read gives at most 16 KiB (a TLS

@@ -13,6 +13,8 @@ import msgspec
 from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.model.images import ImageOffer
 
+from .references import digest_in
+
 
 class RootFs(msgspec.Struct, frozen=True, rename="pascal"):
     layers: list[str] | None = None
@@ -29,11 +31,6 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     architecture: str = ""
     os: str = ""
     root_fs: RootFs = msgspec.field(default=RootFs(), name="RootFS")
-
-
-def digest_in(reference: str) -> str:
-    """The digest of a pinned reference, "" without one."""
-    return reference.partition("@")[2]
 
 
 async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:

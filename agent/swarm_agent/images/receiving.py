@@ -81,6 +81,7 @@ class Receiver:
             self._may_omit = False
             self._restart()
             raise SourceError(f"the engine needs all layers: {error}") from error
+        self._entry.arrived()
 
     def give_up(self) -> None:
         """End the load, and forget what arrived."""
@@ -90,7 +91,7 @@ class Receiver:
         try:
             contents = msgspec.json.decode(data, type=Contents)
             check(self._image, contents)
-        except ValueError as error:  # msgspec's errors, too
+        except (ValueError, RecursionError) as error:  # msgspec's errors, too
             raise SourceError(f"it sent something else: {error}") from error
         self._present = self._engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._present :]))

@@ -18,6 +18,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.images.references import image_reference
 from swarm_agent.model import specs
 from swarm_agent.model.addresses import ip_of, is_address, mac_of
 from swarm_agent.model.extensions import TaskOptions, task_options
@@ -105,29 +106,6 @@ def _endpoint(network: ContainerNetwork, api_version: tuple[int, int]) -> dict[s
 
 
 # --- names -----------------------------------------------------------------------------------------------------------
-
-
-def image_reference(image: str) -> str:
-    """The image as Swarm asks the engine for it: short, and with the tag "latest" when there is no tag or digest."""
-    name = image
-    for prefix in ("docker.io/library/", "index.docker.io/library/", "docker.io/", "index.docker.io/"):
-        if name.startswith(prefix):
-            name = name[len(prefix) :]
-            break
-    if "@" in name:
-        return name
-    return name if ":" in name.rpartition("/")[2] else name + ":latest"
-
-
-def registry_host(reference: str) -> str:
-    """The registry that serves a reference: the first part when it looks like a host, else Docker Hub."""
-    first, slash, _ = reference.partition("/")
-    return first if slash and ("." in first or ":" in first or first == "localhost") else "docker.io"
-
-
-def is_digest(reference: str) -> bool:
-    """True when the reference names one content for ever, so that a present image needs no pull."""
-    return "@sha256:" in reference
 
 
 def labels(task: Task, spec: specs.ContainerSpec) -> dict[str, str]:

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from swarm_agent.background import end
 from swarm_agent.engine import EngineRefusal
 from swarm_agent.images.lookup import OwnImages
+from swarm_agent.images.references import is_digest, registry_host
 from swarm_agent.model.images import ImageOffer
 
-from .container_config import is_digest, registry_host
 from .engine import Engine
 
 log = logging.getLogger(__name__)

@@ -21,6 +21,7 @@ import msgspec
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
+from swarm_agent.images.references import image_reference
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.objects import Config, Network, Node, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
@@ -310,7 +311,7 @@ class Runner:
         """Image, networks and files, then the container."""
         task, host = self.task, self.host
         files = plan_files(spec, host.secrets, host.configs, values)
-        reference = container_config.image_reference(spec.image)
+        reference = image_reference(spec.image)
         image, networks = await self._interruptible(
             _both(host.puller.fetch(reference, task.registry_auth, self._report_image), self._attach_networks())
         )

@@ -74,7 +74,22 @@ def test_layers_that_the_engine_has_are_left_out(tmp_path: Path) -> None:
     image, saved = new_engine()
     contents = unpack(saved, tmp_path, image)
     with tarfile.open(fileobj=io.BytesIO(packed(contents, tmp_path, contents.layers[1:2]))) as tar:
-        assert tar.getnames() == ["configuration.json", "manifest.json", f"{file_name(digest_of(HIGH))}.tar"]
+        blobs = {f"blobs/sha256/{file_name(digest_of(one))}" for one in (CONFIGURATION, HIGH)}
+        assert set(tar.getnames()) == {"manifest.json", *blobs}
+
+
+@pytest.mark.parametrize(
+    "saved",
+    [
+        archive({"manifest.json": b'[{"Config": "c.json", "Layers": ["absent.tar"]}]', "c.json": CONFIGURATION}),
+        archive({"c.json": CONFIGURATION}),
+        io.BytesIO(old_engine()[1].read(2000)),
+    ],
+    ids=["a layer is missing", "the listing is missing", "the engine stopped"],
+)
+def test_an_incomplete_archive_is_refused(saved: io.BytesIO, tmp_path: Path) -> None:
+    with pytest.raises(ValueError, match="incomplete"):
+        unpack(saved, tmp_path, digest_of(CONFIGURATION))
 
 
 def packed(contents: Contents, folder: Path, wanted) -> bytes:  # type: ignore[no-untyped-def]

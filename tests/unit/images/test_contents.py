@@ -29,7 +29,16 @@ def test_the_id_of_a_classic_store_proves_the_layers() -> None:
 
 def test_the_id_of_a_containerd_store_proves_packed_layers() -> None:
     check(digest_of(INDEX), contents(INDEX, MANIFEST, CONFIGURATION, digests=PACKED))
-    check(digest_of(MANIFEST), contents(MANIFEST, CONFIGURATION, digests=DIFF_IDS))
+    check(digest_of(MANIFEST), contents(MANIFEST, CONFIGURATION, digests=PACKED))
+
+
+@pytest.mark.parametrize(
+    "wrong", [contents(INDEX, digests=[]), contents(INDEX, MANIFEST, CONFIGURATION, digests=DIFF_IDS)]
+)
+def test_a_source_cannot_withhold_what_the_manifest_names(wrong: Contents) -> None:
+    """The engine would store an image with the right id that cannot run."""
+    with pytest.raises(ValueError, match=r"belong|do not lead"):
+        check(digest_of(INDEX), wrong)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +53,7 @@ def test_the_id_of_a_containerd_store_proves_packed_layers() -> None:
     ],
 )
 def test_what_does_not_belong_to_the_image_is_refused(wrong: Contents) -> None:
-    with pytest.raises(ValueError, match=r"belong|layers"):
+    with pytest.raises(ValueError, match=r"belong|layers|do not lead"):
         check(digest_of(CONFIGURATION), wrong)
 
 

@@ -40,10 +40,7 @@ from swarm_agent.worker.container_config import (
     ContainerNetwork,
     attaches,
     engine_network,
-    image_reference,
-    is_digest,
     plan,
-    registry_host,
     stop_grace_seconds,
 )
 
@@ -325,31 +322,6 @@ def test_files_are_mounted_read_only() -> None:
         "HostConfig"
     ]
     assert host["Mounts"] == [{"Type": "bind", "Source": "/run/x/0", "Target": "/run/secrets/a", "ReadOnly": True}]
-
-
-@pytest.mark.parametrize(
-    ("image", "reference"),
-    [
-        ("alpine", "alpine:latest"),
-        ("docker.io/library/alpine:3", "alpine:3"),
-        ("docker.io/me/app", "me/app:latest"),
-        ("reg.local:5000/app", "reg.local:5000/app:latest"),
-        ("reg.local:5000/app:1", "reg.local:5000/app:1"),
-        ("app@sha256:abc", "app@sha256:abc"),
-        ("app:1@sha256:abc", "app:1@sha256:abc"),
-    ],
-)
-def test_image_references(image: str, reference: str) -> None:
-    assert image_reference(image) == reference
-    assert is_digest(reference) == ("@" in image)
-
-
-@pytest.mark.parametrize(
-    ("reference", "host"),
-    [("alpine:1", "docker.io"), ("me/app:1", "docker.io"), ("localhost/a:1", "localhost"), ("r:5000/a:1", "r:5000")],
-)
-def test_registry_of_a_reference(reference: str, host: str) -> None:
-    assert registry_host(reference) == host
 
 
 @pytest.mark.parametrize(("grace", "seconds"), [(None, 10), (0, 0), (1, 1), (1_500_000_000, 2)])

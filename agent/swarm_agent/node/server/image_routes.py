@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from swarm_agent.images.lookup import ImageInfo, digest_in, find
+from swarm_agent.images.lookup import ImageInfo, find
+from swarm_agent.images.references import digest_in, image_reference
 from swarm_agent.images.sharing import ROUTE
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.model.errors import Forbidden
@@ -25,7 +26,6 @@ from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.session import GetImage
 from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.pki.row_signatures import sign_ticket
-from swarm_agent.worker.container_config import image_reference
 
 from .peers import answer, body_of, leading, member_of
 

@@ -1,0 +1,6 @@
+---
+minor_changes:
+  - agent - between containerd image stores, an image keeps its id and only missing layers are transferred.
+bugfixes:
+  - agent - an image transfer failed when it took longer than two to three minutes.
+  - agent - a source that sent a malformed answer, or none, kept a host from getting an image from other sources.

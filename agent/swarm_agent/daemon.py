@@ -97,7 +97,7 @@ async def run(settings: Settings) -> int:
             ended.set_result(code)
 
     def fatal(error: BaseException) -> None:
-        log.critical("the agent cannot go on: %s", error)
+        log.critical("the agent cannot continue: %s", error)
         stop(1)
 
     for number in (signal.SIGTERM, signal.SIGINT):

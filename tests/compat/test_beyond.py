@@ -187,11 +187,11 @@ def test_a_scheduled_job_runs_at_once_when_it_is_forced(first):
         (["--mode", "replicated-job", "--label", "swarm.job.cron=61 * * * *"], "label swarm.job.cron: "),
         (["--mode", "replicated-job", "--label", "swarm.job.cron=0 0 31 2 *"], "label swarm.job.cron: "),
         (["--label", "swarm.job.cron=@daily"], "only jobs have a schedule"),
-        (["--label", "swarm.job.overlap=skip", "--mode", "replicated-job"], "says nothing without swarm.job.cron"),
+        (["--label", "swarm.job.overlap=skip", "--mode", "replicated-job"], "has no effect without swarm.job.cron"),
         (["--label", "swarm.task.devises=/dev/fuse"], "label swarm.task.devises is not known"),
-        (["--label", "swarm.task.shm_size=big"], "'big' is no size"),
-        (["--label", "swarm.task.gpus=some"], "'some' are no GPUs"),
-        (["--label", "swarm.update.place_within=soon"], "'soon' is no duration"),
+        (["--label", "swarm.task.shm_size=big"], "'big' is not a size"),
+        (["--label", "swarm.task.gpus=some"], "'some' is not a GPU request"),
+        (["--label", "swarm.update.place_within=soon"], "'soon' is not a duration"),
     ],
 )
 def test_labels_that_cannot_be_read_are_refused_and_leave_no_trace(first, options, text):

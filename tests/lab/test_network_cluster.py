@@ -190,7 +190,7 @@ def test_a_port_may_be_bound_to_nodes_by_label_and_follows_it(lab: Lab, host1: H
             host1.docker("node", "update", "--label-rm", "edge", open_on)
             eventually(lambda name=open_on: refuses(lab.host(name), EDGE))
         wrong = host1.docker("service", "update", "--label-add", "swarm.publish.nodes=edge", "edge", check=False)
-        assert "'edge' is no condition on nodes" in wrong.err
+        assert "'edge' is not a node constraint" in wrong.err
     finally:
         host1.docker("service", "rm", "edge")
 

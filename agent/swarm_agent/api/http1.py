@@ -96,7 +96,7 @@ def parse_head(raw: bytes) -> RequestHead:
     if not _TOKEN.fullmatch(method) or not _TARGET.fullmatch(target) or match is None:
         raise ProtocolError(400, "malformed request line")
     if match[1] != b"1":
-        raise ProtocolError(505, "only HTTP/1.0 and HTTP/1.1 are spoken here")
+        raise ProtocolError(505, "only HTTP/1.0 and HTTP/1.1 are supported")
     headers: dict[str, list[str]] = {}
     for line in lines[1:]:
         header = _HEADER.fullmatch(line)  # also refuses folded lines, and white space before the colon

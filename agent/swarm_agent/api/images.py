@@ -124,7 +124,7 @@ class ClusterImages:
     async def pin(self, wanted: PushRequest) -> PushRequest:
         """The request with the image's id in its reference. Raises BadRequest, NotFound."""
         if not wanted.reference:
-            raise BadRequest("name the image that hosts are to get")
+            raise BadRequest("name the image to push")
         reference = image_reference(wanted.reference)
         if wanted.source:
             view = self._node.manager().store.view()

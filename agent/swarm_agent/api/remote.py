@@ -137,7 +137,7 @@ class RemoteContainers:
                 try:
                     reply = await engine.call("GET", f"{path}/json", request.query)
                 except ClusterError as error:  # not found: so `docker inspect` goes on and shows the task alone
-                    raise NotFound(f"the container of task {place.shows.id} cannot be looked at: {error}") from error
+                    raise NotFound(f"the container of task {place.shows.id} cannot be inspected: {error}") from error
                 return with_task(reply, place.shows) if reply.status == 200 else reply
             reply = await engine.call("POST", f"{path}/exec", request.query, request.body)
         if reply.status == 201 and place.node_id != self._node.node_id:

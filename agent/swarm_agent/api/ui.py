@@ -89,7 +89,7 @@ class Pages:
                 hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
                 samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
         except (ClusterError, TimeoutError) as error:
-            log.info("node %s does not tell how it fares: %s", node.id, error or "timeout")
+            log.info("cannot read the statistics of node %s: %s", node.id, error or "timeout")
         return HostPage(
             **asdict(host_of(node)),
             certificate_expires=node.certified_until,
@@ -175,7 +175,7 @@ class Screen:
         except ClusterError as error:
             log.info("the web page ends: %s", error)
         except Exception:
-            log.exception("the web page's state cannot be made")
+            log.exception("cannot compute the web page's state")
         finally:
             self.over = True
             self.ready.set()

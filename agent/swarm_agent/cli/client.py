@@ -47,7 +47,9 @@ class Agent:
         except FileNotFoundError:
             raise CommandError(f"no agent at {self.path}; see: systemctl status swarm-agent") from None
         except PermissionError:
-            raise CommandError(f"{self.path}: permission denied; be root or in the group docker") from None
+            raise CommandError(
+                f"{self.path}: permission denied; run as root or as a member of the group docker"
+            ) from None
         except (OSError, http.client.HTTPException) as error:
             raise CommandError(f"{method} {path} at {self.path}: {reason_of(error)}") from None
         finally:

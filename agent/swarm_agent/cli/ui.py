@@ -58,7 +58,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
         return
     certificate = (arguments.cert, arguments.key)
     if any(certificate) and not (all(certificate) and arguments.listen):
-        raise CommandError("--cert and --key need each other, and --listen")
+        raise CommandError("use --cert, --key and --listen together")
     swarm = agent.json("/info")["Swarm"]
     if not swarm.get("ControlAvailable") and not arguments.listen:  # a permanent page waits for its host's promotion
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]

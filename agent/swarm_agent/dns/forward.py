@@ -193,7 +193,7 @@ class Forwarder:
         finally:
             writer.close()
         if not _answers(packet, own_id, question):
-            raise MalformedMessage(f"resolver {server} answered something else")
+            raise MalformedMessage(f"resolver {server} answered another question")
         return packet
 
     # --- what is kept ------------------------------------------------------------------------------------------------

@@ -186,7 +186,7 @@ class Gateway:
         path = request.rel_url.raw_path.removeprefix("/api")
         if not is_allowed(user.role, request.method, path):
             if user.role is Role.VIEW and is_allowed(Role.OPERATE, request.method, path):
-                return refusal(403, "you may look, but not change anything: this needs the role operate")
+                return refusal(403, "this token is read-only; changes need the role operate")
             return refusal(403, "the page does not pass on this request")
         async with self._while_signed_in(request):
             return await self._upstream.forward(request, path, user)

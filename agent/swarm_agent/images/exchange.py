@@ -63,7 +63,7 @@ class LayerClient:
             plain.settimeout(SILENCE)
             plain.sendall(GREETING)
             if plain.recv(1) != WELCOME:
-                raise ConnectionError("its agent is older and gives no images")
+                raise ConnectionError("its agent is too old to share images")
             self._socket = context.wrap_socket(plain)
         except BaseException:
             plain.close()
@@ -87,7 +87,7 @@ class LayerClient:
         if answer.error:
             raise SourceError(answer.error)
         if answer.size != expected if expected is not None else not 0 <= answer.size <= MAX_LINE:
-            raise SourceError(f"it sends {answer.size} bytes, which is wrong")
+            raise SourceError(f"it sends {answer.size} bytes, which is not the expected size")
         left, buffer = answer.size, memoryview(bytearray(min(PIECE, answer.size)))
         since, got = time.monotonic(), 0
         while left:

@@ -92,7 +92,7 @@ class Receiver:
             contents = msgspec.json.decode(data, type=Contents)
             check(self._image, contents)
         except (ValueError, RecursionError) as error:  # msgspec's errors, too
-            raise SourceError(f"it sent something else: {error}") from error
+            raise SourceError(f"it sent an invalid image: {error}") from error
         self._present = self._engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._present :]))
         needed, free = sum(layer.size for layer in wanted) * ROOM, self._cache.free()
@@ -124,7 +124,7 @@ class Receiver:
             digest.update(piece)
             if file.received + len(piece) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
                 self._restart()  # an earlier source may be to blame, so nothing of it is used
-                raise SourceError(f"layer {layer.digest} is not what its name says")
+                raise SourceError(f"layer {layer.digest} does not match its digest")
             file.append(piece)
             progress()
 

@@ -236,7 +236,7 @@ class ImageSharing(OwnImages):
             try:
                 exchange.serve(connection, context, self._key(), self._cache, tell)
             except OSError as error:
-                log.debug("a host that was getting an image went away: %s", error)
+                log.debug("a host disconnected during an image transfer: %s", error)
 
         try:
             await _in_thread(work)

@@ -52,7 +52,7 @@ class Schedule:
         words = _MACROS.get(text.strip().lower(), text).split()
         if len(words) != len(_FIELDS):
             raise ValueError(
-                f"{text!r} is no schedule: {len(words)} fields where five belong "
+                f"{text!r} is not a schedule: {len(words)} fields instead of five "
                 "(minute, hour, day of month, month, day of week)"
             )
         sets = [_field(word, *field) for word, field in zip(words, _FIELDS, strict=True)]
@@ -61,7 +61,7 @@ class Schedule:
         found = cls(text, sets[0], sets[1], sets[2], sets[3], weekdays, either)
         # From 1970 on: nine years hold every day of every month and weekday.
         if found.next_after(0) is None:
-            raise ValueError(f"{text!r} never comes: no such day in any of these months")
+            raise ValueError(f"{text!r} never matches: no such day in any of these months")
         return found
 
     def next_after(self, now: int) -> int | None:

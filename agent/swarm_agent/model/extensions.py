@@ -96,10 +96,10 @@ def read_size(text: str) -> int:
     """Bytes of "64m", "1g", "65536"."""
     found = _SIZE.fullmatch(text.strip())
     if found is None:
-        raise ValueError(f"{text!r} is no size; write bytes or e.g. 64m, 1g")
+        raise ValueError(f"{text!r} is not a size; write bytes or e.g. 64m, 1g")
     size = int(float(found[1]) * 1024 ** "kmgt".find(found[2].lower()) * 1024) if found[2] else int(float(found[1]))
     if size <= 0:
-        raise ValueError(f"{text!r} is no size above 0")
+        raise ValueError(f"{text!r} is not a size above 0")
     return size
 
 
@@ -110,7 +110,7 @@ def read_duration(text: str) -> int:
         return 0
     parts = list(_DURATION.finditer(word))
     if not parts or "".join(part[0] for part in parts) != word:
-        raise ValueError(f"{text!r} is no duration; write e.g. 90s, 10m, 1h30m, or off")
+        raise ValueError(f"{text!r} is not a duration; write e.g. 90s, 10m, 1h30m, or off")
     return sum(int(float(part[1]) * _UNITS[part[2]]) for part in parts)
 
 
@@ -124,10 +124,10 @@ def _device(text: str) -> Device:
     if len(parts) == 2 and _PERMISSIONS.fullmatch(parts[1]):
         parts = [parts[0], parts[0], parts[1]]
     if len(parts) > 3 or not all(part.startswith("/") for part in parts[:2]):
-        raise ValueError(f"{text!r} is no device; write /dev/HOST[:/dev/CONTAINER[:rwm]], several with commas")
+        raise ValueError(f"{text!r} is not a device; write /dev/HOST[:/dev/CONTAINER[:rwm]], several with commas")
     permissions = parts[2] if len(parts) == 3 else "rwm"
     if not _PERMISSIONS.fullmatch(permissions):
-        raise ValueError(f"{permissions!r} are no permissions of a device; write some of r, w, m")
+        raise ValueError(f"{permissions!r} are not device permissions; write some of r, w, m")
     return Device(parts[0], parts[1] if len(parts) > 1 else parts[0], permissions)
 
 
@@ -141,12 +141,12 @@ def read_gpus(text: str) -> Gpus:
     ids = tuple(part.strip() for part in word.removeprefix("device=").split(",") if part.strip())
     if word.startswith("device=") and ids:
         return Gpus(ids=ids)
-    raise ValueError(f"{text!r} are no GPUs; write all, a number above 0, or device=ID,ID")
+    raise ValueError(f"{text!r} is not a GPU request; write all, a number above 0, or device=ID,ID")
 
 
 def read_runtime(text: str) -> str:
     if not _RUNTIME.fullmatch(text):
-        raise ValueError(f"{text!r} is no name of a runtime")
+        raise ValueError(f"{text!r} is not a runtime name")
     return text
 
 
@@ -157,7 +157,9 @@ def read_addresses(text: str) -> tuple[str, ...]:
         try:
             found.add(ipaddress.IPv4Network(part.strip()))
         except ValueError:
-            raise ValueError(f"{part.strip()!r} is no IPv4 address or network, as 10.0.0.5 or 10.0.0.0/24") from None
+            raise ValueError(
+                f"{part.strip()!r} is not an IPv4 address or network, such as 10.0.0.5 or 10.0.0.0/24"
+            ) from None
     return tuple(str(network) for network in sorted(found))
 
 
@@ -167,9 +169,7 @@ def read_nodes(text: str) -> tuple[str, ...]:
     for part in text.split(","):
         test = _NODE_TEST.fullmatch(part.strip())
         if test is None:
-            raise ValueError(
-                f"{part.strip()!r} is no condition on nodes; write them as constraints, as node.labels.edge==true"
-            )
+            raise ValueError(f"{part.strip()!r} is not a node constraint; write e.g. node.labels.edge==true")
         found.add("".join(test.groups()))
     return tuple(sorted(found))
 
@@ -206,12 +206,12 @@ def check(labels: Mapping[str, str], *, job: bool) -> None:
         if reader is None:
             if name.startswith(PREFIXES):
                 known = ", ".join(sorted(one for one in _READERS if one.startswith(name.rpartition(".")[0] + ".")))
-                raise ValueError(f"label {name} is not known; known are {known or ', '.join(sorted(_READERS))}")
+                raise ValueError(f"label {name} is not known; use one of {known or ', '.join(sorted(_READERS))}")
             continue
         if name.startswith("swarm.job.") and not job:
             raise ValueError(f"label {name}: only jobs have a schedule; use mode replicated-job or global-job")
         if name.startswith("swarm.job.") and CRON not in labels:
-            raise ValueError(f"label {name} says nothing without {CRON}")
+            raise ValueError(f"label {name} has no effect without {CRON}")
         try:
             reader(text)
         except ValueError as error:

@@ -31,7 +31,7 @@ COMMIT
 def choose(wanted: str) -> tuple[Balancer, str]:
     """The balancer and the reason for it. Raises LookupError when the kernel lacks what was asked for."""
     if wanted not in CHOICES:
-        raise LookupError(f"balancer {wanted!r} is unknown; known are {', '.join(CHOICES)}")
+        raise LookupError(f"balancer {wanted!r} is unknown; use one of {', '.join(CHOICES)}")
     if wanted == "iptables":
         return IptablesBalancer(), "asked for"
     lacking = ipvs.available()

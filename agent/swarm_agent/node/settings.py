@@ -47,7 +47,7 @@ def load(path: Path = DEFAULT_FILE) -> Settings:
     chosen: dict[str, object] = {}
     for key, value in values.items():
         if key not in known:
-            raise SettingsError(f"{path}: unknown setting {key!r}; known are {', '.join(sorted(known))}")
+            raise SettingsError(f"{path}: unknown setting {key!r}; use one of {', '.join(sorted(known))}")
         default = known[key].default
         wanted: type = str if isinstance(default, Path) else type(default)
         if not isinstance(value, wanted) or isinstance(value, bool):

@@ -105,7 +105,7 @@ def _parts(file: BinaryIO, cipher: AESGCM, bound: bytes) -> Iterator[bytes]:
             raise ArchiveError(f"the snapshot is damaged in part {number + 1}") from None
         if plain[:1] == _END:
             if file.read(1):
-                raise ArchiveError("something follows the snapshot's end")
+                raise ArchiveError("the file has data after the snapshot's end")
             return
         yield zlib.decompress(plain[1:])
         number += 1
@@ -128,7 +128,7 @@ def _sized(file: BinaryIO, most: int) -> bytes:
 
 def _cipher(kdf: Kdf, secret: bytes) -> AESGCM:
     if kdf.n > MAX_COST or kdf.r > 32 or kdf.p > 16:
-        raise ArchiveError("the snapshot asks for more work on its secret than is reasonable")
+        raise ArchiveError("the snapshot's key derivation cost is too high")
     try:
         return AESGCM(Scrypt(salt=kdf.salt, length=32, n=kdf.n, r=kdf.r, p=kdf.p).derive(secret))
     except ValueError as error:

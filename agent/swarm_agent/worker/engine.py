@@ -204,5 +204,5 @@ class Engine(EngineHttp):
                         raise EngineRefusal(500, str(problem))
         except EngineGone as error:
             if isinstance(error.__cause__, TimeoutError):
-                raise EngineRefusal(504, f"pull of {reference}: the registry gave no sign for {stall:g} s") from None
+                raise EngineRefusal(504, f"pull of {reference}: the registry was silent for {stall:g} s") from None
             raise

@@ -28,7 +28,7 @@ STALL_PRESENT, STALL_ABSENT = 10.0, 60.0
 _UNREACHABLE = (
     "dial tcp", "no such host", "i/o timeout", "connection refused", "network is unreachable", "no route to host",
     "request canceled", "tls handshake timeout", "deadline exceeded", "server misbehaving", "temporary failure",
-    "connection reset", "gave no sign",
+    "connection reset", "was silent for",
 )  # fmt: skip
 
 

@@ -493,7 +493,7 @@ async def test_auxiliary_addresses_are_kept_and_shown(swarm: Door) -> None:
         (
             {"IPAM": {"Config": [{"Subnet": "fd00:77::/64"}]}},
             400,
-            "subnet fd00:77::/64 is of use only with --ipv6",
+            "subnet fd00:77::/64 requires --ipv6",
         ),
         (
             {"IPAM": {"Config": [{"Subnet": "10.77.0.0/24", "AuxiliaryAddresses": {"a": "10.78.0.1"}}]}},

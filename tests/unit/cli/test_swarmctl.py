@@ -141,5 +141,5 @@ def test_auto_goes_with_nothing_else(agent):
 
 @pytest.mark.parametrize("options", [["--cert", "a"], ["--listen", ":0", "--key", "a"], ["--cert", "a", "--key", "a"]])
 def test_the_page_refuses_half_of_a_certificate(options: list[str]) -> None:
-    with pytest.raises(SystemExit, match="--cert and --key need each other, and --listen"):
+    with pytest.raises(SystemExit, match="use --cert, --key and --listen together"):
         main(["--socket", "/nowhere", "ui", *options])

@@ -98,7 +98,7 @@ async def test_what_swarm_has_no_field_for_is_kept_as_labels(swarm: Door, module
         "swarm.task.runtime": "runc",
     }
     refused = await module("swarm_service", name="web", shm_size="big", wait=False)
-    assert refused["failed"] and "label swarm.task.shm_size: 'big' is no size" in refused["msg"]
+    assert refused["failed"] and "label swarm.task.shm_size: 'big' is not a size" in refused["msg"]
 
 
 async def test_check_mode_tells_and_changes_nothing(swarm: Door, module: Module) -> None:

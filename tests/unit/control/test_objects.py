@@ -197,7 +197,7 @@ REFUSED_NETWORKS: list[tuple[dict[str, Any], type[ClusterError], str]] = [
     ({"Options": {"encrypted": ""}}, Unimplemented, "no node of this cluster has it"),
     ({"EnableIPv4": False}, Unimplemented, "networks without IPv4 are not supported"),
     ({"EnableIPv6": True, "Ingress": True}, Unimplemented, "published ports are reached by IPv4"),
-    ({"IPAM": {"Config": [{"Subnet": "fd00::/64"}]}}, InvalidArgument, "subnet fd00::/64 is of use only with --ipv6"),
+    ({"IPAM": {"Config": [{"Subnet": "fd00::/64"}]}}, InvalidArgument, "subnet fd00::/64 requires --ipv6"),
     (
         {"EnableIPv6": True, "IPAM": {"Config": [{"Subnet": "fd00::/64"}, {"Subnet": "fd01::/64"}]}},
         Unimplemented,

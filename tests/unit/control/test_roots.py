@@ -289,9 +289,9 @@ def test_what_an_external_authority_answers_is_checked(old, new):
     good = new.issue(csr, IDENTITY, NOW, YEAR)
     assert signing.check_external(good, new.cert, csr, IDENTITY) == good
     for bad, text in [
-        (new.issue(csr, replace_role(IDENTITY, "manager"), NOW, YEAR), "other names"),
+        (new.issue(csr, replace_role(IDENTITY, "manager"), NOW, YEAR), "names that were not requested"),
         (old.issue(csr, IDENTITY, NOW, YEAR), "not signed by the cluster's root"),
-        (_member(new, "").cert, "another key"),
+        (_member(new, "").cert, "key that was not requested"),
         ("nonsense", "cannot be used"),
         (nameless(new, csr), "left out the host name swarm-"),
     ]:

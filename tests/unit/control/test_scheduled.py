@@ -78,7 +78,7 @@ async def test_an_update_that_takes_the_schedule_away_runs_at_once() -> None:
     [
         ({"swarm.job.cron": "61 * * * *"}, {"ReplicatedJob": {}}, "label swarm.job.cron: '61' in the minute"),
         (DAILY, {"Replicated": {}}, "label swarm.job.cron: only jobs have a schedule"),
-        ({"swarm.task.gpus": "some"}, {"Replicated": {}}, "label swarm.task.gpus: 'some' are no GPUs"),
+        ({"swarm.task.gpus": "some"}, {"Replicated": {}}, "label swarm.task.gpus: 'some' is not a GPU request"),
     ],
 )
 async def test_bad_labels_are_refused_and_nothing_is_kept(

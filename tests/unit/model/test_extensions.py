@@ -52,15 +52,15 @@ def test_gpus_are_all_a_number_or_these() -> None:
 @pytest.mark.parametrize(
     ("labels", "words"),
     [
-        ({"swarm.task.shm-size": "1g"}, "label swarm.task.shm-size is not known; known are .*swarm.task.shm_size"),
-        ({"swarm.task.shm_size": "big"}, "label swarm.task.shm_size: 'big' is no size"),
+        ({"swarm.task.shm-size": "1g"}, "label swarm.task.shm-size is not known; use one of .*swarm.task.shm_size"),
+        ({"swarm.task.shm_size": "big"}, "label swarm.task.shm_size: 'big' is not a size"),
         ({"swarm.task.shm_size": "0"}, "above 0"),
-        ({"swarm.task.devices": "fuse"}, "'fuse' is no device"),
+        ({"swarm.task.devices": "fuse"}, "'fuse' is not a device"),
         ({"swarm.task.devices": "/dev/fuse:/dev/fuse:rx"}, "permissions"),
         ({"swarm.task.privileged": "maybe"}, "neither true nor false"),
-        ({"swarm.task.gpus": "0"}, "no GPUs"),
-        ({"swarm.task.runtime": "a b"}, "no name of a runtime"),
-        ({"swarm.update.place_within": "soon"}, "no duration"),
+        ({"swarm.task.gpus": "0"}, "not a GPU request"),
+        ({"swarm.task.runtime": "a b"}, "not a runtime name"),
+        ({"swarm.update.place_within": "soon"}, "not a duration"),
         ({"swarm.rebalance": "auto"}, "not one of on, off"),
         ({"swarm.job.cron": "* * * * *"}, "only jobs have a schedule"),
     ],
@@ -75,7 +75,7 @@ def test_what_cannot_be_done_is_refused_with_the_reason(labels: dict[str, str], 
     [
         ({"swarm.job.cron": "* * *"}, "label swarm.job.cron: .*3 fields"),
         ({"swarm.job.cron": "@daily", "swarm.job.overlap": "queue"}, "not one of skip, replace"),
-        ({"swarm.job.missed": "run"}, "says nothing without swarm.job.cron"),
+        ({"swarm.job.missed": "run"}, "has no effect without swarm.job.cron"),
     ],
 )
 def test_schedules_are_checked_when_they_are_declared(labels: dict[str, str], words: str) -> None:
@@ -111,11 +111,11 @@ def test_ports_may_be_bound_to_nodes_in_the_words_of_constraints() -> None:
     "text", ["", "edge==true", "node.labels.edge=true", "node.labels.==x", "node.rôle==x", "node.id==a,"]
 )
 def test_what_is_no_condition_on_nodes_is_named(text: str) -> None:
-    with pytest.raises(ValueError, match=r"label swarm\.publish\.nodes: .* is no condition on nodes"):
+    with pytest.raises(ValueError, match=r"label swarm\.publish\.nodes: .* is not a node constraint"):
         check({"swarm.publish.nodes": text}, job=False)
 
 
 @pytest.mark.parametrize("text", ["", "10.0.0.5/8", "web", "10.0.0.5,", "fd00::1"])
 def test_what_is_no_address_is_named(text: str) -> None:
-    with pytest.raises(ValueError, match=r"label swarm\.publish\.addresses: .* is no IPv4 address or network"):
+    with pytest.raises(ValueError, match=r"label swarm\.publish\.addresses: .* is not an IPv4 address or network"):
         check({"swarm.publish.addresses": text}, job=False)

@@ -97,7 +97,7 @@ def test_messages_are_laid_out_as_the_kernel_reads_them() -> None:
 
 
 def test_an_unknown_balancer_is_named() -> None:
-    with pytest.raises(LookupError, match="known are auto, ipvs, iptables"):
+    with pytest.raises(LookupError, match="use one of auto, ipvs, iptables"):
         choose("nftables")
     assert choose("iptables")[0].name == "iptables"
 

@@ -236,7 +236,7 @@ async def test_a_managers_certificate_from_before_its_demotion_opens_nothing(man
 
     await manager.store.update(demote)
     for path in ("/v1/api", "/v1/raft/join", "/v1/raft/move", "/v1/raft/leave"):
-        assert await ask(path) == (403, f"node {found.node_id} is no manager any more; this is for managers")
+        assert await ask(path) == (403, f"node {found.node_id} is no longer a manager; only managers may do this")
 
 
 async def test_garbage_is_answered_with_400(manager):

@@ -57,7 +57,9 @@ def run_agent(folder, *arguments):
 def test_a_failed_sync_ends_the_process_with_words(tmp_path, stop):
     ended = run_agent(tmp_path, stop, "fatal")
     assert ended.returncode == 1, ended.stderr
-    assert f"CRITICAL the agent cannot go on: could not sync {tmp_path}/0001.wal: Input/output error." in ended.stderr
+    assert (
+        f"CRITICAL the agent cannot continue: could not sync {tmp_path}/0001.wal: Input/output error." in ended.stderr
+    )
     assert "check the disk (space, dmesg) and start it again" in ended.stderr
 
 

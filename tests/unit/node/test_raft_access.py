@@ -32,7 +32,7 @@ def node(id_, role="manager", raft_id=0):
         ([node("n", raft_id=6)], NOON - HOUR, ""),  # lost its log, and joined as another member
         ([node("n"), node("x", raft_id=7)], NOON, "raft member 7 is node x, not n"),
         ([node("n", "worker", raft_id=7)], NOON - HOUR, ""),  # until raft is rid of it
-        ([node("n", "worker")], NOON - HOUR, "node n is no manager any more; this is for managers"),
+        ([node("n", "worker")], NOON - HOUR, "node n is no longer a manager; only managers may do this"),
         ([node("n", "worker")], NOON + HOUR, ""),  # promoted since, which this manager does not know yet
     ],
 )

@@ -70,5 +70,5 @@ def test_nothing_may_follow():
 
 
 def test_a_forged_head_cannot_ask_for_all_memory():
-    with pytest.raises(ArchiveError, match="more work"):
+    with pytest.raises(ArchiveError, match="cost is too high"):
         next(archive.write(head(kdf=Kdf(b"s", n=1 << 30)), PARTS, SECRET))

@@ -141,7 +141,7 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
     if not six:
         return
     if not request.enable_ipv6:
-        raise InvalidArgument(f"ipam configuration: subnet {six[0].subnet} is of use only with --ipv6 (EnableIPv6)")
+        raise InvalidArgument(f"ipam configuration: subnet {six[0].subnet} requires --ipv6 (EnableIPv6)")
     if len(six) > 1:
         raise Unimplemented(f"ipam configuration: subnet {six[1].subnet}: a network has one IPv6 subnet at most")
     [config] = six

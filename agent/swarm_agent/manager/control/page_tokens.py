@@ -28,7 +28,7 @@ def create(tx: Tx, token: PageToken) -> None:
     """Add a token; expired ones are forgotten. Raises BadRequest, Conflict."""
     now = times.parse_rfc3339(tx.now)
     if not _NAME.fullmatch(token.name):
-        raise BadRequest(f"{token.name!r} is no name of a token; use up to 64 letters, digits and _ . @ -")
+        raise BadRequest(f"{token.name!r} is not a valid token name; use up to 64 letters, digits and _ . @ -")
     if token.role not in ROLES:
         raise BadRequest(f"the role of a token is {' or '.join(ROLES)}, not {token.role!r}")
     if not _HASH.fullmatch(token.hash):
@@ -36,7 +36,7 @@ def create(tx: Tx, token: PageToken) -> None:
     try:
         past = bool(token.expires_at) and times.parse_rfc3339(token.expires_at) <= now
     except ValueError:
-        raise BadRequest(f"{token.expires_at!r} is no time of RFC 3339") from None
+        raise BadRequest(f"{token.expires_at!r} is not an RFC 3339 time") from None
     if past:
         raise BadRequest(f"the token would have expired at {token.expires_at}")
     kept = valid(tx, now)

@@ -86,7 +86,7 @@ def address(told: str) -> str:
 def data_path(told: DataPath) -> DataPath:
     """Where the node's data path is. Raises ValueError for no address, or no key of WireGuard."""
     if not _KEY.fullmatch(told.key):
-        raise ValueError(f"{_cut(told.key)!r} is no public key of WireGuard")
+        raise ValueError(f"{_cut(told.key)!r} is not a WireGuard public key")
     return replace(told, address=address(told.address), source=address(told.source) if told.source else "")
 
 
@@ -98,14 +98,14 @@ def _container(told: ContainerStatus | None) -> ContainerStatus | None:
     if told is None:
         return None
     if told.pid not in _INT32 or told.exit_code not in _INT32 or len(told.container_id) > MAX_TEXT:
-        raise ValueError("the status of a container has numbers that no engine gives")
+        raise ValueError("the container's status has a number that is out of range")
     return told
 
 
 def _ports(told: PortStatus) -> PortStatus:
     wrong = any(not 0 <= port.published_port < 65536 or not 0 < port.target_port < 65536 for port in told.ports)
     if wrong or len(told.ports) > MAX_PORTS or any(len(port.name) > MAX_TEXT for port in told.ports):
-        raise ValueError("the status of a task has ports that no host has")
+        raise ValueError("the task's status has invalid ports")
     return told
 
 

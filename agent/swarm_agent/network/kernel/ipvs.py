@@ -131,7 +131,7 @@ class IpvsSocket(GenericSocket):
         for body in self.ask(self.message(_GET_CONFIG, b"")):
             found = {kind: struct.unpack("=I", value[:4])[0] for kind, value in attributes(body, 4)}
             return Timeouts(found[_TIMEOUT_TCP], found[_TIMEOUT_TCP_FIN], found[_TIMEOUT_UDP])
-        raise OSError("IPVS does not tell its timeouts")
+        raise OSError("cannot read the IPVS timeouts")
 
 
 def available(load: bool = True) -> str:

@@ -77,7 +77,7 @@ def own_attachment(tx: Tx, task_id: str, node_id: str) -> Task | None:
     """The node's attachment, or None when it is gone. Raises Forbidden for any other task."""
     task = tx.get(Task, task_id)
     if task is not None and (task.node_id != node_id or not is_attachment(task)):
-        raise Forbidden(f"task {task_id} is no attachment of node {node_id}")
+        raise Forbidden(f"task {task_id} is not an attachment of node {node_id}")
     return task
 
 
@@ -85,7 +85,7 @@ def bind(tx: Tx, task_id: str, node_id: str, container_id: str) -> None:
     """Note the container. Raises UnknownError when the task is gone."""
     task = own_attachment(tx, task_id, node_id)
     if task is None:
-        raise UnknownError(f"the place on the network (task {task_id}) was given up meanwhile")
+        raise UnknownError(f"the network attachment (task {task_id}) was released")
     spec = replace(task.spec, network_attachment_spec=NetworkAttachmentSpec(container_id=container_id))
     tx.update(replace(task, spec=spec))
 
@@ -111,7 +111,7 @@ class AttachmentRoutes:
         node_id = self._caller(request)
         asked = await body_of(request, AttachRequest)
         if _ID.fullmatch(asked.task_id) is None:
-            raise InvalidArgument(f"{asked.task_id!r} is no id for a task")
+            raise InvalidArgument(f"{asked.task_id!r} is not a valid task id")
         task = await attach(self._manager.store, asked.task_id, node_id, asked.network, asked.address)
         return answer(AttachAnswer(task))
 

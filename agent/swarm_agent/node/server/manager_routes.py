@@ -65,7 +65,7 @@ class ManagerRoutes:
         try:
             member = int(text, 16)
         except ValueError:
-            raise InvalidArgument(f"member={text!r} is no raft id") from None
+            raise InvalidArgument(f"member={text!r} is not a raft id") from None
         nodes = self._manager.store.view().all(Node)
         if refused := refusal(nodes, identity.node_id, member, issued_at(peer_certificate(request))):
             raise Forbidden(refused)
@@ -149,7 +149,7 @@ def _set_raft_id(tx: Tx, node_id: str, raft_id: int) -> None:
     if node is None:
         raise NotFound(f"node {node_id} not found")
     if node.spec.role != "manager":
-        raise FailedPrecondition(f"node {node_id} is not to be a manager")
+        raise FailedPrecondition(f"node {node_id} does not have the manager role")
     if node.raft_id != raft_id:
         tx.update(replace(node, raft_id=raft_id))
 

@@ -57,7 +57,7 @@ def manager_of(manager: ManagerRole, request: web.Request) -> Identity:
     """The manager that asks. Raises Forbidden for workers too."""
     identity = member_of(manager, request)
     if identity.role != "manager":
-        raise Forbidden(f"node {identity.node_id} is a worker; this is for managers")
+        raise Forbidden(f"node {identity.node_id} is a worker; only managers may do this")
     return identity
 
 
@@ -68,7 +68,7 @@ def manager_of_leader(manager: ManagerRole, request: web.Request) -> Identity:
     leading(manager)
     node = manager.store.view().get(Node, identity.node_id)
     if node is None or (node.spec.role != "manager" and not node.raft_id):
-        raise Forbidden(f"node {identity.node_id} is no manager any more; this is for managers")
+        raise Forbidden(f"node {identity.node_id} is no longer a manager; only managers may do this")
     return identity
 
 
@@ -93,7 +93,7 @@ def refusal(nodes: Iterable[Node], node_id: str, member: int, issued: datetime.d
         if node.id != node_id or node.spec.role == "manager" or node.raft_id:
             continue
         if issued.timestamp() * SECOND <= parse_rfc3339(node.updated_at):
-            return f"node {node_id} is no manager any more; this is for managers"
+            return f"node {node_id} is no longer a manager; only managers may do this"
     return ""
 
 

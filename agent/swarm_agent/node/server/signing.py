@@ -108,11 +108,11 @@ def check_external(cert: str, root: str, csr: str, identity: Identity) -> str:
     try:
         leaf = authority.certificates_in(cert)[0]
         if authority.identity_of_pem(leaf) != identity:
-            raise SigningFailed("it signed other names than it was asked to")
+            raise SigningFailed("it signed names that were not requested")
     except ClusterError as error:
         raise SigningFailed(f"its answer cannot be used: {error}") from None
     if not authority.is_request_of(csr, leaf):
-        raise SigningFailed("it signed another key than it was asked to")
+        raise SigningFailed("it signed a key that was not requested")
     unit = ROLE_UNITS[identity.role]
     if not authority.has_name(leaf, unit):  # clients recognize a manager by it
         raise SigningFailed(f"it left out the host name {unit} that it was asked for")

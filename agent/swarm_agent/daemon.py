@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("swarm_agent")
 
-FATAL_PATIENCE = 15.0  # seconds for an orderly stop after a fatal failure
-STOP_PATIENCE = 30.0  # seconds for any other orderly stop, so that a hanging part does not block a restart
+FATAL_TIMEOUT = 15.0  # seconds for an orderly stop after a fatal failure
+STOP_TIMEOUT = 30.0  # seconds for any other orderly stop, so that a hanging part does not block a restart
 
 
 def notify(message: str) -> None:
@@ -118,7 +118,7 @@ async def run(settings: Settings) -> int:
         notify("READY=1")
         log.info("serving %s", settings.socket)
     code = await ended
-    patience = FATAL_PATIENCE if code else STOP_PATIENCE
+    patience = FATAL_TIMEOUT if code else STOP_TIMEOUT
     loop.call_later(patience - 1, tell_who_is_late)
     give_up_after(patience, code)
     notify("STOPPING=1")

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from typing import TextIO
 
-GATHER = 0.02
+FLUSH_DELAY = 0.02
 """Seconds that a line may wait. An agent that is killed loses the lines of this time."""
 
 
@@ -29,7 +29,7 @@ class JournalHandler(logging.Handler):
             if loop is None or record.levelno >= logging.WARNING:
                 self.flush()
             elif len(self._lines) == 1:
-                loop.call_later(GATHER, self.flush)
+                loop.call_later(FLUSH_DELAY, self.flush)
         except Exception:
             self.handleError(record)
 

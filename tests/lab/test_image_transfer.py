@@ -265,9 +265,9 @@ async def test_an_image_is_not_cleaned_up_while_it_arrives(
 
     async with cluster.source("host1", "127.0.0.1", lambda cache: Disturbed(cache, slow)) as source:
         await source.stop()  # only the target cleans up
-        monkeypatch.setattr("swarm_agent.images.cache.KEPT", 0)
-        monkeypatch.setattr("swarm_agent.images.sharing.TIDY", 0.02)
-        monkeypatch.setattr("swarm_agent.images.sharing.LOOKS", 1_000_000)
+        monkeypatch.setattr("swarm_agent.images.cache.TTL", 0)
+        monkeypatch.setattr("swarm_agent.images.sharing.CLEANUP_INTERVAL", 0.02)
+        monkeypatch.setattr("swarm_agent.images.sharing.CLEANUPS_PER_PRUNE", 1_000_000)
         await fetched(cluster, engine)
     assert not any((cluster.folder / "target" / "layers").iterdir())
 

@@ -17,7 +17,7 @@ from swarm_agent.engine import EngineHttp
 from .message import Request, Response
 from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
 
-KEPT = 1.0
+INFO_TTL = 1.0
 """Seconds for which an answer to /info may be used."""
 
 
@@ -70,7 +70,7 @@ class EngineInfo:
     answer is kept for a moment.
 
     It is not used while a request that may change the engine goes through the front door, nor after one. What others
-    change at the engine's own socket is seen after `KEPT` seconds at the latest.
+    change at the engine's own socket is seen after `INFO_TTL` seconds at the latest.
     """
 
     def __init__(self, engine: EngineClient, clock: Callable[[], float] = time.monotonic) -> None:
@@ -95,8 +95,8 @@ class EngineInfo:
     async def get(self, version: ApiVersion) -> dict[str, Any]:
         """The engine's answer; the caller may add members to it. Raises EngineError."""
         asked, answers = self._clock(), self._answers
-        at, answer = answers.get(version, (asked - KEPT, {}))
-        if self._changing or asked - at >= KEPT:
+        at, answer = answers.get(version, (asked - INFO_TTL, {}))
+        if self._changing or asked - at >= INFO_TTL:
             answer = await self._engine.get_json(f"/v{show(version)}/info")
             if not self._changing:
                 answers[version] = asked, answer

@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 DISTRIBUTION = re.compile(r"/distribution/(.+)/json")
 PUSH = "/swarm-agent/v1/images/push"
-REGISTRY_PATIENCE = 2.0  # seconds for a registry to answer when the cluster has the image, too
+REGISTRY_TIMEOUT = 2.0  # seconds for a registry to answer when the cluster has the image, too
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 
@@ -72,7 +72,7 @@ class ClusterImages:
         try:
             reference = image_reference(name)
             own = await find(self._engine, reference)
-            await asyncio.wait([asked], timeout=REGISTRY_PATIENCE if own is not None else None)
+            await asyncio.wait([asked], timeout=REGISTRY_TIMEOUT if own is not None else None)
             if asked.done() and (asked.result().status == 200 or digest_in(name)):
                 return asked.result()
             info = own or await self._on_managers(reference)

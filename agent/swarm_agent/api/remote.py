@@ -36,7 +36,7 @@ from .engine import EngineClient
 from .http1 import RequestHead
 from .message import Request, Response
 
-REMEMBERED = 10_000  # execs; the oldest are forgotten first
+MAX_EXECS = 10_000  # execs; the oldest are forgotten first
 SHORTEST = 4  # characters of an id that is looked for in the cluster
 
 _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
@@ -146,7 +146,7 @@ class RemoteContainers:
 
     def _remember(self, exec_id: str, node_id: str) -> None:
         self._execs[exec_id] = node_id
-        while len(self._execs) > REMEMBERED:
+        while len(self._execs) > MAX_EXECS:
             self._execs.popitem(last=False)
 
 

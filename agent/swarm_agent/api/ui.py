@@ -1,7 +1,7 @@
 """The web page's reads: GET /swarm-agent/v1/ui/…
 
-All pages that are open on one manager share one `Screen`. It lives from the first page to the last. Without a page
-nothing is computed, and this module is not even loaded.
+All pages that are open on one manager share one `OverviewFeed`. It lives from the first page to the last. Without a
+page nothing is computed, and this module is not even loaded.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ from swarm_agent.model.objects import Node, Service
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.overview.hosts import host_of
-from swarm_agent.overview.picture import Picture
+from swarm_agent.overview.schema import HostPage, MemberRow, ServicePage
 from swarm_agent.overview.service_page import service_page
 from swarm_agent.overview.services import host_name
-from swarm_agent.overview.shapes import HostPage, MemberRow, ServicePage
+from swarm_agent.overview.tracker import OverviewTracker
 from swarm_agent.store.view import Change, View
 
 from .message import Request, Response, Stream, raw_json
@@ -39,12 +39,12 @@ log = logging.getLogger(__name__)
 
 PREFIX = "/swarm-agent/v1/ui/"
 EVENT_STREAM = "text/event-stream"
-GATHER = 0.25  # seconds in which changes are gathered
-SHARE = 50  # rounds may take 1/50 of the time: a busy cluster is shown with more delay, not at more cost
-LOOK_AGAIN = 3.0  # seconds after which the picture is looked at even if the store has not changed
+DEBOUNCE = 0.25  # seconds in which changes are gathered
+PAUSE_FACTOR = 50  # rounds may take 1/50 of the time: a busy cluster is shown with more delay, not at more cost
+REFRESH_INTERVAL = 3.0  # seconds after which the overview is refreshed even if the store has not changed
 KEEP_ALIVE = 15.0  # seconds of silence after which a page gets a comment
-PATIENCE = 3.0  # seconds for a node's own agent to answer
-BEHIND = 100  # changes that may wait for a slow page before it gets the whole state instead
+AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
+MAX_QUEUED = 100  # changes that may wait for a slow page before it gets the whole state instead
 
 encode = msgspec.json.Encoder().encode
 
@@ -52,15 +52,15 @@ encode = msgspec.json.Encoder().encode
 class Pages:
     def __init__(self, node: ClusterNode) -> None:
         self._node = node
-        self._screen: Screen | None = None
+        self._feed: OverviewFeed | None = None
 
     async def handle(self, request: Request) -> Response | Stream:
         """Carry out a call under PREFIX. Raises ClusterError."""
         manager = self._node.manager()
         match request.path.removeprefix(PREFIX).split("/"):
             case ["state"]:
-                async with self._looking(manager) as screen:
-                    return raw_json(screen.state())
+                async with self._subscribed(manager) as feed:
+                    return raw_json(feed.state())
             case ["stream"]:
                 parts = self._stream(manager)
                 await anext(parts)  # what is in the way is the answer
@@ -84,7 +84,7 @@ class Pages:
         hears, samples = [], None
         connect = partial(self._node.connect_engine, node.id, agent=True)
         try:
-            async with asyncio.timeout(PATIENCE), EngineHttp(f"agent of node {node.id}", connect) as agent:
+            async with asyncio.timeout(AGENT_TIMEOUT), EngineHttp(f"agent of node {node.id}", connect) as agent:
                 members = (await agent.get(dict[str, Any], "/swarm-agent/v1/members"))["Members"][1:]
                 hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
                 samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
@@ -99,33 +99,33 @@ class Pages:
         )
 
     @contextlib.asynccontextmanager
-    async def _looking(self, manager: ManagerRole) -> AsyncIterator[Screen]:
-        """The screen that all who look share."""
-        screen = self._screen
-        if screen is None or screen.over or screen.manager is not manager:
-            screen = self._screen = Screen(manager, self._node)
-        screen.users += 1
+    async def _subscribed(self, manager: ManagerRole) -> AsyncIterator[OverviewFeed]:
+        """The feed that all open pages share."""
+        feed = self._feed
+        if feed is None or feed.over or feed.manager is not manager:
+            feed = self._feed = OverviewFeed(manager, self._node)
+        feed.users += 1
         try:
-            await screen.ready.wait()
-            if screen.over:
+            await feed.ready.wait()
+            if feed.over:
                 raise Unavailable("the state cannot be shown now; see the agent's log")
-            yield screen
+            yield feed
         finally:
-            screen.users -= 1
-            if not screen.users:
-                if self._screen is screen:
-                    self._screen = None
-                await screen.close()
+            feed.users -= 1
+            if not feed.users:
+                if self._feed is feed:
+                    self._feed = None
+                await feed.close()
 
     async def _stream(self, manager: ManagerRole) -> AsyncGenerator[bytes, None]:
         """Server-sent events: the whole state, then what changes. The first part is empty."""
-        async with self._looking(manager) as screen:
-            changes: asyncio.Queue[bytes] = asyncio.Queue(BEHIND)
-            screen.viewers.add(changes)
+        async with self._subscribed(manager) as feed:
+            changes: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED)
+            feed.viewers.add(changes)
             try:
                 yield b""
-                yield message("state", screen.state())
-                while not screen.over:
+                yield message("state", feed.state())
+                while not feed.over:
                     try:
                         async with asyncio.timeout(KEEP_ALIVE):
                             part = await changes.get()
@@ -133,15 +133,15 @@ class Pages:
                         part = b":\n\n"
                     yield part
             finally:
-                screen.viewers.discard(changes)
+                feed.viewers.discard(changes)
 
 
 def message(kind: str, data: bytes) -> bytes:
     return b"event: %s\ndata: %s\n\n" % (kind.encode(), data)
 
 
-class Screen:
-    """The picture that pages share, and the task that keeps it up to date. `over`: it cannot go on."""
+class OverviewFeed:
+    """The tracker that pages share, and the task that keeps it up to date. `over`: it has ended."""
 
     def __init__(self, manager: ManagerRole, node: ClusterNode) -> None:
         self.manager = manager
@@ -150,26 +150,26 @@ class Screen:
         self.ready = asyncio.Event()
         self.over = False
         self._node = node
-        self._picture: Picture | None = None
+        self._tracker: OverviewTracker | None = None
         self._changes: list[Change] = []
         self._changed = asyncio.Event()
         self._unsubscribe = manager.store.subscribe(self._store_changed)
-        self._task = asyncio.create_task(self._follow(), name="screen")
+        self._task = asyncio.create_task(self._follow(), name="feed")
 
     async def close(self) -> None:
         self._unsubscribe()
         await end(self._task)
 
     def state(self) -> bytes:
-        assert self._picture is not None, "the screen is not ready"
-        return encode(self._picture.state(time.time_ns()))
+        assert self._tracker is not None, "the feed is not ready"
+        return encode(self._tracker.state(time.time_ns()))
 
     def _store_changed(self, changes: list[Change]) -> None:
         self._changes += changes
         self._changed.set()
 
     async def _follow(self) -> None:
-        """Keep the picture up to date. When that ends for any reason, the streams end too, and pages connect again."""
+        """Keep the tracker up to date. When that ends for any reason, the streams end too, and pages connect again."""
         try:
             await self._run()
         except ClusterError as error:
@@ -187,26 +187,26 @@ class Screen:
         view, now = self.manager.store.view(), time.time_ns()
         past = self.manager.history.between(0, 0)
         name = host_name(view, self.manager.node_id)
-        picture = Picture(name, view, past, now=now, has_leader=bool(self.manager.leader_addr))
-        for _ in picture.complete(view, now):
+        tracker = OverviewTracker(name, view, past, now=now, has_leader=bool(self.manager.leader_addr))
+        for _ in tracker.complete(view, now):
             await asyncio.sleep(0)
         del view
-        self._picture = picture
+        self._tracker = tracker
         self.ready.set()
         while self._node.manager() is self.manager:
-            if await is_set_within(self._changed, LOOK_AGAIN):
-                await asyncio.sleep(GATHER)
+            if await is_set_within(self._changed, REFRESH_INTERVAL):
+                await asyncio.sleep(DEBOUNCE)
             began = time.perf_counter()
             self._changed.clear()
             changes, self._changes = self._changes, []
             view, has_leader = self.manager.store.view(), bool(self.manager.leader_addr)
-            delta = picture.update(view, changes, now=time.time_ns(), has_leader=has_leader)
+            delta = tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
             del view
             if delta is not None:
-                self._tell(message("change", encode(delta)))
-            await asyncio.sleep((time.perf_counter() - began) * SHARE)
+                self._publish(message("change", encode(delta)))
+            await asyncio.sleep((time.perf_counter() - began) * PAUSE_FACTOR)
 
-    def _tell(self, change: bytes) -> None:
+    def _publish(self, change: bytes) -> None:
         for viewer in self.viewers:
             behind = viewer.full()
             while behind and not viewer.empty():

@@ -31,7 +31,7 @@ from .screen import State, apply, plain, screen
 HELP = "show the cluster live: what is wrong, hosts with their tasks, services"
 STATE = "/swarm-agent/v1/ui/state"
 STREAM = "/swarm-agent/v1/ui/stream"
-SILENCE = 40.0  # seconds after which the agent counts as gone; it says something every 15 s
+READ_TIMEOUT = 40.0  # seconds after which the agent counts as gone; it says something every 15 s
 RETRY = 1.0  # seconds
 OLD = "The agent does not answer. This is the last that it said."
 REDRAW = 10.0  # seconds after which ages have changed
@@ -105,7 +105,7 @@ class Top:
         async with engine.EngineHttp(str(self._path)) as agent:
             while True:
                 try:
-                    async with agent.stream("GET", STREAM, stall=SILENCE) as content:
+                    async with agent.stream("GET", STREAM, stall=READ_TIMEOUT) as content:
                         event = b""
                         async for line in engine.lines(content):
                             name, _, value = line.partition(b": ")

@@ -28,7 +28,7 @@ FAILOVER = 0.25  # seconds
 DEADLINE = 1.8  # seconds for all of it; askers are promised 2
 SHORT_DEADLINE = 0.5
 SUSPECT = 2
-REST = 10.0  # seconds that a silent resolver counts as such
+COOLDOWN = 10.0  # seconds that a silent resolver counts as such
 LONGEST_KEPT = 60  # seconds
 LONGEST_DENIAL_KEPT = 10
 MOST_KEPT = 4096
@@ -127,7 +127,7 @@ class Forwarder:
         if answered:
             self._silent.pop(server, None)
         else:
-            self._silent[server] = (self._silent.get(server, (0, 0.0))[0] + 1, self._clock() + REST)
+            self._silent[server] = (self._silent.get(server, (0, 0.0))[0] + 1, self._clock() + COOLDOWN)
 
     async def _race(self, data: bytes, question: Question, servers: list[str], *, stream: bool) -> bytes | None:
         loop = asyncio.get_running_loop()

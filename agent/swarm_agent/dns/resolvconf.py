@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Collection
 from pathlib import Path
 
-MOST = 3  # resolvers that are used, as in resolver(5)
+MAX_RESOLVERS = 3  # resolvers that are used, as in resolver(5)
 
 
 def nameservers(text: str) -> list[str]:
@@ -29,4 +29,4 @@ def host_resolvers(path: Path, own: Collection[str]) -> list[str]:
         text = path.read_text(errors="replace")
     except OSError:
         return []
-    return [server for server in nameservers(text) if server not in own][:MOST]
+    return [server for server in nameservers(text) if server not in own][:MAX_RESOLVERS]

@@ -31,8 +31,8 @@ log = logging.getLogger(__name__)
 MAX_BODY = 8 << 20
 MAX_SIGN_IN = 4096  # bytes that a stranger may send
 STATE = "/swarm-agent/v1/ui/state"
-PATIENCE = 2.0  # seconds that the page waits for the state
-LOOK_AGAIN = 10.0  # seconds between looks whether the user of a stream may still have it
+STATE_TIMEOUT = 2.0  # seconds that the page waits for the state
+RECHECK_INTERVAL = 10.0  # seconds between looks whether the user of a stream may still have it
 _TASK = re.compile(r"[A-Za-z0-9]{1,64}")
 
 HEADERS = {
@@ -130,7 +130,7 @@ class Gateway:
         page, end, rest = files.read("index.html").partition(b"</body>")
         yield page
         with contextlib.suppress(TimeoutError):  # the page asks again
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(STATE_TIMEOUT):
                 status, state = await self._upstream.call("GET", STATE, user)
             if status == 200:
                 session = json.dumps(described(user)).encode()
@@ -167,7 +167,7 @@ class Gateway:
 
         async def watch() -> None:
             while True:
-                await asyncio.sleep(LOOK_AGAIN)
+                await asyncio.sleep(RECHECK_INTERVAL)
                 if await self._user(request) is None and request.transport is not None:
                     request.transport.close()
 

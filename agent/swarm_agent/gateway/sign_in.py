@@ -21,7 +21,7 @@ from typing import Any
 
 from .rules import Role, User
 
-FRESH = 5.0
+TOKENS_TTL = 5.0
 """Seconds for which the cluster's list of tokens is used. A revoked token works for that long."""
 
 
@@ -65,7 +65,7 @@ class ClusterTokens:
         return token if self._owner(token) is not None else ""
 
     async def who(self, cookie: str) -> User | None:
-        await self._learn(self._clock() - FRESH)
+        await self._learn(self._clock() - TOKENS_TTL)
         return self._owner(cookie)
 
     async def _learn(self, since: float) -> None:

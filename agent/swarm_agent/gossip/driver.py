@@ -57,7 +57,9 @@ STREAM_TIMEOUT = 10.0
 
 
 class GossipNode:
-    """See the module. Port 0 of `bind` picks a free one, port 0 of `advertise` stands for the bound one (tests).
+    """Runs the gossip core on real sockets and timers.
+
+    Port 0 of `bind` picks a free one, port 0 of `advertise` stands for the bound one (tests).
     `admit` says whether a member that somebody speaks of is one."""
 
     def __init__(

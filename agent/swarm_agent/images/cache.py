@@ -25,7 +25,7 @@ from .engine_store import StoredLayer
 from .exchange import SourceError
 from .layer_files import LayerFile
 
-KEPT = 120.0
+TTL = 120.0
 """Seconds for which layers stay on the disk after their last use."""
 
 UPLOADS = 4
@@ -65,7 +65,7 @@ class CachedImage:
 
 
 class LayerCache:
-    """See the module."""
+    """Layer files by image id, below `folder`."""
 
     def __init__(self, folder: Path, engine: EngineArchive) -> None:
         self._folder = folder
@@ -105,7 +105,7 @@ class LayerCache:
 
     def tidy(self) -> None:
         """Remove what nobody has asked for lately."""
-        oldest = time.monotonic() - KEPT
+        oldest = time.monotonic() - TTL
         for image, entry in list(self._entries.items()):
             if entry.ready.is_set() and not entry.arriving and entry.used < oldest:
                 self.drop(image)

@@ -28,7 +28,7 @@ GREETING = b"swarm-images-tls1"
 WELCOME = b"+"
 
 CONNECT_TIMEOUT = 3.0
-SILENCE = 10.0
+READ_TIMEOUT = 10.0
 """Seconds without a byte after which another source is tried."""
 
 ANSWER_TIMEOUT = 300.0
@@ -60,7 +60,7 @@ class LayerClient:
         self._ticket = ticket
         plain = socket.create_connection(address, CONNECT_TIMEOUT)
         try:
-            plain.settimeout(SILENCE)
+            plain.settimeout(READ_TIMEOUT)
             plain.sendall(GREETING)
             if plain.recv(1) != WELCOME:
                 raise ConnectionError("its agent is too old to share images")
@@ -140,7 +140,7 @@ def serve(
 ) -> None:
     """Answer the requests on a connection whose greeting was read. `key`: public key of the leader's signatures.
     `proven()` is called when the other side has shown a valid ticket."""
-    plain.settimeout(SILENCE)
+    plain.settimeout(READ_TIMEOUT)
     plain.sendall(WELCOME)
     with context.wrap_socket(plain, server_side=True) as secure, secure.makefile("rb") as requests:
         certificate = secure.getpeercert(binary_form=True)

@@ -12,7 +12,7 @@ from typing import IO
 from .archive import PIECE, file_name
 from .contents import Layer
 
-PATIENCE = 60.0
+READ_TIMEOUT = 60.0
 """Seconds that a reader waits for the next bytes of a layer that arrives."""
 
 
@@ -65,6 +65,6 @@ class LayerFile:
 
     def _wait_beyond(self, offset: int) -> None:
         with self._grown:
-            self._grown.wait_for(lambda: self._failed or self.received > offset, PATIENCE)
+            self._grown.wait_for(lambda: self._failed or self.received > offset, READ_TIMEOUT)
             if self.received <= offset:
                 raise OSError(f"layer {self.layer.digest} did not arrive in full")

@@ -24,7 +24,7 @@ from .engine_archive import EngineArchive
 from .exchange import LayerClient, SourceError
 from .layer_files import LayerFile
 
-ROOM = 3
+DISK_FACTOR = 3
 """Times an image's size that its host needs on the disk: the transfer, the engine's own copy of it, the layers."""
 
 
@@ -95,7 +95,7 @@ class Receiver:
             raise SourceError(f"it sent an invalid image: {error}") from error
         self._present = self._engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._present :]))
-        needed, free = sum(layer.size for layer in wanted) * ROOM, self._cache.free()
+        needed, free = sum(layer.size for layer in wanted) * DISK_FACTOR, self._cache.free()
         if needed > free:
             raise ImageUnavailable(f"no space left on device: it needs {show(needed)}, and {show(free)} are free")
         files = [LayerFile(self._entry.folder, layer) for layer in wanted]

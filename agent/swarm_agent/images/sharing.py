@@ -42,14 +42,14 @@ ROUTE = "/v1/image"
 AT_ONCE = 4
 """Images that this host gets at the same time."""
 
-VAIN = 3
+MAX_STALLED_ROUNDS = 3
 """Rounds over all sources without a new byte after which a transfer fails."""
 
 PAUSE = 1.0  # seconds between rounds
-TIDY = 60.0  # seconds between looks for layers that nobody asks for any more
-LOOKS = 60  # of these between looks for images that no container uses
+CLEANUP_INTERVAL = 60.0  # seconds between looks for layers that nobody asks for any more
+CLEANUPS_PER_PRUNE = 60  # of these between looks for images that no container uses
 REPORT = 2.0  # seconds between reports of progress
-PATIENCE = 2.5  # seconds to look for a leader before the registry is asked
+LEADER_TIMEOUT = 2.5  # seconds to look for a leader before the registry is asked
 SHORT_ID = 12
 
 
@@ -60,7 +60,9 @@ class Post(Protocol):
 
 
 class ImageSharing(OwnImages):
-    """See the module. `key()`: the public key of the leader's signatures. `port`: where hosts meet. `keep`: seconds
+    """Downloads images from other hosts and serves them.
+
+    `key()`: the public key of the leader's signatures. `port`: where hosts meet. `keep`: seconds
     after which unused images from other hosts are removed."""
 
     def __init__(
@@ -98,8 +100,8 @@ class ImageSharing(OwnImages):
 
     async def _tidy(self) -> None:
         while True:
-            for _ in range(LOOKS):
-                await asyncio.sleep(TIDY)
+            for _ in range(CLEANUPS_PER_PRUNE):
+                await asyncio.sleep(CLEANUP_INTERVAL)
                 self._cache.tidy()
             await self._remove_unused(self._keep)
 
@@ -118,9 +120,9 @@ class ImageSharing(OwnImages):
         return name
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
-        return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), PATIENCE)
+        return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), LEADER_TIMEOUT)
 
-    async def _ask(self, request: ImageRequest, patience: float = 4 * PATIENCE) -> ImageOffer:
+    async def _ask(self, request: ImageRequest, patience: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
         try:
             answer = await self._post(ROUTE, msgspec.json.encode(request), patience)
             return msgspec.json.decode(answer, type=ImageOffer)
@@ -146,9 +148,9 @@ class ImageSharing(OwnImages):
         failures: dict[str, str] = {}  # node id → why
         names: dict[str, str] = {}
         receiver: Receiver | None = None
-        vain = 0
+        stalled = 0
         try:
-            while offer.ticket is not None and vain < VAIN:
+            while offer.ticket is not None and stalled < MAX_STALLED_ROUNDS:
                 if receiver is None:
                     tag = await self._tag(offer.ticket.image, reference)
                     receiver = Receiver(offer.ticket.image, tag, self._archive, self._cache)
@@ -163,7 +165,7 @@ class ImageSharing(OwnImages):
                     else:
                         log.info("got image %s from %s", reference, source.hostname)
                         return await self._arrived(tag, reference)
-                vain = 0 if receiver.received > before else vain + 1
+                stalled = 0 if receiver.received > before else stalled + 1
                 await asyncio.sleep(PAUSE)
                 offer = await self._ask(ImageRequest(reference=reference, failures=failures, everywhere=True))
             reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]

@@ -23,7 +23,7 @@ KINDS: dict[type[Any], str] = {
     Config: "config",
 }
 CATCH_UP = 30 * times.SECOND  # by then a manager that starts has read its log
-FRESH = 10 * times.SECOND  # a change of this age was not read from an old log
+MAX_AGE = 10 * times.SECOND  # a change of this age was not read from an old log
 
 Event = dict[str, Any]
 """As GET /events shows it."""
@@ -110,7 +110,7 @@ class History:
         for change in changes:
             if now < self._caught_up_by and change.new is not None:
                 age = now - times.parse_rfc3339(change.new.updated_at)
-                self._caught_up_by = now if age < FRESH else self._caught_up_by
+                self._caught_up_by = now if age < MAX_AGE else self._caught_up_by
             event = event_of(change, now)
             # While a log is read that was written long ago, there is no telling when something was removed.
             if event is not None and (change.new is not None or now >= self._caught_up_by):

@@ -33,7 +33,7 @@ from .orchestrator.tasks import Cause, SlotKey, age_order, is_waiting, iteration
 from .scheduler.core import SchedulerCore
 from .scheduler.objections import objections
 
-STORY = 20
+MAX_HISTORY = 20
 """Tasks in a story at most."""
 
 WAITING_SHOWN = 3
@@ -89,7 +89,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
         name=task.name,
         facts=sentences,
         nodes=nodes,
-        story=[_step(facts, one, history) for one in reversed(history[-STORY:])],
+        story=[_step(facts, one, history) for one in reversed(history[-MAX_HISTORY:])],
     )
 
 
@@ -213,7 +213,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         name=service.spec.name,
         facts=sentences,
         nodes=_verdicts(facts, sample) if sample is not None else [],
-        story=[_step(facts, task, history) for task, history in replaced[:STORY]],
+        story=[_step(facts, task, history) for task, history in replaced[:MAX_HISTORY]],
     )
 
 
@@ -277,7 +277,7 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
         id=node.id,
         name=node.description.hostname,
         facts=sentences,
-        story=[_step(facts, task, history) for task, history in story[:STORY]],
+        story=[_step(facts, task, history) for task, history in story[:MAX_HISTORY]],
     )
 
 

@@ -38,8 +38,8 @@ from .state import SavedState, new_raft_id
 
 log = logging.getLogger(__name__)
 
-LOOK = 2.0  # seconds between looks at the host's addresses
-SURE = 3  # looks in a row that must agree: an interface that is being set up has no address for a moment
+CHECK_INTERVAL = 2.0  # seconds between looks at the host's addresses
+CONFIRMATIONS = 3  # looks in a row that must agree: an interface that is being set up has no address for a moment
 
 
 async def resolve(
@@ -113,8 +113,8 @@ def moved(state: SavedState, address: str) -> SavedState:
 async def next_address(present: Callable[[], SavedState | None], engine: Engine) -> str:
     """Wait until the address that this host advertises is lost for good. Returns the one to use instead."""
     last, times = "", 0
-    while times < SURE:
-        await asyncio.sleep(LOOK)
+    while times < CONFIRMATIONS:
+        await asyncio.sleep(CHECK_INTERVAL)
         state = present()
         address = await new_address(state, engine) if state is not None else ""
         times = 0 if not address else times + 1 if address == last else 1

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-LOOK = 3600.0  # seconds between looks at the key's age
+CHECK_INTERVAL = 3600.0  # seconds between looks at the key's age
 RETRY = 5.0  # seconds
 
 
@@ -40,7 +40,7 @@ class Autolock(SingleLoop):
     def __init__(
         self, store: Store, raft: RaftNode, certificates: CertificateHolder, *, relocked: Callable[[], None]
     ) -> None:
-        super().__init__(store, every=LOOK, retry=RETRY)
+        super().__init__(store, every=CHECK_INTERVAL, retry=RETRY)
         self._raft = raft
         self._certificates = certificates
         self._relocked = relocked

@@ -11,7 +11,7 @@ from pathlib import Path
 from swarm_agent.engine import EngineError, EngineHttp
 
 SOCKET = Path("/run/docker/metrics.sock")
-PATIENCE = 0.5  # seconds; a busy engine answers in a few milliseconds
+TIMEOUT = 0.5  # seconds; a busy engine answers in a few milliseconds
 PREFIX = "engine_daemon_"
 """The rest is about Go, the process, and the engine's own Swarm, which is off."""
 
@@ -20,7 +20,7 @@ async def read(socket: Path = SOCKET) -> str:
     """Lines in Prometheus' text format; none when the engine does not answer in time."""
     async with EngineHttp(str(socket)) as engine:
         try:
-            text = (await engine.ask("GET", "/metrics", timeout=PATIENCE)).decode(errors="replace")
+            text = (await engine.ask("GET", "/metrics", timeout=TIMEOUT)).decode(errors="replace")
         except EngineError:
             return ""
     starts = (PREFIX, f"# HELP {PREFIX}", f"# TYPE {PREFIX}")

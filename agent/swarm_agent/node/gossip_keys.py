@@ -9,8 +9,8 @@
 
 The keys are in the cluster object and reach hosts with Welcome. Each host gossips a name for its list of keys, so the
 leader knows which host has which. It does not wait for hosts that gossip takes for dead: they get the present keys with
-their next session. It waits for others no longer than PATIENCE, since a removed node could pose as another host to keep
-its key in use. Step and time are stored too, so another leader continues.
+their next session. It waits for others no longer than STEP_TIMEOUT, since a removed node could pose as another host to
+keep its key in use. Step and time are stored too, so another leader continues.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from swarm_agent.store.tx import Tx
 log = logging.getLogger(__name__)
 
 PERIOD = 12 * 3600 * times.SECOND
-LOOK = 5.0  # seconds between looks; a change takes two of them
-PATIENCE = 60.0  # seconds that a step waits for hosts that have not said that they hold the keys
+CHECK_INTERVAL = 5.0  # seconds between looks; a change takes two of them
+STEP_TIMEOUT = 60.0  # seconds that a step waits for hosts that have not said that they hold the keys
 KEY_SIZE = 32
 
 
@@ -96,7 +96,7 @@ class GossipKeys(SingleLoop):
     NAME = "gossip-keys"
 
     def __init__(self, store: Store, settled: Callable[[Sequence[bytes]], bool]) -> None:
-        super().__init__(store, every=LOOK, retry=LOOK)
+        super().__init__(store, every=CHECK_INTERVAL, retry=CHECK_INTERVAL)
         self._settled = settled
         self._keys: list[str] = []
         self._waiting_since = 0.0
@@ -106,7 +106,7 @@ class GossipKeys(SingleLoop):
         for cluster in self._store.view().all(Cluster):
             if cluster.gossip_keys != self._keys:
                 self._keys, self._waiting_since = cluster.gossip_keys, now
-            late = now - self._waiting_since >= PATIENCE
+            late = now - self._waiting_since >= STEP_TIMEOUT
             if is_due(cluster, time.time_ns(), (lambda _: True) if late else self._settled):
                 step = await self._store.update(functools.partial(self._take, seen=cluster))
                 if step == 0:

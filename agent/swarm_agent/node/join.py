@@ -25,7 +25,7 @@ from .management_client import RemoteError, Silent, Unreachable, ask_leader, cal
 from .state import SavedState
 
 CONNECT_TIMEOUT = 10.0  # seconds; a firewall that drops packets must not keep the user waiting for minutes
-LEADER_PATIENCE = 60.0  # seconds for the managers to elect a leader: one that has just joined may be slow
+LEADER_TIMEOUT = 60.0  # seconds for the managers to elect a leader: one that has just joined may be slow
 RETRY = 1.0  # seconds between questions to a manager that does not answer
 
 log = logging.getLogger(__name__)
@@ -51,7 +51,7 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     answers.
 
     Raises Unavailable when the connection is refused or breaks, BadRequest when the manager's root is not the token's,
-    RemoteError when the manager refuses, or when the managers have no leader for LEADER_PATIENCE seconds.
+    RemoteError when the manager refuses, or when the managers have no leader for LEADER_TIMEOUT seconds.
     """
     parsed = parse_token(token)
     root = await _fetch_root(remote, parsed)
@@ -63,7 +63,7 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     await call("GET", remote, "/v1/root", context, connect_timeout=CONNECT_TIMEOUT)
     asked = remote
     remote, text = await ask_leader(
-        lambda: [asked], "/v1/certificate", lambda: context, msgspec.json.encode(request), LEADER_PATIENCE
+        lambda: [asked], "/v1/certificate", lambda: context, msgspec.json.encode(request), LEADER_TIMEOUT
     )
     answer = msgspec.json.decode(text, type=CertificateAnswer)
     if not authority.trusted(answer.certificate, root):

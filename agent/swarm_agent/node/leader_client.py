@@ -15,7 +15,7 @@ from swarm_agent.pki.files import NodeCertificate
 from .certificates import CertificateHolder
 from .management_client import ask_leader
 
-PATIENCE = 10.0  # seconds to look for a leader: several elections
+LEADER_TIMEOUT = 10.0  # seconds to look for a leader: several elections
 
 
 class LeaderClient:
@@ -28,7 +28,7 @@ class LeaderClient:
         self._managers = managers
         self._reach = reach
 
-    async def post(self, path: str, body: bytes, patience: float = PATIENCE) -> bytes:
+    async def post(self, path: str, body: bytes, patience: float = LEADER_TIMEOUT) -> bytes:
         """POST to the leader; returns the answer's body. Raises what `ask_leader` raises."""
         _, answer = await ask_leader(self._managers, path, self._holder.client_context, body, patience, self._reach)
         return answer

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-LOOK = 3600.0  # seconds at most between looks at the certificate's age
+CHECK_INTERVAL = 3600.0  # seconds at most between looks at the certificate's age
 RETRY = 1.0  # seconds
 REMOVAL_DOUBT = 1.5  # seconds that a manager's node object may lag behind raft
 LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
@@ -165,7 +165,7 @@ class OwnRole:
         renew_at = renewal_time(certificates.present.cert, rng)
         while True:
             left = (renew_at - datetime.datetime.now(datetime.UTC)).total_seconds()
-            await is_set_within(self._wake, max(0.0, min(left, LOOK)))
+            await is_set_within(self._wake, max(0.0, min(left, CHECK_INTERVAL)))
             self._wake.clear()
             try:
                 await self._settle_certificate(due=left <= 0)

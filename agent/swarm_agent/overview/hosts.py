@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from swarm_agent.model.objects import Node
 
-from .shapes import HostRow, Problem
+from .schema import HostRow, Problem
 
 
 def host_of(node: Node) -> HostRow:
@@ -30,7 +30,7 @@ def host_of(node: Node) -> HostRow:
     )
 
 
-def trouble_of(node: Node, host: HostRow) -> Problem | None:
+def node_problem(node: Node, host: HostRow) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if node.status.state not in ("down", "disconnected"):
         return None
@@ -38,7 +38,7 @@ def trouble_of(node: Node, host: HostRow) -> Problem | None:
     return Problem(kind="node", id=node.id, name=host.name, text=text, reason=node.status.message, severity="bad")
 
 
-def trouble_of_managers(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:
+def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:
     """Whether the cluster can still be changed, and whether the next failure would end that."""
     managers = [host for host in hosts if host.role != "worker"]
     up = sum(host.state != "down" for host in managers)

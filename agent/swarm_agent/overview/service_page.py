@@ -14,8 +14,8 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
 
 from .compose import compose, network_name
+from .schema import ServicePage, Slot, TaskStory, UpdateProgress
 from .services import block, ports_of
-from .shapes import ServicePage, Slot, TaskStory, UpdateProgress
 
 HISTORY = 10
 """Tasks shown of a slot at most."""

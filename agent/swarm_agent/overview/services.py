@@ -17,10 +17,10 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 
-from .shapes import Port, Problem, ServiceRow, TaskBlock, UpdateState
+from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
 STACK = "com.docker.stack.namespace"
-STEADY = 30 * SECOND
+STABLE_PERIOD = 30 * SECOND
 """A task that replaced a failed one must run for this long before the service counts as well again."""
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
@@ -38,7 +38,7 @@ class ServiceSummary:
     again: int = 0
 
 
-def look_at(view: Reader, service: Service, now: int) -> ServiceSummary:
+def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     """`now`: nanoseconds since the epoch."""
     tasks = view.find(Task, service_id=service.id)
     live = [task for task in tasks if is_live(task)]
@@ -126,7 +126,7 @@ def _wanted(service: Service, mode: Mode, live: Sequence[Task]) -> int:
 
 def _steady_from(task: Task) -> int:
     try:
-        return parse_rfc3339(task.status.timestamp) + STEADY
+        return parse_rfc3339(task.status.timestamp) + STABLE_PERIOD
     except ValueError:
         return 0
 

@@ -40,7 +40,7 @@ MAX_QUEUE = 10_000
 """Writes waiting for their turn. Above it new ones are refused: at that depth callers have timed out before they are
 served."""
 
-PART = 200
+BATCH_SIZE = 200
 """Objects that `update_in_parts` writes in one transaction, as SwarmKit does."""
 
 
@@ -143,10 +143,10 @@ class Store:
         """`write(tx, part)` for all of the items, in order, in as few log entries as take them. Each part has to make
         sense by itself.
 
-        An entry usually has room for far more than PART objects. When their specs are large, it has not: what does not
-        fit is written in halves. Raises ClusterError; some parts may have been written then.
+        An entry usually has room for far more than BATCH_SIZE objects. When their specs are large, it has not: what
+        does not fit is written in halves. Raises ClusterError; some parts may have been written then.
         """
-        parts = [items[start : start + PART] for start in range(0, len(items), PART)]
+        parts = [items[start : start + BATCH_SIZE] for start in range(0, len(items), BATCH_SIZE)]
         failure: TooLarge | None = None
         while parts:
             part = parts.pop(0)

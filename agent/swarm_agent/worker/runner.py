@@ -46,7 +46,7 @@ from .observe import (
 )
 from .pull import Puller
 from .task_state import Decision, Step, TaskFacts
-from .traffic import LISTEN_PATIENCE, SERVE_PATIENCE, until_drained, until_listening
+from .traffic import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 
 log = logging.getLogger(__name__)
 
@@ -404,7 +404,7 @@ class Runner:
         row = endpoint_row(self.task, view, active=True, gateway=await asyncio.to_thread(_gateway, view.pid))
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
-            wanted, patience = (published, LISTEN_PATIENCE) if published else (view.exposed, SERVE_PATIENCE)
+            wanted, patience = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
             if wanted:
                 ready = until_listening(view.pid, wanted, patience)
                 if not await self._interruptible(ready, still=lambda: self.view == view):

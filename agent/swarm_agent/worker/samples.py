@@ -20,7 +20,7 @@ from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 
 STEP = 10  # seconds
-KEPT = 360
+MAX_SAMPLES = 360
 MAX_TASKS = 1000  # with series; a host with more shows some of them
 ENGINE_FILES = Path("/var/lib/docker")
 CGROUPS = Path("/sys/fs/cgroup")
@@ -28,7 +28,7 @@ _VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # interfaces whose traff
 
 
 class Ring:
-    """The last KEPT numbers, oldest first."""
+    """The last MAX_SAMPLES numbers, oldest first."""
 
     __slots__ = ("_values",)
 
@@ -37,11 +37,11 @@ class Ring:
 
     def add(self, value: float) -> None:
         self._values.append(value)
-        del self._values[:-KEPT]
+        del self._values[:-MAX_SAMPLES]
 
     def values(self) -> list[int]:
         """Rounded."""
-        return [round(value) for value in self._values[-KEPT:]]
+        return [round(value) for value in self._values[-MAX_SAMPLES:]]
 
 
 class Counters(NamedTuple):

@@ -16,9 +16,9 @@ POLL = 0.02  # seconds between two looks
 ON_THE_WAY = 0.2
 """Seconds that a connection's first packet may take to the server on busy hosts, after these have taken the task out of
 traffic."""
-LISTEN_PATIENCE = 5.0
+LISTEN_TIMEOUT = 5.0
 """Seconds that a task with published ports may take until it listens. One that takes longer needs a healthcheck."""
-SERVE_PATIENCE = 0.5
+SERVE_TIMEOUT = 0.5
 """The same for a task that is reached by its VIP alone, and whose image says that it serves ports."""
 
 

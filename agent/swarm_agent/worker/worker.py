@@ -55,7 +55,9 @@ async def _ignore(task: Task, container: Container) -> None:
 
 
 class Worker:
-    """See the module. `report` gets the tasks' new observed states, those of one turn of the loop in one list."""
+    """Runs the tasks that are assigned to this node.
+
+    `report` gets the tasks' new observed states, those of one turn of the loop in one list."""
 
     def __init__(
         self,

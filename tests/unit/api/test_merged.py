@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote
 import msgspec
 import pytest
 
-from swarm_agent.api.engine import KEPT, EngineInfo
+from swarm_agent.api.engine import INFO_TTL, EngineInfo
 from swarm_agent.api.local import limit_version
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Endpoint, EndpointVirtualIP, Network, NetworkAttachment, Service, Task, TaskStatus
@@ -165,7 +165,7 @@ async def test_the_engines_part_of_info_is_kept_for_a_moment(swarm: Door, engine
     for _ in range(3):
         await swarm_of(swarm)
     assert asked_for_info(engine) == 1
-    clock[0] += KEPT
+    clock[0] += INFO_TTL
     assert (await swarm_of(swarm))["Nodes"] == 1
     assert asked_for_info(engine) == 2
     await swarm.store.update(lambda tx: tx.create(make_node(WORKER, "second")))

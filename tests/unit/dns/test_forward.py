@@ -114,7 +114,7 @@ async def test_a_silent_resolver_is_asked_last_for_a_while(outside):
     heard = len(first.heard)
     assert await asked(forwarder, "x.example") == ["192.0.2.2"]
     assert len(first.heard) == heard
-    clock.now += forward.REST + 1
+    clock.now += forward.COOLDOWN + 1
     await asked(forwarder, "y.example")
     assert len(first.heard) == heard + 1
 

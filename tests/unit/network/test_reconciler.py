@@ -8,7 +8,7 @@ from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.specs import NetworkSpec
 from swarm_agent.network import NetworkManager, NetworkTables, NetworkUnavailable
 from swarm_agent.network.engine import BridgeNetworks
-from swarm_agent.network.plan.diff import NAME_PATIENCE
+from swarm_agent.network.plan.diff import NAME_TIMEOUT
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
 from swarm_agent.network.plan.tables import VNI_OPTION
 
@@ -67,7 +67,7 @@ async def test_a_network_that_is_made_again_gets_its_name_when_the_old_one_has_g
     assert engine.networks == {"new": new}
     engine.networks = {"old": old}
     await bridges.create(both, look=True)
-    now[0] = NAME_PATIENCE  # somebody may stop for minutes
+    now[0] = NAME_TIMEOUT  # somebody may stop for minutes
     assert await bridges.create(both, look=True) == ([], [])
     assert engine.networks == {"old": old, "new": new}
 

@@ -168,7 +168,7 @@ async def test_a_members_session_reaches_the_dispatcher_under_its_own_id(manager
 async def test_a_worker_cannot_pose_as_a_manager(manager, monkeypatch):
     """Its certificate is of the same root. It must be told neither the token nor what a member asks of the leader. The
     joiner does not take it for a manager without a leader, which it would wait for."""
-    monkeypatch.setattr(join, "LEADER_PATIENCE", 3600.0)
+    monkeypatch.setattr(join, "LEADER_TIMEOUT", 3600.0)
     key = authority.new_key()
     request = authority.new_signing_request(key)
     cert = manager.root.issue(request, Identity("w1", "worker", "cluster1"), NOW, datetime.timedelta(days=1))

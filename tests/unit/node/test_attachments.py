@@ -57,7 +57,7 @@ async def test_a_place_is_given_when_it_has_an_address(store):
 
 
 async def test_an_address_that_is_not_to_be_had_is_waited_for_less_long(store, monkeypatch):
-    monkeypatch.setattr(attachment_routes, "PATIENCE", 0.05)
+    monkeypatch.setattr(attachment_routes, "ADDRESS_TIMEOUT", 0.05)
     waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open", "10.0.1.9"))
     while store.view().get(Task, TASK_ID) is None:  # noqa: ASYNC110
         await asyncio.sleep(0)
@@ -103,7 +103,7 @@ async def test_one_node_cannot_take_all_places_of_a_network(store):
         for number in range(count):
             attachment_routes.create_attachment(tx, f"{node_id}{number:023}", node_id, "open")
 
-    await store.update(lambda tx: take(tx, "n1", attachment_routes.MOST))
+    await store.update(lambda tx: take(tx, "n1", attachment_routes.MAX_ATTACHMENTS))
     with pytest.raises(PermissionDenied, match="this host has 100 containers on network open"):
         await store.update(lambda tx: attachment_routes.create_attachment(tx, TASK_ID, "n1", "open"))
     await store.update(lambda tx: take(tx, "n2", 1))

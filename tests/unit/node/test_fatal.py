@@ -38,7 +38,7 @@ class Node(daemon.ClusterNode):
             await asyncio.to_thread(threading.Event().wait)
 
 daemon.ClusterNode = Node
-daemon.FATAL_PATIENCE = daemon.STOP_PATIENCE = 1.5
+daemon.FATAL_TIMEOUT = daemon.STOP_TIMEOUT = 1.5
 logging.basicConfig(level="INFO", format="%(levelname)s %(message)s")
 settings = Settings(
     socket=folder / "front.sock", socket_group="root", engine_socket=folder / "no.sock", state_dir=folder / "state",

@@ -72,7 +72,7 @@ async def test_hosts_that_get_their_keys_late_lose_no_message(monkeypatch):
         await node.start()
     for node in nodes[1:]:
         await node.join([nodes[0].address])
-    monkeypatch.setattr(gossip_keys, "LOOK", 0.02)
+    monkeypatch.setattr(gossip_keys, "CHECK_INTERVAL", 0.02)
     monkeypatch.setattr(gossip_keys, "time", SimpleNamespace(time_ns=lambda: START + PERIOD + 1))
     rotation = GossipKeys(store, settled)
     sessions = [asyncio.create_task(deliver(node, delay)) for node, delay in zip(nodes, (0.0, 0.05, 0.3), strict=True)]

@@ -124,7 +124,7 @@ async def test_the_engines_own_metrics_are_relayed(tmp_path: Path, monkeypatch: 
         "nonsense": b"\xff" * 100,
         "hangs": b"",
     }
-    monkeypatch.setattr(engine_metrics, "PATIENCE", 0.05)
+    monkeypatch.setattr(engine_metrics, "TIMEOUT", 0.05)
     for name, answer in answers.items():
 
         async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytes = answer) -> None:

@@ -31,8 +31,8 @@ from swarm_agent.model.specs import (
 )
 from swarm_agent.model.states import TaskState
 from swarm_agent.overview.compose import compose
+from swarm_agent.overview.schema import ServicePage
 from swarm_agent.overview.service_page import service_page
-from swarm_agent.overview.shapes import ServicePage
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
 

@@ -11,7 +11,7 @@ from swarm_agent.model.objects import ContainerStatus, TaskStatus
 from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker import samples
-from swarm_agent.worker.samples import KEPT, Ring, Samples, Usage, cgroup_files, container_usage
+from swarm_agent.worker.samples import MAX_SAMPLES, Ring, Samples, Usage, cgroup_files, container_usage
 
 V1 = "9:name=systemd:/docker/abc\n4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/\n"
 V2 = "0::/system.slice/docker-abc.scope\n"
@@ -52,9 +52,9 @@ def test_both_versions_of_cgroups(tmp_path: Path, text: str, folders: tuple[str,
 
 def test_a_ring_keeps_the_last_hour() -> None:
     ring = Ring()
-    for number in range(KEPT + 5):
+    for number in range(MAX_SAMPLES + 5):
         ring.add(number)
-    assert ring.values() == list(range(5, KEPT + 5))
+    assert ring.values() == list(range(5, MAX_SAMPLES + 5))
 
 
 def test_tasks_have_series_while_they_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ MAX_DESCRIPTION = 128 * 1024
 
 MAX_PORTS = 1000
 MOST_CPUS = 1_000_000 * 10**9  # NanoCPUs
-MOST = 2**60  # bytes of memory, or single things of a generic resource
+MAX_AMOUNT = 2**60  # bytes of memory, or single things of a generic resource
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
 _INT32 = range(-(2**31), 2**31)
 
@@ -67,10 +67,10 @@ def description(told: NodeDescription) -> NodeDescription:
     if size > MAX_DESCRIPTION:
         raise ValueError(f"the node's description has {size} bytes, {MAX_DESCRIPTION} are allowed")
     resources = told.resources
-    if not 0 <= resources.nano_cpus <= MOST_CPUS or not 0 <= resources.memory_bytes <= MOST:
+    if not 0 <= resources.nano_cpus <= MOST_CPUS or not 0 <= resources.memory_bytes <= MAX_AMOUNT:
         raise ValueError(f"no host has {resources.nano_cpus} NanoCPUs and {resources.memory_bytes} bytes of memory")
     for resource in resources.generic_resources:
-        if not 0 <= _count(resource) <= MOST:
+        if not 0 <= _count(resource) <= MAX_AMOUNT:
             raise ValueError(f"no host has {_count(resource)} of a generic resource")
     return told
 

@@ -22,7 +22,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
-GATHER = 0.002
+BATCH_DELAY = 0.002
 """Seconds between the first report and the write: containers of one service start at the same moment."""
 
 RETRY = 0.2
@@ -79,7 +79,7 @@ class Reports(BackgroundLoop):
         self.wake()
 
     async def reconcile(self) -> None:
-        await asyncio.sleep(GATHER)
+        await asyncio.sleep(BATCH_DELAY)
         batch, self._waiting = self._waiting, {}
         try:
             await self._store.update_in_parts(list(batch.items()), _write)

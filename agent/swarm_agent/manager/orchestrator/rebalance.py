@@ -30,7 +30,7 @@ from swarm_agent.store.view import creations
 from .tasks import Cause, created_ns, is_waiting, replicas_of
 from .update import ACTIVE
 
-LEAST = 2
+MIN_IMBALANCE = 2
 """A difference of one is as even as it gets."""
 
 _SOURCES = 16
@@ -134,13 +134,13 @@ def _gain(
     for label, here, there in zip(labels, levels(parts[source.id]), levels(parts[target.id]), strict=True):
         if here != there:
             more, less = counts[here], counts[there]
-            if more - less < LEAST:
+            if more - less < MIN_IMBALANCE:
                 return ""
             return f"{label}={here[-1]} has {more} tasks of the service, {label}={there[-1]} has {less}"
     more, less = source.by_service.get(service_id, 0), target.by_service.get(service_id, 0)
-    if more - less >= LEAST:
+    if more - less >= MIN_IMBALANCE:
         return f"node {_name(source)} has {more} tasks of the service, node {_name(target)} has {less}"
-    if more > less and source.active - target.active >= LEAST:
+    if more > less and source.active - target.active >= MIN_IMBALANCE:
         return f"node {_name(source)} has {source.active} tasks in all, node {_name(target)} has {target.active}"
     return ""
 

@@ -36,10 +36,10 @@ from .tasks import Cause
 
 log = logging.getLogger(__name__)
 
-CALM = 30 * SECOND
+STABLE_PERIOD = 30 * SECOND
 """By itself: how long the nodes must have been the same."""
 
-REST = 600 * SECOND
+COOLDOWN = 600 * SECOND
 """By itself: how long a slot stays where it was moved to."""
 
 PERIOD = 5 * SECOND
@@ -60,13 +60,13 @@ class Rebalancer(SingleLoop):
         self._clock = clock
         self._rng = rng
         self._active = True  # the last look found a request, or the label
-        self._calm_from = clock() + CALM
+        self._calm_from = clock() + STABLE_PERIOD
         self._next_look = 0
         self._under_way = ""  # the task that was made by the last move by itself
 
     def _changed(self, changes: list[Change]) -> None:
         if any(it.kind is Node and accepts_tasks(it.old) != accepts_tasks(it.new) for it in changes):
-            self._calm_from = self._clock() + CALM
+            self._calm_from = self._clock() + STABLE_PERIOD
         if self._active or any(change.kind in (Cluster, Service) for change in changes):
             super()._changed(changes)
 
@@ -130,7 +130,7 @@ class Rebalancer(SingleLoop):
             tasks = view.find(Task, service_id=service.id)
             if why_not(service, tasks, named=False):
                 continue
-            move = find_move(picture, service, tasks, now=now, moved=moved_since(tasks, now - REST))
+            move = find_move(picture, service, tasks, now=now, moved=moved_since(tasks, now - COOLDOWN))
             if move is not None:
                 self._under_way = await self._move(move)
                 break

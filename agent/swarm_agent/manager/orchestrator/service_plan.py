@@ -26,13 +26,13 @@ from swarm_agent.store.view import Reader
 
 from .tasks import Cause, SlotKey, age_order, is_dirty, new_task, slot_of
 
-ROOM = 200
+BATCH_SIZE = 200
 """Changes of one plan: SwarmKit's bound of a batch."""
 
 MOST_ROOM = 1000
 """Changes of one plan of a very large service: with tasks of the usual size about two thirds of a log entry."""
 
-SHARE = 10
+MAX_BATCHES = 10
 """A plan may change this part of a large service: one tenth."""
 
 
@@ -46,7 +46,7 @@ class TaskPlan:
         self.more = False
         self.wake: int | None = None
         self.tasks: dict[str, Task] = {task.id: task for task in reader.find(Task, service_id=service_id)}
-        self.room = min(room, max(ROOM, len(self.tasks) // SHARE))
+        self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
         self._stored_tasks = dict(self.tasks)
         self._touched: dict[str, None] = {}
 

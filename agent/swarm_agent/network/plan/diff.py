@@ -23,7 +23,7 @@ NEW_FIRST = (
     "destinations",
 )  # fmt: skip
 OLD_LAST = ("destinations", "services", "rules", "routes", "neighbours", "fdb", "port_fdb", "sealed")
-NAME_PATIENCE = 10.0  # seconds, the usual grace of a container that is stopped
+NAME_TIMEOUT = 10.0  # seconds, the usual grace of a container that is stopped
 CHOSEN_ONCE = ("name", "mtu", "ip_range", "ip_range6")  # of engine networks
 
 
@@ -68,14 +68,14 @@ def in_turn(
     creations: Sequence[op.NetworkOperation], there: Mapping[str, EngineNetwork], since: Mapping[str, float], now: float
 ) -> tuple[list[op.NetworkOperation], dict[str, float]]:
     """(what to do now, since when new networks wait for their name). A removed network keeps its name until its last
-    container has ended; after NAME_PATIENCE the new one gets another name (engine.py)."""
+    container has ended; after NAME_TIMEOUT the new one gets another name (engine.py)."""
     names = {network.name: network.network_id for network in there.values()}
     waiting = {
         one.network.network_id: since.get(one.network.network_id, now)
         for one in creations
         if isinstance(one, op.CreateNetwork) and names.get(one.network.name, "") not in ("", one.network.network_id)
     }
-    waiting = {network_id: began for network_id, began in waiting.items() if now - began < NAME_PATIENCE}
+    waiting = {network_id: began for network_id, began in waiting.items() if now - began < NAME_TIMEOUT}
     due = [one for one in creations if not isinstance(one, op.CreateNetwork) or one.network.network_id not in waiting]
     return due, waiting
 

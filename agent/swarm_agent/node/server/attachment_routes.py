@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
 
 TIMEOUT = 15.0  # seconds for the allocator and the scheduler; Swarm's clients wait 20
-PATIENCE = 5.0  # seconds to wait for a certain address that another container has
-MOST = 100  # places that one node may have on a network, so that it cannot take all addresses
+ADDRESS_TIMEOUT = 5.0  # seconds to wait for a certain address that another container has
+MAX_ATTACHMENTS = 100  # places that one node may have on a network, so that it cannot take all addresses
 
 _ID = re.compile(r"[0-9a-z]{25}")
 
@@ -54,7 +54,7 @@ def create_attachment(tx: Tx, task_id: str, node_id: str, term: str, address: st
     held = sum(
         is_attachment(task) and task.spec.networks[0].target == network.id for task in tx.find(Task, node_id=node_id)
     )
-    if held >= MOST:
+    if held >= MAX_ATTACHMENTS:
         raise PermissionDenied(
             f"this host has {held} containers on network {network.spec.name} that belong to no service"
         )
@@ -142,7 +142,7 @@ async def attach(store: Store, task_id: str, node_id: str, term: str, address: s
     unsubscribe = store.subscribe(lambda changes: changed.set())
     try:
         await store.update(lambda tx: create_attachment(tx, task_id, node_id, term, address))
-        async with asyncio.timeout(PATIENCE if address else TIMEOUT):
+        async with asyncio.timeout(ADDRESS_TIMEOUT if address else TIMEOUT):
             while True:
                 changed.clear()
                 task = store.view().get(Task, task_id)

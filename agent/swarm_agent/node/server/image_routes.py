@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-VALID = 3600  # seconds for which a ticket allows to begin a transfer
-REMEMBERED = 10.0  # seconds for which the answer is used that no engine has an image
+TICKET_TTL = 3600  # seconds for which a ticket allows to begin a transfer
+LOOKUP_TTL = 10.0  # seconds for which the answer is used that no engine has an image
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
 
 
@@ -79,7 +79,7 @@ class ImageRoutes:
             return ImageOffer(reason=self._why_not.get(reference, "") if asked.everywhere else "")
         nodes = self._ready()
         chosen = self._sources.choose(image, node_id, nodes, asked.failures)
-        ticket = ImageTicket(node_id, image, int(time.time()) + VALID)
+        ticket = ImageTicket(node_id, image, int(time.time()) + TICKET_TTL)
         return ImageOffer(
             ticket=sign_ticket(cluster.row_key, ticket) if chosen else None,
             exact=digest_in(reference) == image,
@@ -106,10 +106,10 @@ class ImageRoutes:
             return known
         key, now = (reference, everywhere), asyncio.get_running_loop().time()
         since, look = self._looks.get(key, (0.0, None))
-        if look is None or (look.done() and now - since > REMEMBERED):
+        if look is None or (look.done() and now - since > LOOKUP_TTL):
             look = asyncio.create_task(self._look(reference, everywhere), name=f"look for {reference}")
             self._looks[key] = now, look
-            for old in [key for key, (since, done) in self._looks.items() if done.done() and now - since > REMEMBERED]:
+            for old in [key for key, (since, done) in self._looks.items() if done.done() and now - since > LOOKUP_TTL]:
                 del self._looks[old]
         return await asyncio.shield(look)
 

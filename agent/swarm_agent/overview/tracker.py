@@ -1,4 +1,4 @@
-"""`Picture`: the first screen of the page, kept up to date from the store's changes.
+"""`OverviewTracker`: the first screen of the page, kept up to date from the store's changes.
 
 It is made when somebody looks, and dropped when nobody does. `update` looks only at what changed.
 """
@@ -13,43 +13,43 @@ from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Change, Reader
 
-from .hosts import host_of, trouble_of, trouble_of_managers
-from .services import ServiceSummary, look_at
-from .shapes import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
-from .story import told_by, told_by_node, told_by_tasks
+from .events import rows_of_event, rows_of_node, rows_of_tasks
+from .hosts import host_of, node_problem, quorum_problem
+from .schema import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
+from .services import ServiceSummary, summarize
 
 EVENTS = 200
 """Events kept, the newest."""
 
-PART = 50
+BATCH_SIZE = 50
 """Services looked at in one go."""
 
 _KINDS = ("cluster", "node", "service")
 
 
-class Picture:
+class OverviewTracker:
     """The page's state. `now` is nanoseconds since the epoch in all calls."""
 
     def __init__(self, host: str, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> None:
         self._host = host
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
-        self._troubles: dict[str, Problem] = {}  # of nodes
+        self._node_problems: dict[str, Problem] = {}  # of nodes
         self._has_leader = has_leader
-        past = [told for event in history for told in told_by(event)] + told_by_tasks(view, view.all(Task))
-        past += [told for node in view.all(Node) for told in told_by_node(node)]
+        past = [told for event in history for told in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
+        past += [told for node in view.all(Node) for told in rows_of_node(node)]
         self._events = deque(sorted(past, key=lambda one: one.time), EVENTS)
-        self._look(view, [node.id for node in view.all(Node)], (), now)
+        self._refresh(view, [node.id for node in view.all(Node)], (), now)
         self._summary = Summary(state="ok", text="")
 
     def complete(self, view: Reader, now: int) -> Iterator[None]:
         """Look at all services. Yields now and then, because a large cluster takes longer than the event loop may be
         held."""
         ids = [service.id for service in view.all(Service)]
-        for start in range(0, len(ids), PART):
-            self._look(view, (), ids[start : start + PART], now)
+        for start in range(0, len(ids), BATCH_SIZE):
+            self._refresh(view, (), ids[start : start + BATCH_SIZE], now)
             yield
-        self._summary = self._sum_up()
+        self._summary = self._summarize()
 
     def state(self, now: int) -> Overview:
         """All of it."""
@@ -72,9 +72,9 @@ class Picture:
             one.service_id for change in changes if change.kind is Task for one in change[1:] if one is not None
         )
         service_ids |= dict.fromkeys(id_ for id_, look in self._services.items() if 0 < look.again <= now)
-        nodes, services, tasks = self._look(view, node_ids, service_ids, now)
+        nodes, services, tasks = self._refresh(view, node_ids, service_ids, now)
         events = self._tell(view, changes, now)
-        summary = self._sum_up()
+        summary = self._summarize()
         changed = summary != self._summary
         self._summary = summary
         if not (changed or nodes or services or tasks or events):
@@ -88,7 +88,7 @@ class Picture:
             events=events,
         )
 
-    def _look(
+    def _refresh(
         self, view: Reader, node_ids: Iterable[str], service_ids: Iterable[str], now: int
     ) -> tuple[dict[str, HostRow | None], dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
         """Look at these objects; what is now different."""
@@ -96,15 +96,15 @@ class Picture:
         for id_ in node_ids:
             node = view.get(Node, id_)
             host = host_of(node) if node is not None else None
-            trouble = trouble_of(node, host) if node is not None and host is not None else None
-            _put(self._troubles, id_, trouble)
+            trouble = node_problem(node, host) if node is not None and host is not None else None
+            _put(self._node_problems, id_, trouble)
             if _put(self._nodes, id_, host):
                 nodes[id_] = host
         services: dict[str, ServiceRow | None] = {}
         tasks: dict[str, TaskBlock | None] = {}
         for id_ in service_ids:
             service = view.get(Service, id_)
-            look = look_at(view, service, now) if service is not None else None
+            look = summarize(view, service, now) if service is not None else None
             before = self._services.get(id_)
             old, new = before.tasks if before is not None else {}, look.tasks if look is not None else {}
             tasks |= {task: new.get(task) for task in {**old, **new} if old.get(task) != new.get(task)}
@@ -119,20 +119,20 @@ class Picture:
         told: list[EventRow] = []
         for change in changes:
             event = event_of(change, now) if change.kind is not Task else None
-            told += told_by(event) if event is not None else []
+            told += rows_of_event(event) if event is not None else []
             if change.kind is Node and change.new is not None and change.old is not None:
-                told += told_by_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
-        told += told_by_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])
+                told += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
+        told += rows_of_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])
         known = {(one.service, one.text) for one in self._events if one.kind == "failure"}
         told = [one for one in told if one.kind != "failure" or (one.service, one.text) not in known]
         self._events.extend(told)
         return told[::-1]
 
-    def _sum_up(self) -> Summary:
-        managers = trouble_of_managers(self._nodes.values(), has_leader=self._has_leader)
+    def _summarize(self) -> Summary:
+        managers = quorum_problem(self._nodes.values(), has_leader=self._has_leader)
         looks = self._services.values()
         problems = [managers] if managers is not None else []
-        problems += [*self._troubles.values(), *(look.problem for look in looks if look.problem is not None)]
+        problems += [*self._node_problems.values(), *(look.problem for look in looks if look.problem is not None)]
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
         busy = sum(look.busy for look in looks)
         state = problems[0].severity if problems else "busy" if busy else "ok"

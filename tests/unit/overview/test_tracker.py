@@ -14,8 +14,8 @@ from swarm_agent.model import times
 from swarm_agent.model.objects import Node, NodeStatus, Service, Task, TaskStatus, UpdateStatus
 from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.overview.picture import Picture
-from swarm_agent.overview.shapes import OverviewChange
+from swarm_agent.overview.schema import OverviewChange
+from swarm_agent.overview.tracker import OverviewTracker
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
 from tests.unit.api.kit import make_node
@@ -24,7 +24,7 @@ OLD = "2026-01-01T00:00:00.000000000Z"
 
 
 class World:
-    """A store of three hosts and the service web with two tasks, and the picture of it."""
+    """A store of three hosts and the service web with two tasks, and the tracker of it."""
 
     async def start(self) -> World:
         self.store = memory_store()
@@ -43,8 +43,8 @@ class World:
             self.task("t2", 2, "n2"),
         )
         view, now = self.store.view(), time.time_ns()
-        self.picture = Picture("host1", view, self.history.between(0, 0), now=now, has_leader=True)
-        for _ in self.picture.complete(view, now):
+        self.tracker = OverviewTracker("host1", view, self.history.between(0, 0), now=now, has_leader=True)
+        for _ in self.tracker.complete(view, now):
             pass
         self.store.subscribe(self.changes.extend)
         return self
@@ -66,7 +66,7 @@ class World:
     def look(self, *, has_leader: bool = True) -> OverviewChange | None:
         """What pages are sent now."""
         changes, self.changes[:] = list(self.changes), []
-        return self.picture.update(self.store.view(), changes, now=time.time_ns(), has_leader=has_leader)
+        return self.tracker.update(self.store.view(), changes, now=time.time_ns(), has_leader=has_leader)
 
     def get(self, kind: type[Any], id_: str) -> Any:
         return self.store.view().get(kind, id_)
@@ -78,7 +78,7 @@ async def world() -> World:
 
 
 async def test_a_healthy_cluster_is_one_sentence(world: World) -> None:
-    state = world.picture.state(time.time_ns())
+    state = world.tracker.state(time.time_ns())
     assert (state.summary.state, state.summary.text) == ("ok", "The service is running")
     row = state.services["web"]
     assert (row.image, row.wanted, row.running) == ("nginx:1", 2, 2)

@@ -15,8 +15,8 @@ from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
 
+from .schema import EventRow
 from .services import host_name
-from .shapes import EventRow
 
 _UPDATES = {
     "completed": "The update of {} is complete",
@@ -34,7 +34,7 @@ _MOVES = {
 _TOLD = (*_MOVES, Cause.RESTART)
 
 
-def told_by(event: Event) -> list[EventRow]:
+def rows_of_event(event: Event) -> list[EventRow]:
     """The sentences of one of the cluster's events (manager/events.py)."""
     actor, kind = event["Actor"], event["Type"]
     moment = times.rfc3339(event["timeNano"])
@@ -86,7 +86,7 @@ def _of_node(name: str, action: str, about: dict[str, str]) -> Iterator[tuple[st
         yield "node", f"{name} is back"
 
 
-def told_by_node(node: Node) -> list[EventRow]:
+def rows_of_node(node: Node) -> list[EventRow]:
     """When the node's certificate was renewed last."""
     if not node.renewed_at:
         return []
@@ -95,7 +95,7 @@ def told_by_node(node: Node) -> list[EventRow]:
     return [EventRow(id=id_, time=node.renewed_at, text=text, kind="certificate", node=node.id)]
 
 
-def told_by_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
+def rows_of_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
     """Why tasks were made that replace others: one sentence for each service, host and minute, oldest first."""
     groups: dict[tuple[str, str, str, str], list[tuple[Task, Task]]] = {}
     before: dict[str, dict[str, Task]] = {}  # by service

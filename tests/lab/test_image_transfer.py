@@ -157,6 +157,7 @@ async def fetched(cluster: Cluster, engine: PrivateEngine, folder: Path | None =
         assert engine.docker("image", "inspect", "-f", "{{.Id}}", "app:1") == cluster.image
         assert engine.docker("run", "--rm", "--network", "none", "app:1", "stat", "-c", "%s", "/blob") == str(SIZE)
         assert cluster.told[-1].done and not cluster.told[-1].error
+        assert not any(entry.arriving for entry in target._cache._entries.values()), "its files would stay for ever"
         return progress
     finally:
         await target.stop()
@@ -269,7 +270,6 @@ async def test_an_image_is_not_cleaned_up_while_it_arrives(
         monkeypatch.setattr("swarm_agent.images.sharing.CLEANUP_INTERVAL", 0.02)
         monkeypatch.setattr("swarm_agent.images.sharing.CLEANUPS_PER_PRUNE", 1_000_000)
         await fetched(cluster, engine)
-    assert not any((cluster.folder / "target" / "layers").iterdir())
 
 
 class Malformed(Disturbed):

@@ -166,6 +166,8 @@ def containerd_store(first: Host, lab: Lab) -> Iterator[None]:
             host.exec(restart, stdin=json.dumps(old | options), timeout=120)
 
     configure({"features": {"containerd-snapshotter": True}})
+    for host in before:
+        host.engine("image prune --all --force")  # builds of an earlier run
     yield
     first.docker("service rm stores", check=False)
     configure({})

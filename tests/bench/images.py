@@ -133,11 +133,18 @@ def main() -> None:
     first = cluster(lab)
     if options.mbit:
         slow_links(lab, options.mbit)
+    try:
+        print_table(lab, first, options.hosts, options.megabytes)
+    finally:
+        labkit.run([str(labkit.ROOT / "tests" / "lab" / "lab"), "down"], timeout=PATIENCE)  # ends the slow links
+
+
+def print_table(lab: Lab, first: Host, sizes: list[int], megabytes: int) -> None:
     print("| Hosts | Copy to one | Shared | Shared / copy | By registry | Shared / registry | Change of 10 MB ", end="")
     print("| Processor: agents | Engines | Engines with the registry |")
     print("| ---: " * 10 + "|")
-    for hosts in options.hosts:
-        found = measure(lab, first, hosts, options.megabytes)
+    for hosts in sizes:
+        found = measure(lab, first, hosts, megabytes)
         shared = found["shared"]
         print(
             f"| {hosts} | {found['copy']:.1f} s | {shared:.1f} s | {shared / found['copy']:.1f} "

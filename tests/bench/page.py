@@ -1,6 +1,6 @@
 """How soon the web page shows the cluster: from opening the printed address until the services are painted.
 
-    python -m tests.bench.page [--rounds 10] [--services 14 1000] [CHECKOUT …]
+    python -m tests.bench.page [--rounds 10] [--services 3 1000] [CHECKOUT …]
 
 The clusters are simulated, the browser is real, and its cache is empty. Browser and agent share this machine. With
 several checkouts, they take turns. The first round loads code and does not count.
@@ -27,13 +27,13 @@ TASKS_PER_HOST = 30
 WATCH = """
 window.seen = new Promise((resolve) => {
   const look = () => {
-    if (document.querySelector(".services .row:not(.head)")) setTimeout(() => resolve(performance.now()));
+    if (document.querySelector(".services .row:not(.head), body > pre")) setTimeout(() => resolve(performance.now()));
     else requestAnimationFrame(look);
   };
   requestAnimationFrame(look);
 });
 """
-"""`seen`: milliseconds from opening the address until the frame with the services is painted."""
+"""`seen`: milliseconds from opening the address until the frame with the services, or a plain text, is painted."""
 
 
 @contextlib.contextmanager
@@ -58,6 +58,7 @@ def open_page(chromium: Browser, address: str) -> float:
     try:
         page = context.new_page()
         page.add_init_script(WATCH)
+        page.wait_for_timeout(1000)  # the browser still builds its new window, which is no cost of the page
         page.goto(address)
         return float(page.evaluate("window.seen"))
     finally:
@@ -67,7 +68,7 @@ def open_page(chromium: Browser, address: str) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--rounds", type=int, default=10)
-    parser.add_argument("--services", type=int, nargs="+", default=[14, 1000])
+    parser.add_argument("--services", type=int, nargs="+", default=[3, 1000])
     parser.add_argument("checkouts", type=Path, nargs="*", default=[ROOT], metavar="CHECKOUT")
     options = parser.parse_args()
     for services in options.services:
@@ -75,11 +76,16 @@ def main() -> None:
             chromium = stack.enter_context(browser())
             pages = {path: stack.enter_context(served(path.resolve(), services)) for path in options.checkouts}
             times: dict[Path, list[float]] = {path: [] for path in pages}
+            plain = []
             for _ in range(options.rounds + 1):
                 for path, addresses in pages.items():
-                    times[path].append(open_page(chromium, next(addresses)))
+                    address = next(addresses)
+                    times[path].append(open_page(chromium, address))
+                    plain.append(open_page(chromium, address.partition("?")[0] + "not-found"))
         for path, (_, *found) in times.items():
-            print(f"{services} services, {path}: best {min(found):.0f} ms, median {statistics.median(found):.0f} ms")
+            median = statistics.median(found)
+            ratio = median / statistics.median(plain)
+            print(f"{services} services, {path}: median {median:.0f} ms, {ratio:.1f} times a page with one line")
 
 
 if __name__ == "__main__":

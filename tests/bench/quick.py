@@ -2,8 +2,8 @@
 
     python -m tests.bench.quick [--before COMMIT] [--rounds 2] [--cases throughput rates_of_one …]
 
-Use it before you hand in a change that most requests or packets pass. The median of two rounds moves by some percent
-by itself; run more rounds when a ratio matters.
+Use it before you hand in a change that most requests or packets pass. On a shared machine, the median of two rounds can
+move by 20 % by itself; run more rounds when a ratio matters.
 """
 
 from __future__ import annotations
@@ -67,8 +67,9 @@ def main() -> None:
     versions = {report.SWARM: version(), report.OURS: now}
     figures = report.Figures()
     try:
-        for _ in range(options.rounds):
-            for system, agent in versions.items():
+        for number in range(options.rounds):
+            # The order alternates, so that a machine that slows down affects both alike.
+            for system, agent in sorted(versions.items(), reverse=bool(number % 2)):
                 switch = f"ln -sfn {agent} /opt/swarm-agent/current && systemctl restart swarm-agent"
                 systems.in_all(lab, switch)
                 asyncio.run(measure(lab, system, frozenset(options.cases), figures))

@@ -346,6 +346,13 @@ def test_verdicts(found: dict[str, Any], tasks: list[dict[str, Any]], kind: str)
     assert rollout.judge(found, tasks, NODES).kind == kind
 
 
+def test_a_global_service_without_tasks_is_not_done_at_once() -> None:
+    """Right after its creation, it looks like a service that no node fits."""
+    new = {"Spec": {"Name": "web", "Mode": {"Global": {}}, "UpdateConfig": {"Monitor": 1}}}
+    verdict = rollout.judge(new, [], NODES)
+    assert (verdict.kind, verdict.hold) == (rollout.STEADY, rollout.MONITOR)
+
+
 def test_a_verdict_tells_the_reasons_of_tasks() -> None:
     tasks = [task("a", "running"), task("b", "rejected", error="No such image: web:2")]
     text = rollout.judge(service(2, "paused", "task b failed"), tasks, NODES).text

@@ -68,6 +68,8 @@ def judge(service, tasks, nodes):
         return Verdict(FAILED if state != "rollback_started" else PROGRESS, text, **common)
     if state == "updating" or len(running) != desired:
         return Verdict(PROGRESS, text, **common)
+    if mode == "global" and not running:  # no node fits, or the leader has not created the tasks yet
+        return Verdict(STEADY, text, hold=MONITOR, **common)
     if state == "completed" or not running:
         return Verdict(DONE, text, **common)
     return Verdict(STEADY, text, hold=monitor(spec), **common)

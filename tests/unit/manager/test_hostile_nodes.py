@@ -105,7 +105,7 @@ def test_only_an_ip_address_is_an_address() -> None:
     ids=["pid", "port", "ports"],
 )
 def test_a_status_that_no_engine_gives_is_refused(told: dict[str, Any]) -> None:
-    with pytest.raises(ValueError, match="status of a"):
+    with pytest.raises(ValueError, match="status has"):
         reported.status(TaskStatus(state=TaskState.RUNNING, **told), "2026-01-01T00:00:00Z")
 
 

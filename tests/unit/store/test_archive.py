@@ -65,7 +65,7 @@ def test_any_changed_byte_is_noticed():
 
 
 def test_nothing_may_follow():
-    with pytest.raises(ArchiveError, match="something follows"):
+    with pytest.raises(ArchiveError, match="has data after"):
         taken(made() + b"x")
 
 

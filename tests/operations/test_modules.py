@@ -203,7 +203,7 @@ def test_nodes(call: Call, first: Host, lab: Lab) -> None:
 
 def test_a_drain_that_takes_too_long_says_what_still_runs(call: Call) -> None:
     stubborn = {"command": ["sh", "-c", "trap '' TERM; while :; do sleep 1; done"], "stop_grace_period": "10s"}
-    call("swarm_service", name="stubborn", image="alpine", mode="global", **stubborn, **FAST)
+    call("swarm_service", name="stubborn", image="alpine", mode="global", stop_signal="SIGTERM", **stubborn, **FAST)
     late = call("swarm_node", name="host2", availability="drain", wait_timeout=1, fails=True)
     assert "host2 is not drained after 1 s; last seen: stubborn." in late["msg"] and "running" in late["msg"]
     call("swarm_node", name="host2", availability="active")

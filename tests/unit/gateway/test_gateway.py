@@ -14,7 +14,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from swarm_agent.api.ui import Screen
+from swarm_agent.api.ui import OverviewFeed
 from swarm_agent.gateway.rules import Role, User, is_allowed, is_same_origin
 from swarm_agent.gateway.server import Gateway
 from swarm_agent.gateway.sign_in import ClusterTokens, LocalSignIn
@@ -177,10 +177,10 @@ async def test_tokens_sign_in_until_they_are_revoked_or_expire(swarm: Door) -> N
 async def test_a_page_learns_at_once_when_the_state_cannot_be_made(
     swarm: Door, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def fail(screen: Screen) -> None:
+    async def fail(feed: OverviewFeed) -> None:
         raise ValueError("a fault")
 
-    monkeypatch.setattr(Screen, "_run", fail)
+    monkeypatch.setattr(OverviewFeed, "_run", fail)
     assert (await swarm.call("GET", "/swarm-agent/v1/ui/stream"))[0] == 503
     monkeypatch.undo()
     assert (await swarm.call("GET", "/swarm-agent/v1/ui/state"))[0] == 200

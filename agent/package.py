@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Builds the agent's archive: one tar.gz with the agent and all it needs, for hosts without an index.
+"""Builds the agent's archive: one tar.gz with the agent and its dependencies, for hosts without a package index.
 
-It holds what belongs into a virtual environment's site-packages, with its bytecode: hosts unpack it and are done, where
-installing wheels would have each of them run pip and compile thousands of files.
+It holds the contents of a virtual environment's site-packages, including bytecode. Hosts only unpack it. With wheels,
+each host would have to run pip and compile thousands of files.
 
 The name carries a hash of the agent's sources, its pinned dependencies and the hosts' Python, so the same content is
 never built, copied or installed twice. Run it on the controller; it prints one JSON line:
 {"archive": PATH, "name": NAME, "changed": BOOL}.
 
-In an installed collection the archives are there already and the sources are not: `collections/package.py` put them
-beside this file, with a list of their checksums.
+An installed collection has prebuilt archives and no sources. `collections/package.py` puts the archives
+next to this file, with a list of their checksums.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 PLATFORMS = ("manylinux_2_34", "manylinux_2_28", "manylinux_2_17", "manylinux2014")
 PACKAGED = (".py", ".typed", ".html", ".js", ".css", ".svg")
-LAYOUT = b"site-packages 1"  # a change of what archives look like makes new ones
+LAYOUT = b"site-packages 1"  # part of the hash; change it when the archive layout changes
 SHIPPED = "archives.json"  # {"3.13/x86_64": {"archive": NAME, "sha256": HEX}, …}
 
 
@@ -58,7 +58,7 @@ def digest(parts: list[bytes]) -> str:
 
 
 def pip(*arguments: str) -> None:
-    """Run this interpreter's pip. Raises SystemExit with pip's own words when it fails."""
+    """Run this interpreter's pip. Raises SystemExit with pip's output if it fails."""
     environment = {**os.environ, "PIP_DISABLE_PIP_VERSION_CHECK": "1"}
     done = subprocess.run(
         [sys.executable, "-m", "pip", *arguments], env=environment, capture_output=True, text=True, check=False
@@ -82,16 +82,16 @@ def unpack(wheel: Path, tree: Path) -> None:
 
 
 def compile_tree(tree: Path, python: str) -> None:
-    """Add bytecode when this interpreter is of the hosts' version; else they make it when they first import."""
+    """Compile bytecode if this interpreter has the hosts' version. Otherwise the hosts compile on first import."""
     if python == f"{sys.version_info.major}.{sys.version_info.minor}":
-        # Versions are never edited in place, so a host need not compare the sources' times at each start.
+        # Installed versions never change, so hosts need not check source timestamps at each start.
         options = ["-q", "-j", "0", "--invalidation-mode", "unchecked-hash"]
         subprocess.run([sys.executable, "-m", "compileall", *options, str(tree)], check=False, capture_output=True)
 
 
 def locked() -> str:
-    """The requirements with their hashes. Conditions are left out, because pip would compare them with this Python and
-    not with the hosts'."""
+    """The requirements with their hashes. Environment markers are removed, because pip would evaluate them for this
+    Python and not for the hosts'."""
     entries = re.split(r"^(?=\w)", (HERE / "requirements.txt").read_text(), flags=re.MULTILINE)[1:]
     return "".join(re.sub(r" ; [^\\\n]*", " ", entry) for entry in entries if "win32" not in entry)
 
@@ -120,7 +120,7 @@ def dependencies(cache: Path, python: str, machine: str) -> Path:
 
 @contextlib.contextmanager
 def alone(cache: Path) -> Iterator[None]:
-    """One build at a time in this cache, across processes. The kernel drops the lock when its holder dies."""
+    """Lock the cache, so that only one process builds at a time. The kernel releases the lock if its holder dies."""
     cache.mkdir(parents=True, exist_ok=True)
     with (cache / "package.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -128,7 +128,7 @@ def alone(cache: Path) -> Iterator[None]:
 
 
 def build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
-    """The archive's path, and whether it had to be made."""
+    """The archive's path, and whether it had to be built."""
     with alone(cache):
         return _build(cache, python, machine)
 

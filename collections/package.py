@@ -1,12 +1,11 @@
 #!/usr/bin/env python3
-"""Assembles the collection swarm.cluster as one tarball that needs no clone and no package index: `make dist`.
+"""Builds the collection swarm.cluster as one tarball that needs no clone and no package index (`make dist`).
 
-It holds the modules (`collections/swarm/cluster/`), the repository's playbooks, roles and rules for Prometheus, and the
-agent's archives, one for each Python and architecture that hosts may have. `agent/archives.json` has their checksums,
-`sbom.cdx.json` says what is in them (CycloneDX). After `ansible-galaxy collection install`, one runs
-`ansible-playbook swarm.cluster.site`.
+The tarball holds the modules (`collections/swarm/cluster/`), playbooks, roles, Prometheus rules, and one agent archive
+per supported Python and architecture. `agent/archives.json` lists the archives' checksums, and `sbom.cdx.json` lists
+their contents (CycloneDX). After `ansible-galaxy collection install`, run `ansible-playbook swarm.cluster.site`.
 
-The version is that of `galaxy.yml`. The links are those of the clone's remote `origin`, if that is on the web.
+The version comes from `galaxy.yml`. The links come from the git remote `origin`, if it is an https URL.
 """
 
 from __future__ import annotations
@@ -39,11 +38,11 @@ import supported  # noqa: E402
 
 MACHINES = ("x86_64", "aarch64")
 WORKSHOP = ("roles/lab", "playbooks/lab.yml", "playbooks/demo.yml", "playbooks/roles")
-"""What only serves those who work on the project."""
+"""Development files that the tarball omits."""
 
 
 def tracked(folder: Path) -> list[Path]:
-    """The files below a folder that are in version control or will be, relative to it."""
+    """List a folder's files that git tracks or does not ignore, relative to the folder."""
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     names = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout.split("\0")
     return sorted({Path(name) for name in names if name and (folder / name).is_file()})
@@ -58,7 +57,7 @@ def copy(source: Path, target: Path, without: Iterable[Path] = ()) -> None:
 
 
 def homepage() -> str:
-    """Where the clone came from, when that is on the web."""
+    """Return the URL of the remote `origin` if it uses https, otherwise ""."""
     command = ["git", "remote", "get-url", "origin"]
     found = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False).stdout.strip()
     return found.removesuffix(".git") if found.startswith("https://") else ""
@@ -93,7 +92,7 @@ def add_agents(target: Path, cache: Path, pythons: Iterable[str], machines: Iter
 
 
 def component(found: Distribution) -> Component:
-    """A Python package of the agent, for the bill of materials."""
+    """Describe one of the agent's Python packages for the bill of materials."""
     told = found.metadata
     name, version = told["Name"], told["Version"]
     classified = [text.split(" :: ")[-1] for text in told.get_all("Classifier", []) if text.startswith("License ::")]
@@ -108,7 +107,7 @@ def component(found: Distribution) -> Component:
 
 
 def bill_of_materials(version: str, dependencies: Path) -> str:
-    """CycloneDX's JSON for the collection: the packages in the agent's archives."""
+    """Return CycloneDX JSON that lists the packages in the agent's archives."""
     bom = Bom()
     bom.metadata.component = root = Component(name="swarm.cluster", version=version, type=ComponentType.APPLICATION)
     parts = [component(found) for found in distributions(path=[str(dependencies)])]
@@ -118,7 +117,7 @@ def bill_of_materials(version: str, dependencies: Path) -> str:
 
 
 def build(output: Path, cache: Path, pythons: Iterable[str], machines: Iterable[str]) -> Path:
-    """The tarball's path."""
+    """Build the tarball and return its path."""
     pythons, machines = list(pythons), list(machines)
     cache.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache) as scratch:

@@ -1,1 +1,1 @@
-"""The agent: one program on every host, manager or worker as the cluster decides."""
+"""The agent: one program that runs on every host, as a manager or a worker."""

@@ -1,8 +1,8 @@
 """The audit log: one line of JSON for each change, with who asked for it.
 
 It is part of the agent's log: `journalctl -u swarm-agent -o cat | sed -n 's/^INFO swarm_agent.audit: //p'`. The host
-where somebody runs a command names the user. The leader also names the node, by its certificate. Bodies and queries are
-left out, because they hold secrets.
+that receives a command logs the user. The leader also logs the forwarding node, identified by its certificate. Bodies
+and query strings are omitted because they may contain secrets.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import struct
 import msgspec
 
 log = logging.getLogger(__name__)
-log.setLevel(logging.INFO)  # whatever the agent's log level is
+log.setLevel(logging.INFO)  # regardless of the agent's log level
 
 READING = frozenset(("GET", "HEAD", "OPTIONS"))
 _NOBODY = 2**32 - 1  # the kernel's value for "did not log in"
@@ -27,10 +27,10 @@ class _Named(msgspec.Struct, rename={"name": "Name"}):
 
 
 def record(method: str, path: str, by: str, *, status: int = 0, body: bytes = b"", via: str = "", to: str = "") -> None:
-    """Write a line, unless the request only reads.
+    """Write an audit line, unless the request is read-only.
 
-    by: who asked; status: of the answer, 0 when another program answers; body: of the request, for the name of what it
-    creates; via: the node that forwarded the request; to: who gets the request.
+    by: the caller; status: the response status, 0 if another program responds; body: the request body, used only for
+    the object's name; via: the node that forwarded the request; to: the recipient of the request.
     """
     if method not in READING:
         line = {"change": f"{method} {path}", "name": _name_in(body), "by": by, "via": via, "to": to, "status": status}
@@ -38,7 +38,7 @@ def record(method: str, path: str, by: str, *, status: int = 0, body: bytes = b"
 
 
 def _name_in(body: bytes) -> str:
-    """The name that a request's body gives to something, or ""."""
+    """The `Name` field of a request body, or ""."""
     if not body:
         return ""
     try:
@@ -48,11 +48,11 @@ def _name_in(body: bytes) -> str:
 
 
 def peer_of(connection: socket.socket) -> str:
-    """Who is at the other end of a unix socket, as in "anna (uid 1000, docker)", or "root for anna" with sudo."""
+    """Describe the peer of a unix socket, as in "anna (uid 1000, docker)", or "root for anna" with sudo."""
     credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
     pid, uid, _ = struct.unpack("3i", credentials)
     process, login = "", uid
-    with contextlib.suppress(OSError, ValueError):  # it may have ended
+    with contextlib.suppress(OSError, ValueError):  # the process may have exited
         process = _read(f"/proc/{pid}/comm")
         login = int(_read(f"/proc/{pid}/loginuid"))
     user = _user(uid)
@@ -62,7 +62,7 @@ def peer_of(connection: socket.socket) -> str:
 
 
 def _read(path: str) -> str:
-    """A short file's text. Each connection that changes something needs two, so this avoids the cost of text files."""
+    """Read a short file. Uses unbuffered binary I/O for speed: each connection that makes a change needs two reads."""
     with open(path, "rb", buffering=0) as file:
         return file.read(64).decode(errors="replace").strip()
 

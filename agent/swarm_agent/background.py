@@ -1,4 +1,4 @@
-"""Tasks that run beside others, and the events that they wait for."""
+"""Helpers for background tasks and events."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 
 async def end(*tasks: asyncio.Task[Any] | None) -> list[Any]:
-    """Cancel tasks and wait until they have ended. Returns what each gave or raised; None stands for no task."""
+    """Cancel tasks and wait for them. Returns each task's result or exception. Arguments that are None are skipped."""
     present = [task for task in tasks if task is not None]
     for task in present:
         task.cancel()
@@ -16,7 +16,7 @@ async def end(*tasks: asyncio.Task[Any] | None) -> list[Any]:
 
 
 def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-    """Run something beside others. It is in the set until it has ended, because the event loop alone would lose it."""
+    """Start a background task. `tasks` holds it until it ends, because the event loop keeps only a weak reference."""
     task = asyncio.create_task(work, name=name)
     tasks.add(task)
     task.add_done_callback(tasks.discard)
@@ -24,7 +24,7 @@ def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None], name:
 
 
 async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
-    """Wait for an event; False when that takes longer than this.
+    """Wait for an event; return False on timeout.
 
     (Not asyncio.wait_for: in Python 3.11 it can swallow a cancellation, bpo-37658.)
     """

@@ -1,4 +1,4 @@
-"""`swarm-agent`: puts the parts together and runs them until it is told to stop."""
+"""The `swarm-agent` entry point: assembles the components and runs them until shutdown."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ STOP_TIMEOUT = 30.0  # seconds for any other orderly stop, so that a hanging par
 
 
 def notify(message: str) -> None:
-    """Tell systemd (sd_notify)."""
+    """Send a status message to systemd (sd_notify)."""
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
         return
@@ -50,15 +50,15 @@ def notify(message: str) -> None:
 
 
 def give_up_after(seconds: float, code: int) -> None:
-    """End the process after some seconds in any case. A thread that waits for a failed disk cannot be cancelled, so an
-    orderly stop could wait for ever, and systemd would not start the agent again."""
+    """Force the process to exit after `seconds`. A thread that is blocked on a failed disk cannot be cancelled, so an
+    orderly stop could hang forever, and systemd would not restart the agent."""
     timer = threading.Timer(seconds, os._exit, (code,))
     timer.daemon = True
     timer.start()
 
 
 def tell_who_is_late() -> None:
-    """Log what an orderly stop waits for."""
+    """Log the tasks that still block the shutdown."""
     for task in asyncio.all_tasks():
         frames = task.get_stack(limit=1)
         where = f"{frames[0].f_code.co_filename}:{frames[0].f_lineno}" if frames else "-"
@@ -76,7 +76,7 @@ async def serve_forwarded(manager: ManagerRole, data: bytes, via: str) -> bytes:
 
 
 async def open_metrics(node: ClusterNode, address: str) -> MetricsPort | None:
-    """The metrics port, if one is set. The agent also runs without it, for example when the port is taken."""
+    """Open the metrics port if one is configured. On failure, such as a port in use, the agent runs without it."""
     if address:
         try:
             port = MetricsPort(node.introspection.metrics, address)
@@ -139,7 +139,7 @@ def main() -> None:
         settings = node_settings.load(arguments.config)
     except SettingsError as error:
         sys.exit(f"swarm-agent: {error}")
-    # No line tells thread, process or place in the code, and to find them out takes longer than to write the line.
+    # The log format omits thread, process and source location. Collecting them costs more than writing the line.
     for detail in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks", "_srcfile"):
         setattr(logging, detail, None)
     logging.basicConfig(

@@ -1,7 +1,7 @@
-"""HTTP to a Docker Engine, on its unix socket or on connections that somebody else makes.
+"""An HTTP client for a Docker Engine, over its unix socket or over connections that the caller supplies.
 
-A refusal tells something about the request (`EngineRefusal`). An engine that is away tells nothing yet (`EngineGone`):
-wait, then ask again.
+`EngineRefusal` means that the engine rejected the request. `EngineGone` means that the engine is unreachable and the
+result is unknown: wait, then retry.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from swarm_agent.model.errors import ClusterError, message_of, reason_of
 T = TypeVar("T")
 
 ANSWER_SECONDS = 60.0
-"""How long an answer may take that the engine gives from memory. A frozen engine counts as gone after that."""
+"""The timeout for requests that the engine answers from memory. After it, a frozen engine counts as unreachable."""
 
 Connect = Callable[[], Awaitable[socket.socket]]
-"""Makes a connection to an engine. Raises ClusterError when it cannot be reached."""
+"""Opens a connection to an engine. Raises ClusterError if the engine is unreachable."""
 
 
 class EngineError(ClusterError):
@@ -63,7 +63,7 @@ class _Connector(aiohttp.BaseConnector):
 
 
 class EngineHttp:
-    """Calls of one engine. `socket` is its path; with `connect`, only a name for the engine."""
+    """A client for one engine. `socket` is the socket path; with `connect`, it is only a display name."""
 
     def __init__(self, socket: str, connect: Connect | None = None) -> None:
         self.socket = socket
@@ -93,12 +93,12 @@ class EngineHttp:
         timeout: float | None = ANSWER_SECONDS,
         stall: float | None = None,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
-        """An answer of any status, to be read within. `timeout` limits all of it, `stall` each pause, in seconds.
+        """Yield the response, whatever its status. `timeout` limits the whole request, `stall` each read (seconds).
 
         Raises `EngineGone`, also when the engine dies while the answer is read.
         """
         if self._session is None:
-            # No limit of connections: a stop call holds its own for the whole grace period.
+            # No connection limit: a stop request holds its connection for the whole grace period.
             connector = _Connector(self._connect) if self._connect else aiohttp.UnixConnector(self.socket, limit=0)
             self._session = aiohttp.ClientSession(connector=connector)
         try:
@@ -128,7 +128,7 @@ class EngineHttp:
         headers: Mapping[str, str] | None = None,
         stall: float | None = None,
     ) -> AsyncIterator[aiohttp.StreamReader]:
-        """The body of an answer that may be long or endless, as it comes. Raises `EngineError`."""
+        """Yield a long or endless response body as a stream. Raises `EngineError`."""
         async with self.open(method, path, query, headers=headers, timeout=None, stall=stall) as reply:
             if reply.status >= 400:
                 raise refusal(reply.status, await reply.read())
@@ -143,7 +143,7 @@ class EngineHttp:
         *,
         timeout: float = ANSWER_SECONDS,
     ) -> bytes:
-        """The answer to a call that the engine accepts. Raises `EngineError`."""
+        """Send a request and return the response body. Raises `EngineError`, also for an error status."""
         data = b"" if body is None else msgspec.json.encode(body)
         async with self.open(method, path, query, data, timeout=timeout) as reply:
             content = await reply.read()
@@ -179,7 +179,7 @@ async def connect(path: str) -> socket.socket:
 
 
 def hung_up(sock: socket.socket | TransportSocket) -> bool:
-    """Whether the peer has closed its end altogether, not only its own direction."""
+    """Whether the peer has fully closed the connection. A half-close does not count."""
     if sock.fileno() < 0:
         return True
     poller = select.poll()
@@ -188,12 +188,12 @@ def hung_up(sock: socket.socket | TransportSocket) -> bool:
 
 
 def refusal(status: int, content: bytes) -> EngineRefusal:
-    """The error that an answer with this status and body tells of."""
+    """The exception for an error response with this status and body."""
     return EngineRefusal(status, message_of(content) or f"engine answered {status}")
 
 
 def decoded(kind: type[T], content: bytes) -> T:
-    """Raises `EngineRefusal` when the answer is not of that kind."""
+    """Decode a JSON response. Raises `EngineRefusal` if it does not match `kind`."""
     try:
         return msgspec.json.decode(content, type=kind)
     except msgspec.DecodeError as error:
@@ -201,7 +201,7 @@ def decoded(kind: type[T], content: bytes) -> T:
 
 
 async def lines(stream: aiohttp.StreamReader) -> AsyncIterator[bytes]:
-    """JSON objects of a stream, one a line. Splits by itself: a line may exceed StreamReader's limit."""
+    """Yield the non-empty lines of a JSON stream. Unlike StreamReader, it has no line length limit."""
     rest = b""
     async for chunk in stream.iter_any():
         *complete, rest = (rest + chunk).split(b"\n")

@@ -1,4 +1,4 @@
-"""A histogram as Prometheus has it. Noting a value takes less than a microsecond."""
+"""A Prometheus-style histogram. Recording a value takes less than a microsecond."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from itertools import accumulate
 
 BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Seconds. Prometheus' own default, which Docker Swarm's histograms have."""
+"""Seconds. These are the Prometheus default buckets, which Docker Swarm also uses."""
 
 
 class Histogram:
-    """Counts values by the smallest of `bounds` that they do not exceed."""
+    """Counts each value in the bucket of the smallest bound that it does not exceed."""
 
     __slots__ = ("_counts", "bounds", "total")
 
@@ -25,5 +25,5 @@ class Histogram:
         self.total += value
 
     def up_to(self) -> Iterator[int]:
-        """For each bound, how many values did not exceed it; at the end, how many there are."""
+        """The cumulative count for each bound, followed by the total count."""
         return accumulate(self._counts)

@@ -1,7 +1,7 @@
-"""The agent's log, written in groups of lines.
+"""A log handler that writes lines in batches.
 
-The journal needs about 0.1 ms of processor time for each line that comes alone, and a leader writes an audit line for
-each change. So lines wait a moment for others. Warnings and errors do not wait.
+The journal needs about 0.1 ms of CPU time for each separate write, and a leader logs an audit line for each change. So
+lines are buffered briefly. Warnings and errors are written at once.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import logging
 from typing import TextIO
 
 FLUSH_DELAY = 0.02
-"""Seconds that a line may wait. An agent that is killed loses the lines of this time."""
+"""Seconds that a line may stay in the buffer. A killed agent loses the buffered lines."""
 
 
 class JournalHandler(logging.Handler):
@@ -45,7 +45,7 @@ class JournalHandler(logging.Handler):
 
 
 def _running_loop() -> asyncio.AbstractEventLoop | None:
-    """None in threads other than the event loop's."""
+    """The running event loop, or None in other threads."""
     try:
         return asyncio.get_running_loop()
     except RuntimeError:

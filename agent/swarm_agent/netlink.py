@@ -1,7 +1,7 @@
-"""Netlink: questions to the kernel and changes, one by one or in bulk.
+"""Netlink sockets for kernel queries and changes, one at a time or in batches.
 
-Cheap enough for tables of ten thousands of entries, and without a library's memory in each agent. The messages are in
-network/kernel/.
+It is fast enough for tens of thousands of entries and avoids the memory cost of a library in each agent. The messages
+are defined in network/kernel/.
 Layout: linux/netlink.h, linux/genetlink.h. Blocking; runs in a worker thread.
 """
 
@@ -20,7 +20,7 @@ _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _ERROR, _DONE = 2, 3
 _CONTROL_FAMILY, _GET_FAMILY = 16, 3
 _FAMILY_ID, _FAMILY_NAME = 1, 2
-_BATCH = 64  # messages at once; their acknowledgements must fit into the default receive buffer
+_BATCH = 64  # messages per send; their acknowledgements must fit into the default receive buffer
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 
@@ -33,7 +33,7 @@ class Message:
 
 
 class NetlinkSocket:
-    """A netlink socket: a new one of this network namespace, or `link`. Use as a context manager."""
+    """A netlink socket. Wraps `link`, or opens a new socket in this network namespace. Use as a context manager."""
 
     protocol = socket.NETLINK_ROUTE
 
@@ -55,7 +55,7 @@ class NetlinkSocket:
         self._link.close()
 
     def send(self, messages: Sequence[Message]) -> list[int]:
-        """Carry out changes in order; the errno of each (0: done)."""
+        """Send changes in order. Returns the errno of each (0: success)."""
         results: list[int] = []
         for start in range(0, len(messages), _BATCH):
             results += self._batch(messages[start : start + _BATCH])
@@ -75,11 +75,11 @@ class NetlinkSocket:
         return results
 
     def ask(self, message: Message) -> list[bytes]:
-        """The answers to one question that is not a dump. Raises OSError (FileNotFoundError, …) when refused."""
+        """Send one request that is not a dump and return the replies. Raises OSError (FileNotFoundError, …)."""
         return list(self._answers(message, _ACK))
 
     def dump(self, kind: int, body: bytes) -> Iterator[bytes]:
-        """The bodies of all answers to a question for a whole table. Raises OSError."""
+        """Dump a whole table and yield the body of each reply. Raises OSError."""
         return self._answers(Message(kind, 0, body), _DUMP)
 
     def _answers(self, message: Message, flags: int) -> Iterator[bytes]:
@@ -103,7 +103,7 @@ def _packed(message: Message, flags: int, sequence: int) -> bytes:
 
 
 def _error(body: bytes) -> int:
-    """The errno in an acknowledgement (0: done)."""
+    """The errno in an acknowledgement (0: success)."""
     return -int(struct.unpack_from("=i", body)[0])
 
 
@@ -114,7 +114,7 @@ class NetfilterSocket(NetlinkSocket):
 
 
 class GenericSocket(NetlinkSocket):
-    """A generic netlink socket that has found one part of the kernel. Raises FileNotFoundError where it is missing."""
+    """A generic netlink socket for one `family`. Raises FileNotFoundError if the kernel lacks that family."""
 
     protocol = 16  # NETLINK_GENERIC, which Python does not name
     family: str
@@ -136,7 +136,7 @@ class GenericSocket(NetlinkSocket):
         raise FileNotFoundError(errno.ENOENT, f"this kernel offers no {self.family}")
 
     def head(self, command: int) -> bytes:
-        """What every message of the family begins with."""
+        """The generic netlink header that starts every message."""
         return struct.pack("=BBH", command, 1, 0)
 
     def message(self, command: int, body: bytes) -> Message:

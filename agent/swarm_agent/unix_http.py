@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 class UnixConnection(http.client.HTTPConnection):
-    """A connection to the server at `path`. `timeout` is seconds for each step."""
+    """A connection to the server at `path`. `timeout` applies to each socket operation, in seconds."""
 
     def __init__(self, path: Path, timeout: float) -> None:
         super().__init__("localhost", timeout=timeout)

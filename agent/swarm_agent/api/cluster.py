@@ -1,8 +1,8 @@
-"""The cluster's API over a manager's store, and the table of its calls. It knows no socket and no engine.
+"""The cluster's API on top of a manager's store, and its routing table. It uses no socket and no engine.
 
-Every manager answers reads from its own copy, after a round that proves it current. Only the leader can write: other
-managers send it the `Request`, and its management plane calls `handle`. What is neither in the table here nor in
-local.py is the engine's.
+Every manager serves reads from its own copy, after it confirms that the copy is current. Only the leader can write:
+other managers forward the `Request` to it, and its management plane calls `handle`. Requests that match no route here
+or in local.py go to the engine.
 """
 
 from __future__ import annotations
@@ -72,9 +72,9 @@ NETWORKS: dict[tuple[str, str], Handler] = {
 
 
 def match(method: str, path: str, table: Mapping[tuple[str, str], Handler] = CLUSTER) -> tuple[Handler, str] | None:
-    """What handles a call, and the term in its path; None for calls that are not in the table."""
+    """Return a request's handler and the search term in its path, or None if no route matches."""
     parts = path.split("/")
-    for at in (2, 4):  # where paths of the table have their {id}
+    for at in (2, 4):  # the positions of {id} in the routes
         term = parts[at] if len(parts) > at else ""
         handler = table.get((method, "/".join([*parts[:at], "{id}", *parts[at + 1 :]])))
         if term and handler is not None:
@@ -83,7 +83,7 @@ def match(method: str, path: str, table: Mapping[tuple[str, str], Handler] = CLU
 
 
 async def handle(manager: ManagerRole | AbsentManager, request: Request) -> Response:
-    """Carry out a request on a manager's store; every failure is a response. Unknown paths get 404."""
+    """Handle a request on a manager's store. Failures become error responses. Unknown paths get 404."""
     found = match(request.method, request.path) or match(request.method, request.path, NETWORKS)
     if found is None:
         return error_response(404, "page not found")

@@ -1,4 +1,4 @@
-"""Carries out a call about the cluster's state that came in at this host's front door: here, or on the leader."""
+"""Handles front door requests about the cluster's state, either locally or by forwarding them to the leader."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def answer(node: ClusterNode, engine: EngineClient, request: Request) -> R
     """Raises ClusterError."""
     try:
         manager = node.manager()
-    except ClusterError as absence:  # what is wrong with the request in itself is said before that, as by Swarm
+    except ClusterError as absence:  # like Swarm, report an invalid request before "not a manager"
         return await handle(AbsentManager(absence), request)
     if request.method == "POST" and _SERVICE_CHANGE.fullmatch(request.path):
         request = await _resolve_host_networks(manager, engine, request)
@@ -44,9 +44,9 @@ async def answer(node: ClusterNode, engine: EngineClient, request: Request) -> R
 
 
 async def _resolve_host_networks(manager: ManagerRole, engine: EngineClient, request: Request) -> Request:
-    """Replace the ids that this host's engine has for `host`, `bridge` and `none` by these names. The leader does
-    not know them. Raises Forbidden for other networks of this host."""
-    # The leader reads the body anyway, and reading it twice costs. JSON may write any letter as \u0000.
+    """Replace the local engine's ids of `host`, `bridge` and `none` with their names, because the leader does not know
+    these ids. Raises Forbidden for other local networks."""
+    # Skip decoding if possible: the leader decodes the body anyway. JSON can escape any letter as \uXXXX.
     if b"networks" not in request.body.lower() and b"\\u" not in request.body:
         return request
     spec = adjust_service(read_json(request, ServiceSpec), request.version)
@@ -58,7 +58,7 @@ async def _resolve_host_networks(manager: ManagerRole, engine: EngineClient, req
     for target in unknown:
         found = next((item for item in local if target in (item["Name"], item["Id"])), None)
         if found is None:
-            continue  # the leader says that it does not exist
+            continue  # the leader reports that it does not exist
         if found["Name"] not in predefined.NETWORKS:
             raise Forbidden(
                 f"The network {found['Name']} cannot be used with services. Only networks scoped to the swarm can "

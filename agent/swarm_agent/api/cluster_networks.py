@@ -58,7 +58,7 @@ def resource(network: Network, version: ApiVersion) -> dict[str, Any]:
 
 
 def peers(network: Network, view: Reader) -> list[dict[str, str]]:
-    """The hosts that have the network, which is those with an address of their own on it."""
+    """The hosts that have the network, that is, their own address on it."""
     return [{"Name": node.id[:12], "IP": node.status.addr} for node in view.all(Node) if network.id in node.attachments]
 
 
@@ -125,7 +125,7 @@ async def remove_network(context: Context) -> Response:
 
 
 async def prune_networks(context: Context) -> Response:
-    """Removes the networks that nothing uses and that match the label filters; answers their names."""
+    """Remove the unused networks that match the filters, and return their names."""
     filters = parse_filters(context.request, PRUNE_FILTERS)
     until = filters.get("until", [])
 

@@ -1,4 +1,4 @@
-"""What a handler of the cluster's API gets: the request, the store, and the term in the path."""
+"""The context of a cluster API handler: the request, the store, and the search term from the path."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ RNG = random.SystemRandom()
 
 @dataclass(frozen=True, slots=True)
 class AbsentManager:
-    """In place of a manager role, on a node that has none: every use of it raises the reason."""
+    """Stands in for the manager role on a node that has none. Every attribute access raises `reason`."""
 
     reason: ClusterError
 
@@ -35,7 +35,7 @@ class AbsentManager:
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """One request to the cluster. `term` is the object that the path names (id, name or beginning of an id)."""
+    """One request to the cluster. `term` identifies the object in the path (id, name or id prefix)."""
 
     request: Request
     manager: ManagerRole | AbsentManager
@@ -60,7 +60,7 @@ Handler = Callable[[Context], Awaitable[Response]]
 
 
 def read_json(request: Request, kind: type[T]) -> T:
-    """The request's JSON. An empty body is an empty object, as in the engine. Raises BadRequest."""
+    """Decode the JSON body. An empty body counts as an empty object, as in the engine. Raises BadRequest."""
     content_type = request.headers.get("content-type", "")
     if request.body or content_type:
         media = content_type.partition(";")[0].strip().lower()

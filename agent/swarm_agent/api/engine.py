@@ -1,6 +1,6 @@
-"""The engine behind the front door: what merged answers need of it.
+"""The client for the local engine, used to build responses that merge engine and cluster data.
 
-Requests that are the engine's own do not come through here; proxy.py carries them byte for byte.
+Plain engine requests do not pass through here; proxy.py forwards them byte for byte.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from .message import Request, Response
 from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
 
 INFO_TTL = 1.0
-"""Seconds for which an answer to /info may be used."""
+"""Seconds for which an /info response is cached."""
 
 
 class EngineClient(EngineHttp):
-    """Calls for clients. `headers`: what the engine last said of itself, which changes when it is upgraded.
-    `spoken`: the newest version that both the engine and this front door speak."""
+    """Calls the engine on behalf of clients. `headers`: the engine's latest identifying headers, which change when it
+    is upgraded. `spoken`: the newest API version that both the engine and the front door support."""
 
     spoken: ApiVersion = NEWEST
     headers: Mapping[str, str] = {
@@ -40,7 +40,7 @@ class EngineClient(EngineHttp):
             yield reply
 
     async def call(self, method: str, path: str, query: Mapping[str, str] | None = None, body: bytes = b"") -> Response:
-        """The engine's answer, whatever its status."""
+        """Send a request and return the engine's response, whatever its status."""
         async with self.open(method, path, query, body) as reply:
             content = await reply.read()
         return Response(
@@ -51,7 +51,7 @@ class EngineClient(EngineHttp):
         )
 
     async def get_json(self, path: str, query: Mapping[str, str] | None = None) -> Any:
-        """A decoded answer. Raises EngineError."""
+        """GET a path and decode the JSON response. Raises EngineError."""
         return await self.get(Any, path, query)
 
     async def carry_out(self, request: Request) -> Response:
@@ -66,11 +66,11 @@ class EngineClient(EngineHttp):
 
 
 class EngineInfo:
-    """The engine's part of GET /info, which costs the engine some 5 ms. Clients ask for it with many commands, so an
-    answer is kept for a moment.
+    """Briefly caches the engine's part of GET /info. Many client commands request it, and it costs the engine about
+    5 ms.
 
-    It is not used while a request that may change the engine goes through the front door, nor after one. What others
-    change at the engine's own socket is seen after `INFO_TTL` seconds at the latest.
+    A mutating request through the front door bypasses the cache while it runs and clears it afterwards. Changes made
+    through the engine's own socket show up within `INFO_TTL` seconds.
     """
 
     def __init__(self, engine: EngineClient, clock: Callable[[], float] = time.monotonic) -> None:
@@ -81,7 +81,7 @@ class EngineInfo:
 
     @contextlib.contextmanager
     def during(self, method: str) -> Iterator[None]:
-        """While a request of this method is carried out."""
+        """Wrap the handling of a request. Any method but GET and HEAD bypasses the cache and then clears it."""
         if method in ("GET", "HEAD"):
             yield
             return
@@ -90,10 +90,10 @@ class EngineInfo:
             yield
         finally:
             self._changing -= 1
-            self._answers = {}  # an answer that is under way goes to the old ones
+            self._answers = {}  # a new dict, so that responses in flight are stored in the old one
 
     async def get(self, version: ApiVersion) -> dict[str, Any]:
-        """The engine's answer; the caller may add members to it. Raises EngineError."""
+        """Return a copy of the engine's response; the caller may add keys to it. Raises EngineError."""
         asked, answers = self._clock(), self._answers
         at, answer = answers.get(version, (asked - INFO_TTL, {}))
         if self._changing or asked - at >= INFO_TTL:

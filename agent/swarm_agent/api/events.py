@@ -1,7 +1,7 @@
-"""GET /events on a manager: the engine's stream with the cluster's events in between.
+"""GET /events on a manager: merges cluster events into the engine's event stream.
 
-The cluster's events are made from the store's changes. A request for the past also gets those that this manager
-remembers, in order. The stream ends with the engine's, which obeys `until`.
+Cluster events are derived from store changes. A request for past events also gets those in this manager's history, in
+time order. The stream ends when the engine's stream ends, and the engine applies `until`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from .message import Request
 if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
 
-PAUSE = 0.1  # seconds without a line of the engine's, after which its past is told
+PAUSE = 0.1  # seconds without an engine event after which its past events count as complete
 _MOMENT = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
 
 _ACTOR_FILTERS = (
@@ -39,7 +39,7 @@ _ACTOR_FILTERS = (
 
 
 def matches(event: Event, filters: Filters) -> bool:
-    """Whether an event of the cluster passes the filters. Actors match by the beginning of their id or name."""
+    """Whether an event of the cluster passes the filters. Actors match by id prefix or name prefix."""
     actor = event["Actor"]
     for key, value in (("scope", "swarm"), ("type", event["Type"]), ("event", event["Action"])):
         if filters.get(key) and value not in filters[key]:
@@ -54,13 +54,13 @@ def matches(event: Event, filters: Filters) -> bool:
 
 
 def moment(text: str) -> int:
-    """`since` and `until` in nanoseconds; 0 for none. (What is no moment the engine has refused.)"""
+    """Convert `since` or `until` to nanoseconds; 0 if unset. The engine has already rejected invalid values."""
     found = _MOMENT.fullmatch(text)
     return int(found[1]) * times.SECOND + int((found[2] or "0").ljust(9, "0")) if found is not None else 0
 
 
 class _Stamp(msgspec.Struct, frozen=True):
-    """As much of an event as its place among others needs."""
+    """An event's timestamp, the only field needed for ordering."""
 
     at: int = msgspec.field(default=0, name="timeNano")
 
@@ -79,9 +79,9 @@ def _line(event: Event) -> bytes:
 async def merged(
     request: Request, filters: Filters, engine: EngineClient, manager: ManagerRole | None
 ) -> AsyncGenerator[bytes, None]:
-    """Lines of JSON, of the engine and (with a manager) of the cluster, until the engine's stream ends.
+    """Yield JSON lines from the engine and, with a manager, from the cluster, until the engine's stream ends.
 
-    The first item is empty and comes when the engine has accepted the request. Raises EngineError before it.
+    The first item is empty and means that the engine accepted the request. Raises EngineError before that item.
     """
     queue: asyncio.Queue[bytes | None] = asyncio.Queue(1000)
 

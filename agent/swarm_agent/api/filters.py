@@ -1,7 +1,7 @@
 """The `filters` parameter of list requests.
 
-JSON in one of two forms, `{"name": {"web": true}}` or the old `{"name": ["web"]}`. An object must match every filter
-by one of its values, but all values of a label filter.
+It is JSON in one of two forms: `{"name": {"web": true}}` or the older `{"name": ["web"]}`. An object must match at
+least one value of every filter, and all values of a label filter.
 """
 
 from __future__ import annotations
@@ -46,17 +46,17 @@ def _values(item: Any) -> list[str]:
 
 
 def is_in(value: str, wanted: list[str] | None) -> bool:
-    """No filter, or exactly one of the values."""
+    """Whether the filter is empty or contains `value`."""
     return not wanted or value in wanted
 
 
 def has_prefix(value: str, wanted: list[str] | None) -> bool:
-    """No filter, or it begins with one of the values."""
+    """Whether the filter is empty or contains a prefix of `value`."""
     return not wanted or value.startswith(tuple(wanted))
 
 
 def has_labels(labels: Mapping[str, str], wanted: list[str] | None) -> bool:
-    """All of KEY or KEY=VALUE hold. A key without value matches any value."""
+    """Whether the labels match every KEY or KEY=VALUE. A key without a value matches any value."""
     for item in wanted or ():
         key, equals, value = item.partition("=")
         if key not in labels or (equals and value and labels[key] != value):
@@ -65,7 +65,7 @@ def has_labels(labels: Mapping[str, str], wanted: list[str] | None) -> bool:
 
 
 def check_words(name: str, values: list[str] | None, words: Collection[str]) -> list[str]:
-    """The values in lower case. Raises for a word that Swarm does not know; it answers 500 there."""
+    """Return the values in lower case. Raises ClusterError (500, as in Swarm) for a value that is not in `words`."""
     given = [value for value in values or () if value]
     for value in given:
         if value.lower() not in words:

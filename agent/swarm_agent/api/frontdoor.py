@@ -1,7 +1,7 @@
 """The front door: a unix socket that speaks the Engine API, in place of the engine's own.
 
-A connection stays open while its requests are answered here. A request of the engine's takes the connection along
-(proxy.py), and the client opens another one. So each request is seen here first.
+A connection stays open while the agent handles its requests. A request for the engine hands the connection over to
+proxy.py, which closes it afterwards. The client then reconnects, so the front door sees every request first.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 GROUP = "docker"
 BACKLOG = 1024
 USER = "x-swarm-user"
-"""Header of programs that ask for somebody else, as the web page does: who that is, for the audit log."""
+"""Header that names the end user for the audit log. Set by programs that act for a user, such as the web page."""
 
 
 class FrontDoor:
@@ -49,18 +49,18 @@ class FrontDoor:
         self._connections: set[asyncio.Task[None]] = set()
 
     def listen(self) -> None:
-        """Let clients connect; their requests wait for `start`. Raises OSError when another process serves the socket,
+        """Bind the socket and listen; requests wait until `start`. Raises OSError if another process serves the socket
         or the folder is not writable."""
         self._socket = bind(self._path, self._group)
         self._socket.listen(BACKLOG)
 
     async def start(self) -> None:
-        """Answer requests, after `listen`."""
+        """Start serving requests. Call `listen` first."""
         self._server = await asyncio.start_unix_server(
             self._accepted, sock=self._socket, limit=http1.MAX_HEAD, backlog=BACKLOG
         )
         with contextlib.suppress(EngineGone):
-            await self._api.engine.call("GET", "/_ping")  # to know the engine's version from the first request on
+            await self._api.engine.call("GET", "/_ping")  # learn the engine's version before the first request
         log.info("API available at %s", self._path)
 
     async def stop(self) -> None:
@@ -88,7 +88,7 @@ class FrontDoor:
             writer.close()
 
     async def _one(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, caller: Callable[[], str]) -> bool:
-        """One request; true when the connection may carry another. `caller()`: who asks."""
+        """Handle one request. Returns true if the connection can be reused. `caller()` identifies the client."""
         try:
             head = await read_head(reader)
             if head is None:
@@ -103,7 +103,7 @@ class FrontDoor:
                 if place is None or place.joins:
                     name = self._api.engine.socket if place is None else f"node {place.node_id}"
                     audit.record(head.method, path, caller(), to="engine" if place is None else f"engine of {name}")
-                    with self._api.engine_info.during(head.method):  # another node's may be this host's own, too
+                    with self._api.engine_info.during(head.method):  # the target node may be this host
                         there = await self._api.remote.connect(place)
                         await splice(place.head(head) if place is not None else head, reader, writer, there, name)
                     return False
@@ -114,7 +114,7 @@ class FrontDoor:
             await writer.drain()
             with contextlib.suppress(OSError):
                 writer.write_eof()
-            await linger(reader)  # the client can read the answer only while we take what it still sends
+            await linger(reader)  # the client can read the response only if we drain its upload
             return False
         request = Request(
             method=head.method,
@@ -130,7 +130,7 @@ class FrontDoor:
             await self._stream(head, reader, writer, response)
             return False
         writer.write(self._answer(response, head))
-        audit.record(head.method, path, request.caller, status=response.status, body=body)  # the client has its answer
+        audit.record(head.method, path, request.caller, status=response.status, body=body)  # after the response is sent
         await writer.drain()
         return head.keep_alive
 
@@ -146,7 +146,7 @@ class FrontDoor:
     async def _stream(
         self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, stream: Stream
     ) -> None:
-        """Send an answer that goes on until it ends or the client leaves; the connection is closed after it."""
+        """Stream a response until it ends or the client disconnects. The connection is closed afterwards."""
         chunked = head.minor > 0
         headers = {**self._api.engine.headers, "Connection": "close", "Content-Type": stream.content_type}
         if chunked:
@@ -174,7 +174,7 @@ class FrontDoor:
                 raise result
 
     def _answer(self, response: Response, head: RequestHead | None = None) -> bytes:
-        """The answer to the request with this head; without one the connection is closed after it."""
+        """Serialize the response to the request `head`. Without a head, the response closes the connection."""
         headers = {**self._api.engine.headers, **response.headers}
         body = b"" if head is not None and head.method == "HEAD" else response.body
         if response.body:
@@ -184,19 +184,19 @@ class FrontDoor:
         if head is None or not head.keep_alive:
             headers["Connection"] = "close"
         elif head.minor == 0:
-            headers["Connection"] = "keep-alive"  # clients of HTTP/1.0 wait for the end of the connection without it
+            headers["Connection"] = "keep-alive"  # without this, HTTP/1.0 clients wait for the connection to close
         return http1.response_head(response.status, sorted(headers.items())) + body
 
 
 def _on_behalf_of(user: str, caller: Callable[[], str]) -> str:
-    """The process that asks, and whom it says it asks for."""
+    """Describe the calling process and the user that it claims to act for."""
     return f"{caller()} for {user[:64]!r}"
 
 
 async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
     """The next request's head; None when the client has closed. Raises ProtocolError.
 
-    Lines may end with LF alone (RFC 9112 §2.2), as people type them into netcat; the engine takes them so, too.
+    Lines may end with LF alone (RFC 9112 §2.2), as when typed into netcat. The engine accepts that too.
     """
     lines: list[bytes] = []
     left = http1.MAX_HEAD
@@ -254,7 +254,7 @@ def _check_size(size: int) -> None:
 
 
 def bind(path: Path, group: str) -> socket.socket:
-    """A listening place at `path`, for root and `group`; a socket left over by a dead process is replaced."""
+    """Bind a unix socket at `path` for root and `group`. Replaces a stale socket left by a dead process."""
     path.parent.mkdir(parents=True, exist_ok=True)
     if path.is_socket():
         with socket.socket(socket.AF_UNIX) as probe:

@@ -1,10 +1,10 @@
-"""HTTP/1.1 requests as far as the front door must understand them: the head, and where the body ends.
+"""Minimal HTTP/1.1 request parsing for the front door: the head, and where the body ends.
 
-The engine gets a request as it came, but with `close` in its Connection header (`RequestHead.forward`). So the client
-opens another connection for its next request, which the front door sees first.
+The engine gets a request unchanged, except for `close` in its Connection header (`RequestHead.forward`). The client
+then opens a new connection for its next request, so the front door sees every request first.
 
-Two readers must agree on where a request ends (RFC 9112 §6.3, §11.2). So a request with both Content-Length and
-Transfer-Encoding, or with two lengths, is refused.
+Both parsers must agree on where a request ends (RFC 9112 §6.3, §11.2). So a request with both Content-Length and
+Transfer-Encoding, or with two different lengths, is rejected.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from http import HTTPStatus
 from swarm_agent.model.errors import ClusterError
 
 MAX_HEAD = 256 * 1024
-"""Bytes of a request's head. Generous: `docker build` sends the credentials of all registries in one header."""
+"""Maximum bytes in a request head. `docker build` sends the credentials of all registries in one header."""
 
 MAX_BODY = 8 * 1024 * 1024
-"""Bytes of a body that we read ourselves. The largest config is 1.4 MB in base64; a log entry holds 1.5 MiB."""
+"""Maximum bytes in a body that we parse. The largest config is 1.4 MB in base64; a log entry holds 1.5 MiB."""
 
 MAX_CHUNK_LINE = 4096
 
@@ -33,7 +33,7 @@ _HEX = re.compile(rb"[0-9a-fA-F]{1,15}")
 
 
 class ProtocolError(ClusterError):
-    """The client's bytes are not an acceptable request; it is answered with `status` and the connection is closed."""
+    """The request is not acceptable HTTP. The client gets `status`, and the connection is closed."""
 
     def __init__(self, status: int, message: str) -> None:
         self.status = status
@@ -62,7 +62,7 @@ class RequestHead:
 
     @property
     def is_upgrade(self) -> bool:
-        """The client wants to speak something else after this request (attach, exec, BuildKit)."""
+        """The client wants to switch protocols after this request (attach, exec, BuildKit)."""
         return "upgrade" in self.tokens("connection") and bool(self.get("upgrade"))
 
     @property
@@ -78,7 +78,7 @@ class RequestHead:
         return self.minor > 0 and "100-continue" in self.tokens("expect")
 
     def forward(self) -> bytes:
-        """The head for the engine, which closes the connection after its answer unless it accepts an upgrade."""
+        """The head to send to the engine. It makes the engine close after its response, unless it upgrades."""
         lines = self.raw[: -len(b"\r\n\r\n")].split(b"\r\n")
         kept = [line for line in lines[1:] if not line.lower().startswith((b"connection:", b"keep-alive:"))]
         connection = b"Connection: Upgrade, close" if self.is_upgrade else b"Connection: close"
@@ -86,7 +86,7 @@ class RequestHead:
 
 
 def parse_head(raw: bytes) -> RequestHead:
-    """A head including the empty line that ends it. Raises ProtocolError."""
+    """Parse a request head, including its final empty line. Raises ProtocolError."""
     lines = raw[: -len(b"\r\n\r\n")].split(b"\r\n")
     parts = lines[0].split(b" ")
     if len(parts) != 3:
@@ -115,7 +115,7 @@ class Framing:
 
 
 def framing(head: RequestHead) -> Framing:
-    """Where the request's body ends. Raises ProtocolError when that is not certain."""
+    """Determine where the request's body ends. Raises ProtocolError if that is ambiguous."""
     encodings = head.headers.get("transfer-encoding")
     lengths = set(head.headers.get("content-length", ()))
     if encodings:

@@ -1,8 +1,8 @@
-"""Calls about images that concern the whole cluster. All others are the engine's.
+"""Cluster-wide image endpoints. All other image requests go to the engine.
 
-GET  /distribution/NAME/json        which image a name means; the CLI pins services to the answer
-GET  /swarm-agent/v1/images?name=N  which hosts have which images, or this one
-POST /swarm-agent/v1/images/push    have hosts get an image, and see how that goes
+GET  /distribution/NAME/json        resolve a name to a digest; the CLI pins services to it
+GET  /swarm-agent/v1/images?name=N  list the images of all hosts, or the hosts that have image N
+POST /swarm-agent/v1/images/push    distribute an image to hosts, or report the progress
 """
 
 from __future__ import annotations
@@ -33,12 +33,12 @@ T = TypeVar("T")
 
 DISTRIBUTION = re.compile(r"/distribution/(.+)/json")
 PUSH = "/swarm-agent/v1/images/push"
-REGISTRY_TIMEOUT = 2.0  # seconds for a registry to answer when the cluster has the image, too
+REGISTRY_TIMEOUT = 2.0  # seconds to wait for the registry when this host has the image too
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 
 class HostImage(Object, frozen=True):
-    """An image on a host. `error`: why it is not there, or cannot be seen."""
+    """An image on a host. `error`: why the image is missing or the host cannot be queried."""
 
     node_id: str = ""
     hostname: str = ""
@@ -50,8 +50,8 @@ class HostImage(Object, frozen=True):
 
 
 class PushRequest(Object, frozen=True):
-    """`nodes`: names or ids, empty for all. `source`: a node whose image is meant; without one, this host's or another
-    manager's. `start`: false only asks how it goes. The leader gets `reference` pinned to an id."""
+    """`nodes`: names or ids, empty for all. `source`: the node to take the image from; by default this host or another
+    manager. `start`: false only polls the progress. The leader receives `reference` pinned to an image id."""
 
     reference: str = ""
     source: str = ""
@@ -60,14 +60,14 @@ class PushRequest(Object, frozen=True):
 
 
 class ClusterImages:
-    """The calls on any manager. They ask the engines of the hosts."""
+    """The image endpoints that any manager serves. They query the hosts' engines."""
 
     def __init__(self, node: ClusterNode, engine: EngineClient) -> None:
         self._node = node
         self._engine = engine
 
     async def distribution(self, request: Request, name: str) -> Response:
-        """The registry's answer. If it has none, an image of that name on this host or another manager counts."""
+        """Return the registry's response. Fall back to an image of that name on this host or another manager."""
         asked = asyncio.ensure_future(self._engine.carry_out(request))
         try:
             reference = image_reference(name)
@@ -116,13 +116,13 @@ class ClusterImages:
         return raw_json(encode(found))
 
     async def _everywhere(self, nodes: Sequence[Node], ask: Callable[[EngineHttp], Awaitable[T]]) -> list[T | str]:
-        """What the engines of these nodes answer, or why one does not."""
+        """Query the engines of these nodes. Each result is the response or an error message."""
         ready = [node.id for node in nodes if node.status.state == "ready"]
         answers = await ask_engines(ready, self._node.connect_engine, ask)
         return [answers.get(node.id, f"the host is {node.status.state}") for node in nodes]
 
     async def pin(self, wanted: PushRequest) -> PushRequest:
-        """The request with the image's id in its reference. Raises BadRequest, NotFound."""
+        """Return the request with its reference pinned to the image's id. Raises BadRequest, NotFound."""
         if not wanted.reference:
             raise BadRequest("name the image to push")
         reference = image_reference(wanted.reference)
@@ -151,7 +151,7 @@ async def _all(engine: EngineHttp) -> list[HostImage]:
 
 
 async def push_image(context: Context) -> Response:
-    """On the leader: order an image for nodes, or say how the order goes."""
+    """On the leader: start distributing an image to nodes, or report the progress."""
     wanted = read_json(context.request, PushRequest)
     view = await context.store.read()
     nodes = [find_object(view, Node, term) for term in wanted.nodes] or view.all(Node)
@@ -159,5 +159,5 @@ async def push_image(context: Context) -> Response:
         context.manager.images.order(wanted.reference, [node.id for node in nodes])
     outcome = context.manager.images.outcome(wanted.reference)
     names = {node.id: node.description.hostname or node.id for node in nodes}
-    # By host name: "done", an error, or "" as long as it goes on.
+    # By host name: "done", an error, or "" while in progress.
     return json_response({"Outcome": {names[id_]: end for id_, end in outcome.items() if id_ in names}})

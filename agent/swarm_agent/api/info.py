@@ -1,4 +1,4 @@
-"""What this host says of its cluster in /info and /_ping."""
+"""This host's cluster status in /info and /_ping."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ TWO_MANAGERS = (
 
 
 def shown(cluster: Cluster) -> Cluster:
-    """Nothing of the signing root's is returned, see `roots.public_ca`."""
+    """The cluster as clients see it, without the signing CA's certificate and key. See `roots.public_ca`."""
     return replace(cluster, spec=replace(cluster.spec, ca_config=public_ca(cluster.spec.ca_config)))
 
 
 async def swarm_section(node: ClusterNode) -> dict[str, Any]:
-    """What /info shows under "Swarm". Without a quorum it tells what this manager knows, and the error."""
+    """What /info shows under "Swarm". Without a quorum, it has this manager's local view and the error."""
     peers = [{"NodeID": peer.node_id, "Addr": peer.addr} for peer in node.remote_managers()]
     section: dict[str, Any] = {
         "NodeID": node.node_id,

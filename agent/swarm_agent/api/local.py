@@ -1,7 +1,7 @@
 """`LocalApi` answers the calls that the front door does not pass on to the engine.
 
 Some are about this node (init, join, leave). Others add the cluster's part to the engine's answer (/info, /networks).
-All about the cluster's state go to cluster.py, here or on the leader.
+Calls about the cluster's state go to cluster.py, here or on the leader.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 Handler = Callable[[Request], Awaitable[Response | Stream]]
 
 PAGE = "/swarm-agent/v1/ui/"
-"""What the web page asks for."""
+"""Path prefix of the web page's endpoints."""
 
 _OF_THE_CLUSTER = re.compile(
     r"/(?:swarm|services|tasks|nodes|secrets|configs)(?:/.+)?"
@@ -58,7 +58,7 @@ class LocalApi:
         self.remote = RemoteContainers(node, engine)
         self.engine_info = EngineInfo(engine)
         self._images = ClusterImages(node, engine)
-        self._pages: Any = None  # ui.Pages, from the first web page on
+        self._pages: Any = None  # ui.Pages, created on the first web page request
         self._calls: dict[tuple[str, str], Handler] = {
             ("GET", "/_ping"): self._ping,
             ("HEAD", "/_ping"): self._ping,
@@ -69,7 +69,7 @@ class LocalApi:
             ("POST", "/swarm/join"): self._join,
             ("POST", "/swarm/leave"): self._leave,
             ("POST", "/swarm/unlock"): self._unlock,
-            # What Swarm does not have: swarmctl's calls
+            # swarmctl's endpoints, which Swarm does not have
             ("GET", "/swarm-agent/v1/images"): self._images.list_images,
             ("GET", "/swarm-agent/v1/mesh"): self._mesh,
             ("POST", "/swarm-agent/v1/snapshot"): self._snapshot,
@@ -81,7 +81,7 @@ class LocalApi:
         }
 
     def handler(self, method: str, path: str, query: str = "") -> Handler | None:
-        """What answers a call here; None for the engine's calls. `path` is without the version prefix."""
+        """Return a request's handler, or None if it goes to the engine. `path` has no version prefix."""
         of_networks = NETWORK in query and self._node.local_state != "inactive"
         if path == "/containers/json" and IS_TASK not in query and not of_networks:
             return None
@@ -101,7 +101,7 @@ class LocalApi:
         plain = PlainContainers(attachments, self.engine) if attachments is not None else None
         if (method, path) == ("POST", "/containers/create") and plain is not None:
             return plain.create
-        # Outside a cluster the engine's networks are all there is, and it answers for itself.
+        # Outside a cluster there are only engine networks, so the engine handles these requests.
         if self._node.local_state == "inactive":
             return None
         match method, path.split("/")[1:]:
@@ -122,7 +122,7 @@ class LocalApi:
         return None
 
     async def handle(self, request: Request, asked: ApiVersion | None, handler: Handler) -> Response | Stream:
-        """Answer a call of an API version (None: the newest). Every failure is a response."""
+        """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
         try:
             request = replace(request, version=check_version(asked, self.engine.spoken))
             if handler == self._cluster:
@@ -138,7 +138,7 @@ class LocalApi:
     # --- merged with the engine's answers ----------------------------------------------------------------------------
 
     async def _ping(self, request: Request) -> Response:
-        """Without an engine clients still learn versions and the cluster's state, from the headers of a 500."""
+        """If the engine is down, respond with 500. The headers still give the versions and the cluster's state."""
         headers = {**NO_CACHE, "Swarm": ping_word(self._node)}
         try:
             reply = await self.engine.call("GET", "/_ping")
@@ -156,10 +156,10 @@ class LocalApi:
         return json_response(answer)
 
     async def _events(self, request: Request) -> Stream:
-        """Only clients of API 1.30 and later are told the cluster's events."""
+        """Only clients of API 1.30 and later receive cluster events."""
         manager = self._node.manager() if request.version >= (1, 30) else None
         parts = events.merged(request, parse_filters(request, None), self.engine, manager)
-        await anext(parts)  # the engine accepts the request, or its refusal is the answer
+        await anext(parts)  # raises before the response starts if the engine rejects the request
         return Stream(parts)
 
     async def _logs(self, request: Request, kind: str, term: str) -> Stream:
@@ -208,7 +208,7 @@ class LocalApi:
 
     async def _page(self, request: Request) -> Response | Stream:
         if self._pages is None:
-            # Most hosts never need it. In a thread, because it takes longer than the event loop should be held.
+            # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
             ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
             self._pages = self._pages or ui.Pages(self._node)
         answer: Response | Stream = await self._pages.handle(request)
@@ -221,14 +221,14 @@ class LocalApi:
     # --- the cluster's state -----------------------------------------------------------------------------------------
 
     async def _cluster(self, request: Request) -> Response:
-        # Loaded with the first of these calls: few workers are ever asked, and it takes some MiB of memory.
+        # Imported lazily: the module costs several MiB, and few workers ever get these requests.
         from .cluster_calls import answer
 
         return await answer(self._node, self.engine, request)
 
 
 def read_secret(text: str) -> bytes:
-    """The bytes of a secret in base64. Raises BadRequest."""
+    """Decode a base64 secret. Raises BadRequest."""
     try:
         return base64.b64decode(text, validate=True)
     except ValueError:
@@ -236,7 +236,7 @@ def read_secret(text: str) -> bytes:
 
 
 def limit_version(answer: dict[str, Any]) -> dict[str, Any]:
-    """GET /version of the engine with no newer API version than this front door speaks."""
+    """Cap the API version in the engine's GET /version response at the newest that the front door supports."""
     theirs = parse_version(str(answer.get("ApiVersion", "")))
     if theirs is None or theirs <= NEWEST:
         return answer

@@ -1,8 +1,8 @@
-"""/networks on a host of the cluster: the engine's own networks and the cluster's overlays as one list.
+"""/networks on a cluster host: merges the engine's own networks and the cluster's overlays into one list.
 
-For each overlay in use a host has a bridge network in its engine, labelled with the overlay's id. Clients see the
-overlay instead. A manager knows all overlays. A worker, or a manager without quorum, knows those on its host, as in
-Swarm. A term means an exact id, else a name, else the beginning of an id, among all networks.
+For each overlay in use, the host's engine has a bridge network labelled with the overlay's id. Clients see the overlay
+instead. A manager knows all overlays. A worker, or a manager without quorum, knows only those on its host, as in
+Swarm. A search term matches an exact id first, then a name, then an id prefix, across all networks.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ EngineNetwork = dict[str, Any]
 
 
 class LocalNetworks:
-    """Answers /networks while this host is in a cluster. `cluster` carries out the cluster's part of a request."""
+    """Answers /networks while this host is in a cluster. `cluster` handles the cluster's part of a request."""
 
     def __init__(
         self, node: ClusterNode, engine: EngineClient, cluster: Callable[[Request], Awaitable[Response]]
@@ -61,7 +61,7 @@ class LocalNetworks:
         found = await self._find(request, term, scope)
         if not isinstance(found, Network):
             if scope == "swarm":
-                # As services may use it: by its name, which is the same on every host.
+                # Show it as services refer to it: by name, which is the same on every host.
                 host_network = predefined.NETWORKS[found["Name"]]
                 created = found.get("Created") or host_network.created_at
                 return json_response(resource(replace(host_network, created_at=created), request.version))
@@ -82,16 +82,16 @@ class LocalNetworks:
             raise Conflict(f"network with name {wanted.name} already exists")
         if not is_swarm_scoped(wanted):
             return await self._create_here(request, wanted.driver, manages=view is not None)
-        # Services know the hosts' `bridge` and `host`, so these names are taken; `none` is refused by the managers.
-        # Our bridge of an overlay that was just removed takes none: it stays until the last container has left it.
+        # Services can use the hosts' `bridge` and `host`, so these names are taken. The managers reject `none`.
+        # The bridge of a removed overlay does not block its name, although it stays until its last container leaves.
         for item in await self._engine_networks(request) if wanted.name != "none" else ():
             if item["Name"] == wanted.name and not overlay_of(item):
                 raise Conflict(f"network with name {wanted.name} already exists")
         return await self._cluster(request)
 
     async def _create_here(self, request: Request, driver: str, *, manages: bool) -> Response:
-        """Have the engine make a network of this host. Only the driver knows whether its networks span hosts ("global"
-        scope); Swarm supports no such plugins, and what an engine makes of one is a network of one host."""
+        """Create a host-local network in the engine. Only the driver knows whether its networks span hosts ("global"
+        scope). Swarm does not support such plugins, and the engine would create only a single-host network."""
         reply = await self._engine.carry_out(request)
         if driver in ("", *LOCAL_DRIVERS):
             return reply
@@ -117,8 +117,8 @@ class LocalNetworks:
         return await self._engine.carry_out(request)
 
     async def prune(self, request: Request) -> Response:
-        """Prune the engine's networks and the cluster's. The engine keeps our bridges of overlays."""
-        filters = parse_filters(request, PRUNE_FILTERS)  # nothing is pruned by a filter that was not understood
+        """Prune the engine's networks and the cluster's. The bridges of overlays are excluded."""
+        filters = parse_filters(request, PRUNE_FILTERS)  # reject unknown filters before anything is pruned
         filters = {**filters, "label!": [*filters.get("label!", []), NETWORK_LABEL]}
         query = {**request.query, "filters": msgspec.json.encode(filters).decode()}
         reply = await self._engine.carry_out(replace(request, query=query))
@@ -131,7 +131,7 @@ class LocalNetworks:
         return json_response({"NetworksDeleted": (names[0] + names[1]) or None})
 
     async def _find(self, request: Request, term: str, scope: str) -> Network | EngineNetwork:
-        """The network that a term names: one of the cluster's, or one of the engine's. Raises NotFound, BadRequest."""
+        """Resolve a search term to a cluster network or an engine network. Raises NotFound, BadRequest."""
         view = await self._view()
         local = await self._engine_networks(request)
         overlays = view.all(Network) if view is not None else self._here(local)
@@ -162,7 +162,7 @@ class LocalNetworks:
             return None
 
     def _here(self, local: list[EngineNetwork]) -> list[Network]:
-        """The overlays that this host has: as the leader told of them, or as our bridges tell."""
+        """The overlays on this host: those that the leader sent, plus those derived from our bridges."""
         attachments = self._node.attachments
         told = {network.id: network for network in attachments.networks} if attachments is not None else {}
         bridges = [item for item in local if overlay_of(item) and overlay_of(item) not in told]
@@ -182,7 +182,7 @@ class LocalNetworks:
 
 
 def _balancer(network: Network, bridge: EngineNetwork) -> dict[str, Any]:
-    """This host's own place on an overlay, from which it balances, as Swarm shows that of its load balancer."""
+    """This host's load balancer endpoint on an overlay, in Swarm's format."""
     name = "ingress-sbox" if network.spec.ingress else f"lb-{network.spec.name}"
     places = [
         f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}"
@@ -204,7 +204,7 @@ def _balancer(network: Network, bridge: EngineNetwork) -> dict[str, Any]:
 
 
 def _as_network(bridge: EngineNetwork) -> Network:
-    """The overlay that our bridge is part of, as far as the bridge tells. It may outlive the overlay for a while."""
+    """Reconstruct an overlay from our bridge, as far as possible. The bridge may briefly outlive the overlay."""
     pools = [
         IPAMConfig(subnet=pool.get("Subnet", ""), gateway=pool.get("Gateway", ""))
         for pool in (bridge.get("IPAM") or {}).get("Config") or ()
@@ -220,7 +220,7 @@ def _as_network(bridge: EngineNetwork) -> Network:
 
 
 def _matches(network: Network, filters: Filters, view: View | None) -> bool:
-    """The engine's filters on an overlay. Names and ids match by any part."""
+    """Apply the engine's filters to an overlay. Names and ids match by substring."""
     return (
         _contains(network.spec.name, filters.get("name"))
         and _contains(network.id, filters.get("id"))
@@ -239,5 +239,5 @@ def _contains(value: str, wanted: list[str] | None) -> bool:
 def _dangling(network: Network, wanted: list[str] | None, view: View | None) -> bool:
     if not wanted:
         return True
-    unused = view is not None and not view.find(Service, network_id=network.id)  # a worker has what is in use on it
+    unused = view is not None and not view.find(Service, network_id=network.id)  # a worker has only networks in use
     return (wanted[0].lower() in ("1", "true")) is unused

@@ -1,10 +1,10 @@
 """Logs of services and tasks: GET /services/{id}/logs and /tasks/{id}/logs.
 
-Each task's log comes from the engine of its node. Lines of one task are in order, those of several tasks come as they
-arrive, as in Swarm. With `follow`, later tasks join in, and a broken stream is opened again where it stopped.
+Each task's log comes from the engine of its node. Lines of one task stay in order; lines of different tasks interleave
+as they arrive, as in Swarm. With `follow`, new tasks are added, and a broken stream resumes where it stopped.
 
-The engine always sends `TIME k=v,k2=v2 message` (`render` makes the client's line of it). The log of a terminal has no
-frames; its bytes pass unchanged.
+The engine always sends `TIME k=v,k2=v2 message` (`render` converts it for the client). The log of a TTY has no frames;
+its bytes pass through unchanged.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ log = logging.getLogger(__name__)
 
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 RAW = "application/vnd.docker.raw-stream"
-MULTIPLEXED_SINCE = (1, 42)  # older clients are told "raw" for both, as the engine does
+MULTIPLEXED_SINCE = (1, 42)  # older clients always get the raw content type, as from the engine
 PATH = re.compile(r"/(services|tasks)/([^/]+)/logs")
 
 STDOUT, STDERR, SYSTEM = 1, 2, 3
 HEADER = 8
-QUEUED = 256  # frames that may wait for the client before the engines are made to wait
+QUEUED = 256  # frames buffered for the client before reads from the engines pause
 RETRY = 0.5  # seconds before a broken stream is opened again
 
 _TIME = re.compile(r"\d{1,18}(\.\d{1,9})?")
@@ -50,7 +50,7 @@ ConnectEngine = Callable[[str], Awaitable[socket]]
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """What the client wants. `tail` is "all" or a number, `since` and `until` are seconds since the epoch or empty.
+    """The log options. `tail` is "all" or a number, `since` and `until` are seconds since the epoch or empty.
     Swarm itself has no `until`."""
 
     stdout: bool
@@ -64,7 +64,7 @@ class Options:
 
 
 def read_options(request: Request) -> Options:
-    """The query. Raises ClusterError with Swarm's texts, which makes them 500."""
+    """Parse the query. Raises ClusterError with Swarm's messages and, as in Swarm, status 500."""
     if not request.flag("stdout") and not request.flag("stderr"):
         raise ClusterError("Bad parameters: you must choose at least one stream")
     tail = request.query.get("tail", "") or "all"
@@ -86,12 +86,12 @@ def read_options(request: Request) -> Options:
         details=request.flag("details"),
         tail=tail,
         since=since,
-        until=until if until.strip("0.") else "",  # 0 is no moment, as in the engine
+        until=until if until.strip("0.") else "",  # 0 means unset, as in the engine
     )
 
 
 def split_frames(data: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
-    """The complete frames (stream, payload) at the beginning, and what is left: 1 byte stream, 3 zero, 4 length."""
+    """Split data into complete (stream, payload) frames and the rest. Header bytes: 1 stream, 3 zero, 4 length."""
     frames = []
     at = 0
     while len(data) >= at + HEADER:
@@ -109,13 +109,13 @@ def frame(stream: int, payload: bytes) -> bytes:
 
 
 def origin(task: Task) -> dict[str, str]:
-    """The pairs that tell a client where a line came from."""
+    """The attributes that identify a log line's node, service and task."""
     prefix = "com.docker.swarm"
     return {f"{prefix}.node.id": task.node_id, f"{prefix}.service.id": task.service_id, f"{prefix}.task.id": task.id}
 
 
 def render(payload: bytes, pairs: dict[str, str], options: Options) -> bytes:
-    """The client's payload, from the engine's `TIME k=v,k2=v2 message`."""
+    """Convert the engine's `TIME k=v,k2=v2 message` to the format that the client requested."""
     stamp, _, rest = payload.partition(b" ")
     details, _, message = rest.partition(b" ")
     line = message
@@ -126,7 +126,7 @@ def render(payload: bytes, pairs: dict[str, str], options: Options) -> bytes:
 
 
 def incomplete(reasons: Iterable[str]) -> bytes:
-    """The end of a log that lacks something, in Swarm's words."""
+    """Swarm's closing message for an incomplete log."""
     return (
         "Error grabbing logs: rpc error: code = Unknown desc = warning: incomplete log stream. some logs could not be "
         f"retrieved for the following reasons: {', '.join(reasons)}\n"
@@ -134,14 +134,14 @@ def incomplete(reasons: Iterable[str]) -> bytes:
 
 
 def content_type(tty: bool, version: tuple[int, int]) -> str:
-    """What a client of this API version is told about the stream."""
+    """The stream's content type for a client of this API version."""
     return MULTIPLEXED if not tty and version >= MULTIPLEXED_SINCE else RAW
 
 
 async def open_logs(
     kind: str, term: str, version: tuple[int, int], options: Options, store: Store, connect: ConnectEngine
 ) -> Stream:
-    """The log of a service or task; `kind` and `term` are those of PATH. Raises ClusterError."""
+    """The log of a service or task; `kind` and `term` are the groups of PATH. Raises ClusterError."""
     view = await store.read()
     subject = find(view, Service, term) if kind == "services" else find(view, Task, term)
     container = (subject.spec.task_template if isinstance(subject, Service) else subject.spec).container_spec
@@ -151,7 +151,7 @@ async def open_logs(
 
 
 class _Logs:
-    """One client's log: readers of tasks fill a queue that the client empties."""
+    """One client's log stream. One reader per task fills a queue, and the client drains it."""
 
     def __init__(
         self, store: Store, connect: ConnectEngine, options: Options, subject: Service | Task, *, tty: bool
@@ -168,7 +168,7 @@ class _Logs:
         self._changed = asyncio.Event()
 
     async def parts(self) -> AsyncGenerator[bytes, None]:
-        """Bytes for the client until there are no more, or with `follow` until the service or task is gone."""
+        """Yield log data until it ends or, with `follow`, until the service or task is gone."""
         unsubscribe = self._store.subscribe(self._store_changed)
         work = asyncio.create_task(self._run(), name="logs")
         try:
@@ -203,7 +203,7 @@ class _Logs:
             await self._queue.put(None)
 
     def _patience(self) -> float | None:
-        """Seconds for which tasks may yet appear that have something to say; None: for ever."""
+        """Seconds left to wait for new tasks, as limited by `until`. None means no limit."""
         return max(float(self._options.until) - time.time(), 0) if self._options.until else None
 
     def _selected(self, view: Reader) -> list[Task]:
@@ -213,7 +213,7 @@ class _Logs:
         return [task] if task is not None else []
 
     def _is_over(self) -> bool:
-        """Nothing can come any more but from the readers that run."""
+        """Whether no new reader can start. Running readers may still produce output."""
         view = self._store.view()
         if self._of_service:
             return view.get(Service, self._subject.id) is None
@@ -226,13 +226,13 @@ class _Logs:
             if task.id in self._readers or task.spec.container_spec is None:
                 continue
             if not task.node_id:
-                if not self._of_service:  # a service's log is of tasks that have begun, as in Swarm
+                if not self._of_service:  # a service's log skips unscheduled tasks, as in Swarm
                     self._reasons[f"task {task.id} has not been scheduled"] = None
             elif task.container_id:
                 self._readers[task.id] = asyncio.create_task(self._read(task, later), name=f"log-{task.id}")
 
     async def _read(self, task: Task, later: bool) -> None:
-        """Read a task's log to its end; what is in the way becomes a reason at the end of the whole."""
+        """Read a task's log to its end. Errors are collected for the stream's closing message."""
         progress = _Progress("all" if later else self._options.tail, self._options.since)
         while True:
             node = self._store.view().get(Node, task.node_id)
@@ -258,7 +258,7 @@ class _Logs:
             await asyncio.sleep(RETRY)
 
     def _goes_on(self, task: Task, progress: _Progress) -> bool:
-        """Whether to ask again after the log's end: engines end the log of a container that has not started yet."""
+        """Whether to reopen the log after its end. Engines end the log at once if the container has not started."""
         view = self._store.view()
         now = view.get(Task, task.id)
         if not self._options.follow or now is None or now.status.state.is_terminal or self._patience() == 0:
@@ -269,7 +269,7 @@ class _Logs:
         await self._queue.put(payload if self._tty else frame(stream, payload))
 
     async def _pass_on(self, task: Task, progress: _Progress) -> None:
-        """Pass on what the task's engine has. Raises ClusterError."""
+        """Copy the task's log from its engine to the queue. Raises ClusterError."""
         options = self._options
         query = {
             "stdout": str(int(options.stdout)),
@@ -305,14 +305,14 @@ class _Logs:
 
 @dataclass(slots=True)
 class _Progress:
-    """How far a task's log was read, for another try; of a terminal's log only whether it `began`."""
+    """The position to resume a task's log from. For a TTY log, only `began` is tracked."""
 
     tail: str
     since: str
     began: bool = False
 
     def passed(self, payload: bytes) -> None:
-        """Another try begins after this line."""
+        """Record this line, so that a retry resumes after it."""
         try:
             nanoseconds = parse_rfc3339(payload.partition(b" ")[0].decode()) + 1
         except ValueError:

@@ -1,6 +1,6 @@
-"""Requests and responses of the cluster's API, free of sockets.
+"""Requests and responses of the cluster's API, independent of sockets.
 
-They are plain structs, so that another manager can forward a `Request` to the leader as msgpack.
+They are plain structs, so that a follower can forward a `Request` to the leader as msgpack.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     headers: dict[str, str] = {}  # lower-case names
     body: bytes = b""
     version: tuple[int, int] = (1, 51)
-    caller: str = ""  # who asked, for the audit log
+    caller: str = ""  # the client's identity, for the audit log
 
     def versioned(self, path: str) -> str:
-        """A path of the engine's API, in the version that the client speaks."""
+        """Prefix an Engine API path with the client's API version."""
         return "/v{}.{}".format(*self.version) + path
 
     def flag(self, name: str) -> bool:
-        """A query parameter read loosely, as the engine reads `force`: anything but 0, no, false, none is true."""
+        """Parse a boolean parameter leniently, like the engine's `force`: false is empty, 0, no, false or none."""
         return self.query.get(name, "").strip().lower() not in _FALSE
 
     def strict_flag(self, name: str, *, detailed: bool = True) -> bool:
-        """A query parameter read strictly, as Go's ParseBool. Raises BadRequest, in some calls without Go's reason."""
+        """Parse a boolean parameter like Go's ParseBool. Raises BadRequest; `detailed` adds Go's error text."""
         value = self.query.get(name, "")
         if not value or value in _PARSE_FALSE:
             return False
@@ -61,7 +61,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Response(msgspec.Struct, frozen=True, kw_only=True):
-    """An answer. `content_type` is left out of answers without a body."""
+    """A complete response. `content_type` is not sent if the body is empty."""
 
     status: int = 200
     body: bytes = b""
@@ -71,29 +71,29 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """An answer that goes on. `parts` may be empty; it is closed when the client leaves."""
+    """A streaming response. `parts` may yield empty items. It is closed when the client disconnects."""
 
     parts: AsyncGenerator[bytes, None]
     content_type: str = JSON
 
 
 def parse_query(text: str) -> dict[str, str]:
-    """Query parameters; of repeated ones the first counts, as in Go's Get."""
+    """Parse a query string. The first value of a repeated parameter wins, as in Go's Get."""
     return {key: values[0] for key, values in parse_qs(text, keep_blank_values=True).items()} if text else {}
 
 
 def json_response(value: Any, status: int = 200) -> Response:
-    """The value as JSON. Structs are given as they are, so use `model.base.encode` for stored objects."""
+    """A JSON response. Structs are encoded directly, so use `model.base.encode` for stored objects."""
     return Response(status=status, body=msgspec.json.encode(value) + b"\n")
 
 
 def raw_json(body: bytes) -> Response:
-    """JSON that is encoded already."""
+    """A response from already encoded JSON."""
     return Response(body=body + b"\n")
 
 
 def json_list(items: list[bytes]) -> Response:
-    """A list of objects that are encoded already."""
+    """A JSON array response from already encoded objects."""
     return Response(body=b"[" + b",".join(items) + b"]\n")
 
 

@@ -1,5 +1,5 @@
-"""GET /metrics on a TCP address, for Prometheus, like the engine's `metrics-addr`. Off by default: everyone who reaches
-the address can read."""
+"""GET /metrics on a TCP address, for Prometheus, like the engine's `metrics-addr`. Off by default, because it has no
+authentication."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class MetricsPort:
-    """`text` makes the answer; `address` is host:port."""
+    """The metrics server. `text` produces the response body; `address` is host:port."""
 
     def __init__(self, text: Callable[[], Awaitable[str]], address: str) -> None:
         host, _, port = address.rpartition(":")
@@ -29,12 +29,12 @@ class MetricsPort:
         self._open = 0
 
     async def start(self) -> None:
-        """Raises OSError when the address cannot be had."""
+        """Start listening. Raises OSError if the address cannot be bound."""
         self._server = await asyncio.start_server(self._serve, self._host, self._port, limit=http1.MAX_HEAD)
 
     @property
     def port(self) -> int:
-        """The port in use, also when any free one was asked for."""
+        """The bound port. Useful when the address has port 0."""
         assert self._server is not None
         return int(self._server.sockets[0].getsockname()[1])
 

@@ -1,4 +1,4 @@
-"""What Swarm does not have, for operators (`swarmctl`): explanations, rebalancing, and updates that wait.
+"""Operator endpoints (`swarmctl`) that Swarm does not have: explain, rebalance, and pausing updates.
 
 GET  /swarm-agent/v1/explain/TERM?kind=service|task|node     model/explanation.Explanation
 POST /swarm-agent/v1/rebalance                               RebalanceRequest → RebalanceAnswer
@@ -32,16 +32,16 @@ _KINDS: dict[str, type[Service] | type[Task] | type[Node]] = {"service": Service
 
 
 async def explain_object(context: Context) -> Response:
-    """Why a service, task or node is as it is."""
+    """Explain the current state of a service, task or node."""
     view = await context.store.read()
     obj = _meant(view, context.term, context.request.query.get("kind", ""))
     facts = ClusterFacts(view)
-    # In a thread: with 100,000 tasks it takes longer than the event loop may be held.
+    # Run in a thread: with 100,000 tasks this would block the event loop for too long.
     return raw_json(encode(await asyncio.to_thread(explain, facts, obj, time.time_ns())))
 
 
 def _meant(view: View, term: str, kind: str) -> Service | Task | Node:
-    """The object that a term means; services before tasks before nodes. Raises NotFound, BadRequest."""
+    """Resolve a search term. Tries services, then tasks, then nodes. Raises NotFound, BadRequest."""
     if kind:
         if kind not in _KINDS:
             raise BadRequest(f"kind {kind!r} is not one of {', '.join(_KINDS)}")
@@ -57,7 +57,7 @@ def _meant(view: View, term: str, kind: str) -> Service | Task | Node:
 
 
 def newest_of_slot(view: View, term: str) -> Task | None:
-    """The last task that was made for a slot, said as `docker service ps` shows it: SERVICE.SLOT."""
+    """The newest task of a slot. `term` is SERVICE.SLOT, as `docker service ps` shows it."""
     name, _, slot = term.rpartition(".")
     service = view.by_name(Service, name)
     if service is None or not slot.isdecimal():
@@ -67,7 +67,7 @@ def newest_of_slot(view: View, term: str) -> Task | None:
 
 
 async def rebalance(context: Context) -> Response:
-    """Say what would be moved, and have it moved unless it is a dry run."""
+    """Return the planned moves, and start them unless this is a dry run."""
     wanted = read_json(context.request, RebalanceRequest)
     view = await context.store.read()
     services = [find(view, Service, wanted.service)] if wanted.service else view.all(Service)

@@ -12,7 +12,7 @@ from .message import NO_CONTENT, Response, json_response
 
 
 async def list_tokens(context: Context) -> Response:
-    """Those that still sign in."""
+    """List the tokens that are still valid."""
     return json_response(control.valid(await context.store.read(), time.time_ns()))
 
 

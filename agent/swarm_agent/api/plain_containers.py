@@ -1,7 +1,7 @@
 """Plain containers on attachable cluster networks: /containers/create, /networks/{id}/connect and disconnect.
 
-When a request names a network that the engine does not have, the managers bring it to this host and choose an address.
-The engine gets the request with its own name of the network and this address.
+When a request names a network that the engine does not have, the managers extend it to this host and assign an address.
+The request is then forwarded with the engine's name for the network and that address.
 """
 
 from __future__ import annotations
@@ -29,22 +29,22 @@ from .message import EMPTY, Request, Response, json_response
 _MODES = ("", "default", "bridge", "host", "none", "nat", "private")
 MAC_IN_ENDPOINT = (1, 44)  # older engines take one MAC for the whole container
 
-IS_TASK, NETWORK = "is-task", "network"  # filters of container lists that are answered here
+IS_TASK, NETWORK = "is-task", "network"  # container list filters that the agent implements
 _WORDS = {"true": True, "1": True, "false": False, "0": False}
 
 
 def balancer(network: str) -> str:
-    """The name by which a cluster network shows this host's load balancer among its containers, as in Swarm."""
+    """The name of this host's load balancer in a cluster network's container list, as in Swarm."""
     return f"{network}-endpoint"
 
 
 def overlay_of(network: dict[str, Any]) -> str:
-    """The id of the overlay that an engine network is this host's part of; empty for the engine's own."""
+    """The id of the overlay that an engine network implements on this host; empty for other networks."""
     return str((network.get("Labels") or {}).get(NETWORK_LABEL, ""))
 
 
 class PlainContainers:
-    """Gives plain containers of this host places on cluster networks."""
+    """Attaches this host's plain containers to cluster networks."""
 
     def __init__(self, attachments: Attachments, engine: EngineClient) -> None:
         self._attachments = attachments
@@ -108,7 +108,7 @@ class PlainContainers:
             return reply
 
     async def _change(self, request: Request, body: dict[str, Any], bridge: str, before: dict[str, Any]) -> Response:
-        """Add settings to a place of a container that has not started yet. The engine itself would answer "done" and
+        """Add settings to the attachment of a container that is not running. The engine itself would report success and
         ignore them."""
         config = {key: value for key, value in (body.get("EndpointConfig") or {}).items() if value}
         wanted, has = ((one.get("IPAMConfig") or {}).get("IPv4Address") for one in (config, before))
@@ -131,14 +131,14 @@ class PlainContainers:
         return reply
 
     async def _cluster_networks(self, names: list[str]) -> list[str]:
-        """Those that are not the engine's own."""
+        """Return the names that match none of the engine's own networks."""
         if not names:
             return []
         own = [item for item in await self._engine.get_json("/networks") if not overlay_of(item)]
         return [name for name in names if not any(name == item["Name"] or item["Id"].startswith(name) for item in own)]
 
     async def _attach(self, name: str, config: Any) -> AttachmentPlace | None:
-        """A place, or None when the cluster has no such network either: the engine says so in its own words."""
+        """Request an attachment. Returns None if the cluster has no such network, so that the engine reports it."""
         given = (config or {}).get("IPAMConfig") or {}
         if given.get("IPv6Address"):
             raise BadRequest(f"IPv6 addresses on network {name} follow from those of IPv4: ask for one of these (--ip)")
@@ -154,7 +154,7 @@ class PlainContainers:
 
     @contextlib.asynccontextmanager
     async def _places(self) -> AsyncIterator[dict[str, AttachmentPlace]]:
-        """Places by network. At the end those are given back that no container has got."""
+        """Yield a dict of attachments by network. On exit, release those that were not bound to a container."""
         places: dict[str, AttachmentPlace] = {}
         try:
             yield places
@@ -169,7 +169,7 @@ class PlainContainers:
 
 
 async def disconnect(request: Request, term: str, attachments: Attachments | None, engine: EngineClient) -> Response:
-    """POST /networks/{id}/disconnect. The place is given back when the container is seen to be off the network."""
+    """POST /networks/{id}/disconnect. The attachment is released once the container has left the network."""
     body = _decode(request.body, _Connect)
     container = body.get("Container") or ""
     found = await engine.call("GET", f"/containers/{container}/json") if container else None
@@ -177,15 +177,15 @@ async def disconnect(request: Request, term: str, attachments: Attachments | Non
     name = await _bridge(engine, attachments.networks if attachments is not None else (), term, on) or term
     reply = await engine.carry_out(replace(request, path=f"/networks/{name}/disconnect"))
     if reply.status == 404 and body.get("Force") and container in (balancer(term), balancer(name)):
-        return EMPTY  # clients that empty a network name all that it shows; this one goes with the network
+        return EMPTY  # clients disconnect every listed endpoint; the balancer's is removed with the network
     if attachments is not None and container:
         await attachments.changed(container)
     return reply
 
 
 async def _bridge(engine: EngineClient, networks: Sequence[Network], term: str, on: Collection[str]) -> str:
-    """The engine's name of a cluster network, "" when this host does not have it. A removed network may have left a
-    second one; then it is the one that the container is `on`."""
+    """The engine's name for a cluster network, or "" if this host does not have it. A removed network may have left a
+    second bridge behind. In that case, prefer the one that the container is `on`."""
     ids = {network.id for network in networks if network.spec.name == term}
     found = [
         str(item["Name"])
@@ -202,7 +202,7 @@ class _Endpoint(msgspec.Struct):
 
 
 class _Connect(msgspec.Struct):
-    """What is read of a body here; the rest is the engine's to check."""
+    """The body fields that the agent reads. The engine validates the rest."""
 
     container: str | None = msgspec.field(default=None, name="Container")
     config: _Endpoint | None = msgspec.field(default=None, name="EndpointConfig")
@@ -220,7 +220,7 @@ class _Create(msgspec.Struct):
 
 
 def _decode(body: bytes, shape: type[_Connect | _Create]) -> dict[str, Any]:
-    """The body as it came. Raises BadRequest when it does not have the shape."""
+    """Decode the whole body. Raises BadRequest if it does not match `shape`."""
     value: dict[str, Any] = read_json(body or b"{}")
     try:
         msgspec.convert(value, shape)
@@ -238,19 +238,19 @@ def _endpoint(config: Any, place: AttachmentPlace, version: tuple[int, int]) -> 
 
 
 def _networks_of(container: dict[str, Any]) -> dict[str, dict[str, Any]]:
-    """Where the container is, by the engine's names of the networks."""
+    """The container's endpoints, keyed by the engine's network names."""
     return (container.get("NetworkSettings") or {}).get("Networks") or {}
 
 
 async def list_containers(engine: EngineClient, request: Request) -> Response:
-    """The engine's containers that are, or that are not, those of tasks. Raises ClusterError."""
+    """List the engine's containers, with support for `is-task` and cluster network filters. Raises ClusterError."""
     filters = dict(parse_filters(request, None))
     wanted = {_is_true(word) for word in filters.pop(IS_TASK, [])}
     if filters.get(NETWORK):
         networks, terms = await engine.get_json("/networks"), tuple(filters[NETWORK])
         filters[NETWORK] = [*terms, *(item["Name"] for item in networks if overlay_of(item).startswith(terms))]
     query = {**request.query, "filters": msgspec.json.encode(filters).decode()}
-    limit = query.pop("limit", "")  # applies to what is left; with it the engine shows stopped containers too
+    limit = query.pop("limit", "")  # applied after filtering; a limit also includes stopped containers
     limited = limit.isdigit() and int(limit) > 0
     if limited:
         query["all"] = "1"

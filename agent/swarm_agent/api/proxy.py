@@ -1,12 +1,12 @@
-"""Joins a client's connection to the engine's, byte for byte, until both sides have ended.
+"""Proxies a client's connection to the engine, byte for byte, until both sides have closed.
 
-Traps:
-* When the engine hijacks a connection (attach, exec, BuildKit), it takes a body that comes after the head for the
-  container's input. So a short body travels in one piece with its head.
-* `docker run -i < file` ends its input and waits for output. So the end of one direction is passed on as a half-close.
-  Only a client that is gone altogether (POLLHUP) ends both.
-* The engine may answer and close before it has read the upload. asyncio's transports would then end both directions, so
-  the engine's side is a plain socket. What the client still sends is read, or our close would become a reset.
+Pitfalls:
+* When the engine hijacks a connection (attach, exec, BuildKit), it treats a body that arrives after the head as the
+  container's input. So a short body is sent in the same write as its head.
+* `docker run -i < file` closes its input and waits for output. So EOF in one direction is forwarded as a half-close.
+  Both directions close only when the client has fully disconnected (POLLHUP).
+* The engine may respond and close before it has read the upload. asyncio's transports would then close both directions,
+  so the engine's side is a plain socket. We drain the client's remaining data, or our close would become a reset.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from swarm_agent.engine import gone, hung_up
 from .http1 import Framing, ProtocolError, RequestHead, framing
 
 BUFFER = 128 * 1024
-SHORT = 4096  # bytes of a body that travel with the head; the engine's first read takes no more
-POLL = 1.0  # seconds between looks at a client that has ended its side
-LINGER = 2.0  # seconds in which a client may notice that the answer has ended, before its connection is closed
+SHORT = 4096  # body bytes sent with the head; the engine's first read takes no more
+POLL = 1.0  # seconds between checks of a half-closed client
+LINGER = 2.0  # seconds a client gets to notice the end of the response before its connection is closed
 
 
 async def splice(
     head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, engine: socket.socket, name: str
 ) -> None:
-    """Carry out a request that belongs to the engine at the other end of this connection, and close it.
+    """Proxy a request over the `engine` connection, then close that connection.
 
-    Raises EngineGone before anything was sent to the client; `name` says which engine.
+    Raises EngineGone only before anything was sent to the client. `name` identifies the engine in the error.
     """
     loop = asyncio.get_running_loop()
     with engine:
@@ -51,14 +51,14 @@ async def splice(
 
 
 async def _body_along(head: RequestHead, reader: asyncio.StreamReader) -> bytes:
-    """The part of the body that goes to the engine in one piece with the head.
+    """Read the part of the body that is sent in the same write as the head.
 
-    This is all of a short body, or what has arrived of a chunked one. Who waits for `100 Continue` has sent none yet.
+    This is a whole short body, or the start of a chunked one. A client that waits for `100 Continue` has sent nothing.
     """
     try:
         body = framing(head)
     except ProtocolError:
-        body = Framing()  # the engine says what is wrong
+        body = Framing()  # the engine reports the error
     if head.expects_continue or body.length > SHORT:
         return b""
     try:
@@ -84,7 +84,7 @@ async def _upload(reader: asyncio.StreamReader, client: asyncio.StreamWriter, en
         try:
             await loop.sock_sendall(engine, data)
         except OSError:
-            return  # the engine takes no more; its answer may still be on the way
+            return  # the engine stopped reading; its response may still arrive
     with contextlib.suppress(OSError):
         engine.shutdown(socket.SHUT_RDWR if hung_up(client.get_extra_info("socket")) else socket.SHUT_WR)
 
@@ -95,7 +95,7 @@ async def _download(engine: socket.socket, writer: asyncio.StreamWriter) -> None
         try:
             data = await loop.sock_recv(engine, BUFFER)
         except ConnectionError:
-            return  # it closed with some of the upload unread; all that it had sent was received before
+            return  # the engine closed with upload data unread; we already have its whole response
         if not data:
             return
         writer.write(data)
@@ -103,16 +103,16 @@ async def _download(engine: socket.socket, writer: asyncio.StreamWriter) -> None
 
 
 async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Return when the client has closed its end altogether. What it sends until then is dropped."""
+    """Wait until the client has fully disconnected. Discards any data that it sends meanwhile."""
     with contextlib.suppress(ConnectionError):
         while await reader.read(BUFFER):
             pass
-    while not hung_up(writer.get_extra_info("socket")):  # noqa: ASYNC110 - it has ended its requests and still reads; no event tells when it goes
+    while not hung_up(writer.get_extra_info("socket")):  # noqa: ASYNC110 - no event signals a full close
         await asyncio.sleep(POLL)
 
 
 async def linger(reader: asyncio.StreamReader) -> None:
-    """Read and drop what the client still sends, until it closes or a short time has passed."""
+    """Discard the client's remaining data until it closes or `LINGER` seconds have passed."""
     with contextlib.suppress(ConnectionError, TimeoutError):
         async with asyncio.timeout(LINGER):
             while await reader.read(BUFFER):

@@ -1,15 +1,15 @@
-"""Containers of tasks, wherever they run: `docker exec`, `attach`, `logs`, `inspect`, `cp`, … from any manager.
+"""Access to task containers on any host: `docker exec`, `attach`, `logs`, `inspect`, `cp`, … from any manager.
 
-When this host's engine does not know the container of a call, the call may mean a task on another host: by task id,
-task name (SERVICE.SLOT.TASK), place (SERVICE.SLOT) or container id. Then the connection is joined to that engine.
+If the local engine does not know a container, the request may refer to a task on another host: by task id, task name
+(SERVICE.SLOT.TASK), slot (SERVICE.SLOT) or container id. The connection is then proxied to that host's engine.
 
-Later calls name an exec by its id alone. So its host is remembered; after a restart of the agent all hosts are asked.
+Later requests identify an exec only by its id, so its host is cached. After an agent restart, all hosts are queried.
 
-Another host's engine gets a path without API version, since two engines may have none in common (20.10 speaks up to
-1.41, 29 from 1.44 on).
+A remote engine gets the path without an API version, because two engines may have no version in common (20.10 supports
+up to 1.41, and 29 starts at 1.44).
 
-Trap: both `docker inspect TASK-ID` and `docker exec TASK-ID` first ask for a container. So GET /containers/{id}/json
-shows the container's members and then the task's.
+Pitfall: both `docker inspect TASK-ID` and `docker exec TASK-ID` first request a container. So GET /containers/{id}/json
+returns the container's fields followed by the task's.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from .engine import EngineClient
 from .http1 import RequestHead
 from .message import Request, Response
 
-MAX_EXECS = 10_000  # execs; the oldest are forgotten first
-SHORTEST = 4  # characters of an id that is looked for in the cluster
+MAX_EXECS = 10_000  # cached exec locations; the oldest are evicted first
+SHORTEST = 4  # minimum length of an id prefix that is searched in the cluster
 
 _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
 _VERSION = re.compile(r"^/v\d+\.\d+(?=/)")
@@ -48,16 +48,16 @@ _HEX = re.compile(r"[0-9a-f]+")
 
 @dataclass(frozen=True, slots=True)
 class RemoteTarget:
-    """Where a call belongs that this host's engine cannot answer. `container` is empty for calls about an exec."""
+    """The node and container that a request is routed to. `container` is empty for requests about an exec."""
 
     node_id: str
     container: str
     makes_exec: bool = False
-    shows: Task | None = None  # the task whose document goes with the container's
+    shows: Task | None = None  # the task whose JSON is appended to the container's
 
     @property
     def joins(self) -> bool:
-        """The call is carried out with the connection; else it is carried out here, on the client's behalf."""
+        """Whether the connection is proxied. Otherwise the agent makes the request on the client's behalf."""
         return not self.makes_exec and self.shows is None
 
     def head(self, head: RequestHead) -> RequestHead:
@@ -77,9 +77,9 @@ class RemoteContainers:
         self._execs: OrderedDict[str, str] = OrderedDict()  # exec id → node id
 
     async def place(self, method: str, path: str) -> RemoteTarget | None:
-        """Where to send the call; None for this host's engine, as it is. `path` is without the version.
+        """Route a request. None means: send it unchanged to the local engine. `path` has no version prefix.
 
-        Raises BadRequest when the term names several tasks' containers.
+        Raises BadRequest if the search term matches the containers of several tasks.
         """
         found = _EXEC.fullmatch(path)
         if found is not None:
@@ -108,7 +108,7 @@ class RemoteContainers:
         return RemoteTarget(task.node_id, container, makes_exec=method == "POST" and found[2] == "/exec")
 
     async def _where(self, exec_id: str) -> str:
-        """The node that has an exec which was made before this agent started; empty when it is this host, or none."""
+        """Find the node of an exec that is not cached. Empty if the exec is on this host or was not found."""
         if not self._node.is_manager or (await self._engine.call("GET", f"/exec/{exec_id}/json")).status != 404:
             return ""
         try:
@@ -119,24 +119,24 @@ class RemoteContainers:
         path = f"/exec/{exec_id}/json"
         answers = await ask_engines(others, self._node.connect_engine, lambda engine: engine.ask("GET", path))
         for node_id, answer in answers.items():
-            if isinstance(answer, bytes):  # else it says why the node does not know the exec
+            if isinstance(answer, bytes):  # otherwise it is the node's error message
                 self._remember(exec_id, node_id)
                 return node_id
         return ""
 
     async def connect(self, place: RemoteTarget | None) -> socket:
-        """A connection to the engine there, or to this host's. Raises ClusterError."""
+        """Connect to the target's engine, or to the local engine for None. Raises ClusterError."""
         return await (self._node.connect_engine(place.node_id) if place is not None else connect(self._engine.socket))
 
     async def answer(self, place: RemoteTarget, request: Request) -> Response:
-        """Carry out a call that `joins` says is not to be joined. Raises ClusterError."""
+        """Handle a request that is not proxied (`joins` is false). Raises ClusterError."""
         connect_there = partial(self._node.connect_engine, place.node_id)
         async with EngineClient(f"node {place.node_id}", connect_there) as engine:
             path = f"/containers/{place.container}"
             if place.shows is not None:
                 try:
                     reply = await engine.call("GET", f"{path}/json", request.query)
-                except ClusterError as error:  # not found: so `docker inspect` goes on and shows the task alone
+                except ClusterError as error:  # on 404, `docker inspect` continues and shows only the task
                     raise NotFound(f"the container of task {place.shows.id} cannot be inspected: {error}") from error
                 return with_task(reply, place.shows) if reply.status == 200 else reply
             reply = await engine.call("POST", f"{path}/exec", request.query, request.body)
@@ -151,20 +151,20 @@ class RemoteContainers:
 
 
 def with_task(container: Response, task: Task) -> Response:
-    """The container's document with the task's members at its end. Go reads both `Id` and `ID` into one field and keeps
-    the last: so `docker inspect --format {{.ID}}` gives the task's id, as in Swarm."""
+    """Append the task's fields to the container's JSON. Go reads both `Id` and `ID` into one field and keeps the last.
+    So `docker inspect --format {{.ID}}` prints the task's id, as in Swarm."""
     body = container.body.strip()[:-1] + b"," + encode(task)[1:] + b"\n"
     return msgspec.structs.replace(container, body=body)
 
 
 def named(view: Reader, term: str) -> Task | None:
-    """The task with exactly this id or full name: found without a search."""
+    """The task with exactly this id or full name. Needs no scan."""
     task = view.get(Task, term.rpartition(".")[2])
     return task if task is not None and term in (task.id, task.name) else None
 
 
 def meant(view: Reader, term: str) -> Task | None:
-    """The task that a shortened id, a container's id or a place names. Raises BadRequest when there are several."""
+    """Find a task by id prefix, container id or SERVICE.SLOT. Raises BadRequest if several match."""
     service_name, dot, slot = term.rpartition(".")
     if dot:
         services = view.find(Service, name=service_name.lower())
@@ -182,5 +182,5 @@ def meant(view: Reader, term: str) -> Task | None:
 
 
 def _current(tasks: Iterable[Task]) -> Task | None:
-    """Of a slot's tasks the one that runs, else the newest."""
+    """The slot's running task, or else its newest task."""
     return max(tasks, key=lambda task: (task.status.state is TaskState.RUNNING, task.created_at), default=None)

@@ -1,4 +1,4 @@
-"""/secrets and /configs of the cluster's API. A secret's data never leaves through here."""
+"""/secrets and /configs of the cluster's API. Responses never include a secret's data."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def _shown(context: Context, obj: Secret | Config) -> bytes:
 
 
 def _wanted(obj: Secret | Config, filters: Filters) -> bool:
-    """Unlike with other kinds, one hit among names, name prefixes and id prefixes is enough, and names are compared
-    without regard to case."""
+    """Whether the object passes the filters. Unlike other kinds, one match among names, name prefixes and id prefixes
+    is enough, and names are case-insensitive."""
     names, prefixes = ([value.lower() for value in filters.get(key, ())] for key in ("names", "name"))
     ids = filters.get("id", [])
     if names or prefixes or ids:

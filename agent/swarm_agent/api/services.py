@@ -1,4 +1,4 @@
-"""/services and /tasks of the cluster's API. Tasks are only read here; the orchestrators make and end them."""
+"""/services and /tasks of the cluster's API. Tasks are read-only here; the orchestrators create and stop them."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ async def list_services(context: Context) -> Response:
 
 
 def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
-    """Adds to an encoded service how many of its tasks run, should run, and (jobs) have completed in the present
-    iteration. To encode it anew would cost far more."""
+    """Append the running, desired and completed task counts to an encoded service. For jobs, only the current
+    iteration counts. Appending is much cheaper than encoding the service again."""
     mode = service.spec.mode
     tasks = view.find(Task, service_id=service.id)
     if service.job_status is not None:
@@ -67,7 +67,7 @@ def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
 
 
 def _is_desired(task: Task) -> bool:
-    """The task of a global service or job is to run, or to complete and has not yet."""
+    """Whether a task of a global service or job should run, or still has to complete."""
     wanted = task.desired_state
     return wanted is TaskState.RUNNING or (wanted is TaskState.COMPLETE and task.status.state is not TaskState.COMPLETE)
 
@@ -130,7 +130,7 @@ async def list_tasks(context: Context) -> Response:
 
 
 def _candidates(view: View, services: list[str], nodes: list[str]) -> Iterable[Task]:
-    """Tasks by the narrowest index; the filters themselves are applied to them afterwards."""
+    """Select tasks through the narrowest index. The caller still applies the filters."""
     if services:
         return [task for id_ in dict.fromkeys(services) for task in view.find(Task, service_id=id_)]
     if nodes:
@@ -139,7 +139,7 @@ def _candidates(view: View, services: list[str], nodes: list[str]) -> Iterable[T
 
 
 def _matches(task: Task, filters: Filters) -> bool:
-    # Without a runtime filter Swarm lists container tasks and those that say nothing.
+    # Without a runtime filter, Swarm lists container tasks and tasks with no runtime set.
     runtime = task.spec.runtime or "container"
     return (
         has_prefix(task.name, filters.get("name"))
@@ -150,6 +150,6 @@ def _matches(task: Task, filters: Filters) -> bool:
 
 
 def _is_up_to_date(view: View, task: Task) -> bool:
-    """The task is of its service's present spec: what progress displays wait for."""
+    """Whether the task matches its service's current spec. Progress displays wait for this."""
     service = view.get(Service, task.service_id)
     return service is not None and not is_dirty(service, task, view.get(Node, task.node_id))

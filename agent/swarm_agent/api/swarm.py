@@ -50,7 +50,7 @@ async def update_swarm(context: Context) -> Response:
 
 
 async def _check_reliance(context: Context, spec: SwarmSpec) -> None:
-    """An external CA that is not there could not sign for any node. Raises InvalidArgument."""
+    """Check that a newly required external CA is reachable: it must sign for the nodes. Raises InvalidArgument."""
     cluster = control.get_cluster(context.store.view())
     needed = new_reliance(cluster, spec.ca_config, datetime.datetime.now(datetime.UTC))
     if needed is not None and not await context.manager.reaches_external(needed.root, needed.urls):

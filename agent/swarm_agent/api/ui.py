@@ -1,7 +1,7 @@
-"""The web page's reads: GET /swarm-agent/v1/ui/…
+"""The web page's read endpoints: GET /swarm-agent/v1/ui/…
 
-All pages that are open on one manager share one `OverviewFeed`. It lives from the first page to the last. Without a
-page nothing is computed, and this module is not even loaded.
+All open pages on a manager share one `OverviewFeed`, which exists only while a page is open. Nothing is computed
+without a page, and this module is loaded only on the first request.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ log = logging.getLogger(__name__)
 
 PREFIX = "/swarm-agent/v1/ui/"
 EVENT_STREAM = "text/event-stream"
-DEBOUNCE = 0.25  # seconds in which changes are gathered
-PAUSE_FACTOR = 50  # rounds may take 1/50 of the time: a busy cluster is shown with more delay, not at more cost
+DEBOUNCE = 0.25  # seconds for which changes are batched
+PAUSE_FACTOR = 50  # updates may use 1/50 of the time, so a busy cluster adds delay, not CPU load
 REFRESH_INTERVAL = 3.0  # seconds after which the overview is refreshed even if the store has not changed
-KEEP_ALIVE = 15.0  # seconds of silence after which a page gets a comment
+KEEP_ALIVE = 15.0  # idle seconds after which a page gets a keep-alive comment
 AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
-MAX_QUEUED = 100  # changes that may wait for a slow page before it gets the whole state instead
+MAX_QUEUED = 100  # changes queued for a slow page before it gets the full state instead
 
 encode = msgspec.json.Encoder().encode
 
@@ -55,7 +55,7 @@ class Pages:
         self._feed: OverviewFeed | None = None
 
     async def handle(self, request: Request) -> Response | Stream:
-        """Carry out a call under PREFIX. Raises ClusterError."""
+        """Handle a request under PREFIX. Raises ClusterError."""
         manager = self._node.manager()
         match request.path.removeprefix(PREFIX).split("/"):
             case ["state"]:
@@ -63,7 +63,7 @@ class Pages:
                     return raw_json(feed.state())
             case ["stream"]:
                 parts = self._stream(manager)
-                await anext(parts)  # what is in the way is the answer
+                await anext(parts)  # raises before the response starts if the feed is unavailable
                 return Stream(parts, EVENT_STREAM)
             case ["services", term]:
                 return raw_json(encode(await self._service(manager.store.view(), term, request)))
@@ -75,12 +75,12 @@ class Pages:
     async def _service(view: View, term: str, request: Request) -> ServicePage:
         service, now = find(view, Service, term), time.time_ns()
         facts = ClusterFacts(view)
-        # In a thread: with 100,000 tasks it takes longer than the event loop may be held.
+        # Run in a thread: with 100,000 tasks this would block the event loop for too long.
         why = await asyncio.to_thread(explain, facts, service, now)
         return service_page(view, facts, service, why.facts, now=now, secretive=request.flag("secretive"))
 
     async def _host(self, node: Node) -> HostPage:
-        """The node as the store has it, with what its own agent tells."""
+        """Combine the stored node with live data from its agent."""
         hears, samples = [], None
         connect = partial(self._node.connect_engine, node.id, agent=True)
         try:
@@ -118,7 +118,7 @@ class Pages:
                 await feed.close()
 
     async def _stream(self, manager: ManagerRole) -> AsyncGenerator[bytes, None]:
-        """Server-sent events: the whole state, then what changes. The first part is empty."""
+        """Server-sent events: the full state, then the changes. The first part is empty."""
         async with self._subscribed(manager) as feed:
             changes: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED)
             feed.viewers.add(changes)
@@ -141,12 +141,12 @@ def message(kind: str, data: bytes) -> bytes:
 
 
 class OverviewFeed:
-    """The tracker that pages share, and the task that keeps it up to date. `over`: it has ended."""
+    """The tracker that pages share, and the task that keeps it up to date. `over` is true once it has stopped."""
 
     def __init__(self, manager: ManagerRole, node: ClusterNode) -> None:
         self.manager = manager
         self.users = 0
-        self.viewers: set[asyncio.Queue[bytes]] = set()  # what open pages have not taken yet
+        self.viewers: set[asyncio.Queue[bytes]] = set()  # one queue of unsent messages per open page
         self.ready = asyncio.Event()
         self.over = False
         self._node = node
@@ -169,7 +169,7 @@ class OverviewFeed:
         self._changed.set()
 
     async def _follow(self) -> None:
-        """Keep the tracker up to date. When that ends for any reason, the streams end too, and pages connect again."""
+        """Keep the tracker up to date. If this stops for any reason, the streams end and the pages reconnect."""
         try:
             await self._run()
         except ClusterError as error:

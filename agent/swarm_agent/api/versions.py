@@ -1,4 +1,4 @@
-"""API versions: which are spoken, and what older ones did not have."""
+"""The supported API versions, and the fields that older versions lack."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from swarm_agent.model.specs import ServiceSpec
 ApiVersion = tuple[int, int]
 
 NEWEST: ApiVersion = (1, 51)
-"""What is implemented here. Clients are told the older of this and the engine's."""
+"""The newest version implemented here. Clients get the older of this and the engine's version."""
 
 OLDEST: ApiVersion = (1, 24)
 
@@ -43,7 +43,7 @@ def show(version: ApiVersion) -> str:
 
 
 def check_version(asked: ApiVersion | None, newest: ApiVersion) -> ApiVersion:
-    """The version to speak: the one asked for, or the newest. Raises BadRequest when it is not spoken."""
+    """Return the requested version, or `newest` if there is none. Raises BadRequest if it is unsupported."""
     if asked is None:
         return newest
     if asked < OLDEST:
@@ -80,17 +80,17 @@ _FIELDS: dict[type[Any], dict[str, ApiVersion]] = {
         f"{_CONTAINER}.mounts.tmpfs_options.options": (1, 46),
     },
 }
-"""The API versions that brought fields."""
+"""The API version that introduced each field."""
 
 
 def adjust_init(request: InitRequest, version: ApiVersion) -> InitRequest:
-    """Without the fields that the client's version does not have."""
+    """Drop the fields that the client's API version does not have."""
     known: InitRequest = _without(request, _newer(InitRequest, version))
     return known
 
 
 def adjust_service(spec: ServiceSpec, version: ApiVersion) -> ServiceSpec:
-    """Without the fields that the client's version does not have; networks of old clients move to the task."""
+    """Drop the fields that the client's API version does not have. Move old clients' networks to the task template."""
     spec = _without(spec, _newer(ServiceSpec, version))
     if version < (1, 44) and spec.networks:
         task = spec.task_template
@@ -100,7 +100,7 @@ def adjust_service(spec: ServiceSpec, version: ApiVersion) -> ServiceSpec:
 
 @cache
 def _newer(kind: type[Any], version: ApiVersion) -> dict[str, Any]:
-    """The fields that came after a version, as a tree: {"resources": {"swap_bytes": {}}}."""
+    """The fields introduced after a version, as a tree: {"resources": {"swap_bytes": {}}}."""
     tree: dict[str, Any] = {}
     for path, since in _FIELDS[kind].items():
         if version < since:
@@ -117,8 +117,8 @@ def _empty(kind: type[Any]) -> Any:
 
 
 def _without(obj: Any, fields: dict[str, Any]) -> Any:
-    """The struct, or each of a list, with a tree's fields at their defaults. Copies only what changes: few requests
-    have such fields."""
+    """Reset the given tree of fields to their defaults in a struct or a list of structs. Copies only structs that
+    change, because few requests set these fields."""
     if not obj or not fields:
         return obj
     if isinstance(obj, list):

@@ -1,1 +1,1 @@
-"""`swarmctl`: what an operator asks the agent on this host beyond what `docker` can. One verb a module."""
+"""`swarmctl`: operator commands for the local agent that `docker` does not offer. Each verb has its own module."""

@@ -11,26 +11,26 @@ from typing import Any
 from swarm_agent.model.errors import message_of, reason_of
 from swarm_agent.unix_http import UnixConnection
 
-PIECE = 1 << 20  # bytes taken at once from a long answer
+PIECE = 1 << 20  # bytes per read of a long response
 
 
 class CommandError(Exception):
-    """The command cannot be carried out; the text says why and what to do."""
+    """The command failed. The message says why and what to do."""
 
 
 class Agent:
-    """The agent of this host, at its front door."""
+    """A client for the local agent's API socket."""
 
     def __init__(self, path: Path, timeout: float = 60.0) -> None:
         self.path = path
         self._timeout = timeout
 
     def call(self, method: str, path: str, body: object = None) -> bytes:
-        """One request, with a body as JSON; returns the answer's body. Raises CommandError on any failure."""
+        """Send a request with an optional JSON body and return the response body. Raises CommandError on failure."""
         return b"".join(self.stream(method, path, body))
 
     def stream(self, method: str, path: str, body: object = None) -> Iterator[bytes]:
-        """As `call`, but yields the answer in pieces. Also raises between pieces."""
+        """Like `call`, but yields the response in chunks. It can also raise between chunks."""
         connection = UnixConnection(self.path, self._timeout)
         try:
             if body is None:
@@ -56,5 +56,5 @@ class Agent:
             connection.close()
 
     def json(self, path: str, body: object = None) -> Any:
-        """A GET, or a POST when there is a body, whose answer is JSON."""
+        """Send a GET, or a POST if there is a body, and decode the JSON response."""
         return json.loads(self.call("GET" if body is None else "POST", path, body))

@@ -1,11 +1,11 @@
-"""`swarmctl dns NAME`: what a name of the cluster resolves to on this host, asked of the agent's own server.
+"""`swarmctl dns NAME`: resolve a cluster name with the agent's DNS server on this host.
 
     swarmctl dns web                     the name on every network that has it
     swarmctl dns tasks.web.front         on network "front" only
     swarmctl dns _http._tcp.web --type SRV
     swarmctl dns 10.0.1.5                the names of an address
 
-A host sees the networks that its tasks are on; ask on another host for others.
+A host sees only the networks that its tasks use. For other networks, run the command on another host.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def question_for(text: str, kind: str) -> tuple[str, str]:
-    """The name and type to ask for; an address asks for its names."""
+    """The name and record type to query. An IP address becomes a PTR query."""
     try:
         return ipaddress.ip_address(text).reverse_pointer, "PTR"
     except ValueError:
@@ -60,7 +60,7 @@ def question_for(text: str, kind: str) -> tuple[str, str]:
 
 
 def candidates(name: str, kind: str, known: Sequence[str]) -> list[str]:
-    """The full names that may be meant: as it is when it ends with a network or is an address, else on each network."""
+    """The full names to query: the name itself for PTR or if it ends with a network, else one name per network."""
     if kind == "PTR" or any(name.lower().endswith(f".{network.lower()}") for network in known):
         return [name]
     return [f"{name}.{network}" for network in known]

@@ -1,9 +1,9 @@
 """`swarmctl explain SERVICE|TASK|NODE`: why a task waits, why it was moved or replaced, why a node is empty.
 
-swarmctl explain web                   is it as declared, what do waiting tasks wait for, what was replaced and why
-swarmctl explain web.2                 the task in this slot: the last that was made for it
-swarmctl explain web.2.k3jx…           one task (also by id, or the beginning of one)
-swarmctl explain --kind node web       a node of that name, where a service has it too
+swarmctl explain web                   whether it matches its spec, why tasks wait, which were replaced and why
+swarmctl explain web.2                 the newest task in this slot
+swarmctl explain web.2.k3jx…           one task (also by id or id prefix)
+swarmctl explain --kind node web       the node, if a service has the same name
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from rich.table import Column, Table
 from .client import Agent
 
 HELP = "say why a service, task or node is as it is"
-NODES = 20  # shown at most
+NODES = 20  # maximum number of nodes shown
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -38,7 +38,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def show(answer: dict[str, Any], console: Console) -> None:
-    """Print the facts, then the nodes, then the story."""
+    """Print the facts, then the nodes, then the task history."""
     lines = [f"{answer['Kind']} {answer['Name']} ({answer['ID'][:12]})", *(f"  {fact}" for fact in answer["Facts"])]
     if answer["Nodes"]:
         lines.append("\nnodes for it:")
@@ -53,7 +53,7 @@ def show(answer: dict[str, Any], console: Console) -> None:
 
 
 def story(steps: list[dict[str, Any]]) -> Table:
-    """What came in place of what, newest first."""
+    """A table of tasks and why each was created, newest first."""
     table = Table(*(Column(name, no_wrap=True) for name in ("MADE", "TASK", "NODE", "STATE")), box=None, pad_edge=False)
     table.add_column("WHY", overflow="fold")
     for step in steps:

@@ -1,11 +1,11 @@
-"""`swarmctl image`: which hosts have an image, and how to give it to others ahead of time.
+"""`swarmctl image`: show which hosts have an image, and distribute images in advance.
 
     swarmctl image ls                     all images of all hosts
-    swarmctl image ls app:1               each host: the image, or why it is not there
-    swarmctl image push app:1             give it to all hosts now, before a service needs it
+    swarmctl image ls app:1               this image on each host, or why it is missing
+    swarmctl image push app:1             send it to all hosts now, before a service needs it
     swarmctl image push app:1 host2       only to this host
-    swarmctl image push app:1 --from host3    the image of this name on a worker, which other hosts trust only then
-    swarmctl image sharing on|off         whether hosts give images to each other at all
+    swarmctl image push app:1 --from host3    use a worker's image; hosts trust a worker's image only with --from
+    swarmctl image sharing on|off         enable or disable image sharing between hosts
 
 Services need none of this: a host that lacks the image of a task gets it from other hosts.
 """
@@ -53,7 +53,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def hosts(found: list[dict[str, Any]]) -> Table:
-    """One image, host by host."""
+    """A table of one image's state on each host."""
     table = Table("HOST", "IMAGE ID", "SIZE", "STATE", box=None, pad_edge=False)
     for one in found:
         table.add_row(one["Hostname"], short(one.get("ID", "")), size(one["Size"]), one.get("Error") or "present")
@@ -76,7 +76,7 @@ def images(found: list[dict[str, Any]]) -> Table:
 
 
 def push(agent: Agent, image: str, nodes: list[str], source: str, console: Console) -> None:
-    """Order it, and wait until all hosts have it. Raises CommandError when one does not get it."""
+    """Start the distribution and wait for all hosts to finish. Raises CommandError if any host fails."""
     request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
     told: dict[str, str] = {}
     while True:

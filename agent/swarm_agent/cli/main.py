@@ -29,7 +29,7 @@ VERBS: dict[str, ModuleType] = {
 }
 
 DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
-UNFOLDED = 400  # columns of an output that is no terminal: more than any row has
+UNFOLDED = 400  # output width when not on a terminal: wider than any row
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -44,12 +44,12 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 def console_for(stream: TextIO) -> Console:
-    """A terminal gets lines of its width. A file or another program (grep, awk) gets each row on one line."""
+    """Create a console. It wraps lines on a terminal, but keeps each row on one line in a file or pipe."""
     return Console(file=stream, width=None if stream.isatty() else UNFOLDED, highlight=False, markup=False, emoji=False)
 
 
 def main(argv: list[str] | None = None) -> None:
-    """Run one command; failures are one line on standard error and exit code 1."""
+    """Run one command; on failure, print the error to stderr and exit with code 1."""
     arguments = build_parser().parse_args(argv)
     try:
         VERBS[arguments.verb].run(Agent(arguments.socket), arguments, console_for(sys.stdout))

@@ -1,12 +1,12 @@
-"""`swarmctl members`: which hosts live, as this host's gossip sees it, and why.
+"""`swarmctl members`: show which hosts are alive according to this host's gossip, and why.
 
-    swarmctl members                      all members, their rows, and how this host fares
-    swarmctl members --explain NODE       why a node is in its state (id, beginning of an id, or name on a manager)
+    swarmctl members                      all members, their rows, and this host's health
+    swarmctl members --explain NODE       why a node is in its state (id, id prefix, or name on a manager)
     swarmctl members --explain TASK       where a task's row is, and why it is missing or hidden
-    swarmctl members --json               everything, counters too
+    swarmctl members --json               everything, including counters
 
-Columns: HEARD, seconds since the member itself spoke to this host. ROWS, rows held of it. VERSION, changes of its rows
-that this host has applied / that exist. ACKED, how many changes of this host's rows it has applied.
+HEARD: seconds since the member's last direct message to this host. ROWS: its rows stored here. VERSION: its row changes
+applied here / in total. ACKED: this host's row changes that the member has applied.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def rates_between(before: Mapping[str, int], after: Mapping[str, int], seconds: 
 
 
 def hostnames(agent: Agent) -> dict[str, str]:
-    """Names by node id. Only managers know them; on a worker, none."""
+    """Host names by node id. Empty on a worker, because only managers know them."""
     try:
         return {node["ID"]: node["Description"].get("Hostname", "") for node in agent.json("/nodes")}
     except CommandError:
@@ -69,7 +69,7 @@ def hostnames(agent: Agent) -> dict[str, str]:
 
 
 def summary(view: Mapping[str, Any], rates: Mapping[str, float]) -> str:
-    """How this host fares, in a few lines."""
+    """Summarize this host's gossip health in a few lines."""
     counters = view["Counters"]
     health = f"{view['Health']} of 7 (its own packets go missing, or it is starved)" if view["Health"] else "0 (well)"
     queues = ", ".join(f"{name} {length}" for name, length in view["Queues"].items())
@@ -115,7 +115,7 @@ def members_table(members: list[dict[str, Any]], names: Mapping[str, str]) -> Ta
 
 
 def notes(member: Mapping[str, Any]) -> str:
-    """What is unusual about it."""
+    """Describe anything unusual about a member."""
     said = []
     if member["VerdictIn"] is not None:
         by = ", ".join(accuser or "hearsay" for accuser in member["Accusers"]) or "hearsay"

@@ -2,8 +2,8 @@
 
     swarmctl mesh                all
     swarmctl mesh 8080           one published port
-    swarmctl mesh web            what leads to tasks of service "web"
-    swarmctl mesh --json         the same for programs
+    swarmctl mesh web            the ports and VIPs of service "web"
+    swarmctl mesh --json         the same as JSON
 
 A "draining" task keeps its connections and gets no new ones: it is stopping, or not ready yet.
 """
@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Print the report. Raises CommandError when nothing fits."""
+    """Print the report. Raises CommandError if nothing matches."""
     report = agent.json("/swarm-agent/v1/mesh")
     shown = [item for item in report["frontends"] if fits(item, arguments.what)]
     if arguments.what and not shown:
@@ -51,7 +51,7 @@ def fits(frontend: dict[str, Any], what: str) -> bool:
 
 
 def heading(report: dict[str, Any]) -> str:
-    """Two lines: the balancer and how much there is of it; the other hosts."""
+    """Two lines: the balancer with its rule counts, then this host and the other hosts."""
     counts = f"{report['rules']} iptables rules"
     if report["services"]:
         counts += f", {report['services']} IPVS services with {report['destinations']} destinations"

@@ -2,8 +2,8 @@
 
     swarmctl rebalance --dry-run          show what would move, and why; change nothing
     swarmctl rebalance                    move tasks, except those that keep data on their node
-    swarmctl rebalance web                move tasks of this service, also when they keep data on their node
-    swarmctl rebalance --auto on|off      let the cluster do it by itself, gently, whenever nodes come or go
+    swarmctl rebalance web                move tasks of this service, even if they keep data on their node
+    swarmctl rebalance --auto on|off      rebalance automatically and gradually when nodes join or leave
 
 A service that updates start-first is moved start-first. `swarmctl explain SERVICE` shows the progress.
 """
@@ -40,7 +40,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def set_label(agent: Agent, name: str, value: str) -> None:
-    """Write a label of the cluster, or remove it when the value is empty; nothing else of its settings changes."""
+    """Set a cluster label, or remove it if the value is empty. Other settings stay unchanged."""
     swarm = agent.json("/swarm")
     spec = swarm["Spec"]
     labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key != name}
@@ -49,7 +49,7 @@ def set_label(agent: Agent, name: str, value: str) -> None:
 
 
 def show(answer: dict[str, Any], dry_run: bool, console: Console) -> None:
-    """The moves, and what is left alone."""
+    """Print the moves and the skipped services."""
     moves = answer["Moves"]
     if moves:
         table = Table("SERVICE", "SLOT", "FROM", "TO", "BECAUSE", box=None, pad_edge=False)

@@ -1,7 +1,7 @@
-"""The screen of `swarmctl top`: from the state that the web page also gets to lines of text. No clock, no terminal.
+"""Renders `swarmctl top`: converts the web page's state into lines of text. It uses no clock and no terminal.
 
-Hosts are columns with their tasks. When the names of all tasks do not fit, each task becomes a square. When these do
-not fit either, a host is one line with a number. Services get the lines that are left.
+Each host is a column of tasks. If the task names do not fit, each task becomes a square. If the squares do not fit
+either, each host becomes one line with a task count. Services get the remaining lines.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from rich.text import Text
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
 State = dict[str, Any]
-"""As GET /swarm-agent/v1/ui/state answers."""
+"""The response of GET /swarm-agent/v1/ui/state."""
 
 ALL = 1_000_000  # more columns and lines than any output has
 GAP = 2  # blanks between columns
@@ -27,7 +27,7 @@ ENDED = ("complete", "shutdown", "failed", "rejected", "remove", "orphaned")
 STOPPING = ("shutdown", "remove")
 STYLES = {"ok": "green", "busy": "blue", "warning": "yellow", "bad": "red"}
 SERVICE_STYLES = [f"color({n})" for n in (31, 35, 67, 71, 97, 101, 130, 133, 136, 139, 166, 168)]
-"""They can be read on dark and on light backgrounds."""
+"""Colours that are readable on both dark and light backgrounds."""
 
 
 class TaskCell(NamedTuple):
@@ -44,7 +44,7 @@ class TaskCell(NamedTuple):
 
 
 class HostColumn(NamedTuple):
-    """A column. `note`: what is special about the host."""
+    """A host's column. `note`: leadership, or an unusual state or availability."""
 
     name: str
     note: str
@@ -53,7 +53,7 @@ class HostColumn(NamedTuple):
 
 
 def apply(state: State, change: State) -> None:
-    """Carry out a message of the stream on the state: an object replaces the old one, None removes it."""
+    """Apply a change from the stream to the state. An object replaces the old one; None removes it."""
     for kind in ("nodes", "services", "tasks"):
         for id, new in change.get(kind, {}).items():
             if new is None:
@@ -64,7 +64,7 @@ def apply(state: State, change: State) -> None:
 
 
 def screen(state: State, now: int, width: int, height: int, trouble: str = "") -> list[Text]:
-    """At most `height` lines. `now`: ns since the epoch; `trouble`: why the state may be old."""
+    """Render at most `height` lines. `now`: ns since the epoch; `trouble`: why the state may be stale."""
     lines = [*head(state, trouble), *problems(state, width, max(3, height // 3)), Text()]
     left = height - len(lines) - 1
     lines += [*hosts(state, width, max(left // 2, left - len(state["services"]) - 1)), Text()]
@@ -75,7 +75,7 @@ def screen(state: State, now: int, width: int, height: int, trouble: str = "") -
 
 
 def plain(state: State, now: int) -> list[Text]:
-    """Everything, for a file or another program: one line for each problem, host and service."""
+    """Render the full state for a file or pipe: one line for each problem, host and service."""
     lines = [*head(state), *problems(state), Text()]
     for host in columns(state):
         name = f"{host.name} ({host.note}):" if host.note else f"{host.name}:"
@@ -84,7 +84,7 @@ def plain(state: State, now: int) -> list[Text]:
 
 
 def head(state: State, trouble: str = "") -> list[Text]:
-    """The sentence about the cluster, and how large it is."""
+    """The cluster's summary sentence, with its host, service and task counts."""
     summary = state["summary"]
     sizes = f"{len(state['nodes'])} hosts, {len(state['services'])} services, {len(present(state))} tasks"
     line = Text.assemble(("● ", STYLES.get(summary["state"], "")), (summary["text"], "bold"), (f"   {sizes}", "dim"))
@@ -115,12 +115,12 @@ def problems(state: State, width: int = ALL, height: int = ALL) -> list[Text]:
 
 
 def present(state: State) -> list[dict[str, Any]]:
-    """All tasks that run or will run, without those that stop."""
+    """All tasks that run or will run, excluding those that are stopping."""
     return [task for task in state["tasks"].values() if task["state"] not in ENDED and task["desired"] not in STOPPING]
 
 
 def columns(state: State) -> list[HostColumn]:
-    """All hosts by name, and before them the tasks that have no host yet."""
+    """One column per host, sorted by name. Tasks without a host get the first column."""
     on: dict[str, list[TaskCell]] = {}
     names = {id: service["name"] for id, service in state["services"].items()}
     by_name = sorted(present(state), key=lambda task: (natural(names.get(task["service"], "")), task["slot"]))
@@ -140,17 +140,17 @@ def columns(state: State) -> list[HostColumn]:
 
 @lru_cache(maxsize=4096)
 def natural(name: str) -> tuple[tuple[int, str], ...]:
-    """A key by which host2 comes before host10."""
+    """A natural sort key: host2 comes before host10."""
     return tuple((int(part), "") if part.isdecimal() else (-1, part) for part in re.findall(r"\d+|\D+", name))
 
 
 def colour(service_id: str) -> str:
-    """Always the same for a service."""
+    """A stable colour for a service."""
     return SERVICE_STYLES[crc32(service_id.encode()) % len(SERVICE_STYLES)]
 
 
 def hosts(state: State, width: int, height: int) -> list[Text]:
-    """All hosts with as much about their tasks as fits. If not even the hosts fit, those in trouble come first."""
+    """Render all hosts in the most detailed form that fits. If not all hosts fit, unhealthy ones come first."""
     found = columns(state)
     for least, cell in FORMS:
         lines = grid(found, cell, least, width, height + 1)
@@ -176,7 +176,7 @@ def with_names(host: HostColumn, width: int) -> Iterator[Text]:
 
 
 def with_squares(host: HostColumn, width: int) -> Iterator[Text]:
-    """The host, and below it a square for each task; an empty one does not run yet."""
+    """The host, and below it a square for each task; a hollow square is not running yet."""
     yield title(host)
     for start in range(0, len(host.tasks), width):
         some = host.tasks[start : start + width]
@@ -195,7 +195,7 @@ def title(host: HostColumn) -> Text:
 
 Cell = Callable[[HostColumn, int], Iterator[Text]]
 FORMS: tuple[tuple[int, Cell], ...] = ((20, with_names), (16, with_squares), (16, with_number))
-"""From much to little: the narrowest column, and what it shows."""
+"""Layouts from most to least detailed: the minimum column width and the cell renderer."""
 
 
 def grid(found: Sequence[HostColumn], cell: Cell, least: int, width: int, height: int) -> list[Text]:
@@ -241,7 +241,7 @@ def services(state: State, now: int, width: int = ALL, height: int = ALL) -> lis
 
 
 def row(service: dict[str, Any], now: int) -> list[Text]:
-    """Name, tasks, image, ports, and when it was deployed or what its update does."""
+    """Name, tasks, image, ports, and when it was deployed or its update state."""
     ports = ", ".join(f"{port['published']}→{port['target']}/{port['protocol']}" for port in service["ports"])
     update = (service["update"] or {}).get("state", "completed")
     return [
@@ -254,7 +254,7 @@ def row(service: dict[str, Any], now: int) -> list[Text]:
 
 
 def table(rows: list[list[Text]], width: int) -> list[Text]:
-    """Rows as lines. Where the columns are too wide together, the widest lose the most."""
+    """Rows as lines. If the table is too wide, the widest columns shrink first."""
     widths = [max(row[column].cell_len for row in rows) + GAP for column in range(len(rows[0]))]
     while sum(widths) > width + GAP and max(widths) > 8:
         widths[widths.index(max(widths))] -= 1
@@ -262,7 +262,7 @@ def table(rows: list[list[Text]], width: int) -> list[Text]:
 
 
 def age(time: str, now: int) -> str:
-    """How long ago it was."""
+    """Format a timestamp as an age, such as "5 min ago"."""
     seconds = max(0, now - parse_rfc3339(time)) // SECOND
     for unit, size in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= size:

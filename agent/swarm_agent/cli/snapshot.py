@@ -4,8 +4,8 @@
     swarmctl snapshot check --key-file /root/backup.key cluster.snapshot
     swarmctl snapshot restore --key-file /root/backup.key cluster.snapshot
 
-The secret is a key file's content, the variable SWARMCTL_PASSPHRASE, or typed in. `save` checks the whole file before
-it gives it its name."""
+The secret comes from a key file, the variable SWARMCTL_PASSPHRASE, or a prompt. `save` writes a temporary file and
+verifies it before renaming it to FILE."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ VARIABLE = "SWARMCTL_PASSPHRASE"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """The three actions and what each takes."""
+    """Add the three actions and their arguments."""
     actions = parser.add_subparsers(dest="action", required=True, metavar="ACTION")
     saving = actions.add_parser("save", help="save the state of the running cluster; on a manager")
     checking = actions.add_parser("check", help="read a file whole and say what is in it")
@@ -43,12 +43,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Carry out the action. Raises CommandError."""
+    """Run the action. Raises CommandError."""
     {"save": save, "check": check, "restore": restore}[arguments.action](agent, arguments, console)
 
 
 def save(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Fetch, check, and give the file its name."""
+    """Download the snapshot to a temporary file, verify it, and rename it."""
     secret = secret_of(arguments, confirm=True)
     target: Path = arguments.file
     partial = target.with_name(target.name + ".partial")
@@ -69,19 +69,19 @@ def save(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def check(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Read everything, change nothing; needs no agent."""
+    """Verify the whole file without changing anything. Needs no agent."""
     head, counts = inspect(arguments.file, secret_of(arguments))
     show(arguments.file, head, counts, console)
 
 
 def restore(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Have the agent found the cluster of the file."""
+    """Ask the agent to restore the cluster from the file."""
     secret = secret_of(arguments)
     path: Path = arguments.file.absolute()
     inspect(path, secret)
     with path.open("rb") as file:
         request = {
-            # The agent's sandbox hides folders such as /root. It can reach what this process has open.
+            # The agent's sandbox hides folders such as /root. It can still read this process's open files.
             "Path": f"/proc/{os.getpid()}/fd/{file.fileno()}",
             "Secret": _text(secret),
             "ListenAddr": arguments.listen_addr,
@@ -94,7 +94,7 @@ def restore(agent: Agent, arguments: argparse.Namespace, console: Console) -> No
 
 
 def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, Counter[str]]:
-    """Decrypt and decode all of a file: its head, and how many objects of each kind it holds. Raises CommandError."""
+    """Decrypt and decode a whole file. Returns its header and the object counts by kind. Raises CommandError."""
     try:
         with path.open("rb") as file:
             head, parts = read(file, secret)
@@ -108,7 +108,7 @@ def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, Counter[str]]:
 
 
 def show(path: Path, head: ArchiveHead, counts: Counter[str], console: Console) -> None:
-    """Describe a good file."""
+    """Print a summary of a valid snapshot."""
     table = Table(show_header=False, box=None, pad_edge=False)
     for name, value in (
         ("file", f"{path} ({path.stat().st_size} bytes)"),

@@ -13,7 +13,7 @@ HELP = "show this host's part, the nodes and the services"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """None: the command shows all."""
+    """This command has no arguments."""
 
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
@@ -44,7 +44,7 @@ def nodes_table(agent: Agent) -> Table:
 
 
 def services_table(agent: Agent) -> Table:
-    """All services with how many of their tasks run, and what an update says."""
+    """A table of all services with their task counts and update status."""
     table = Table("service", "mode", "running", "image", "update", title="services", title_justify="left")
     for service in sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"]):
         spec, status = service["Spec"], service.get("ServiceStatus", {})

@@ -1,7 +1,7 @@
 """`swarmctl top`: what needs attention and why, the hosts with their tasks, and the services. Run it on a manager.
 
-swarmctl top                live; q or Ctrl-C ends it
-swarmctl top | less         the present state as plain text
+swarmctl top                live view; press q or Ctrl-C to quit
+swarmctl top | less         the current state as plain text
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ from .screen import State, apply, plain, screen
 HELP = "show the cluster live: what is wrong, hosts with their tasks, services"
 STATE = "/swarm-agent/v1/ui/state"
 STREAM = "/swarm-agent/v1/ui/stream"
-READ_TIMEOUT = 40.0  # seconds after which the agent counts as gone; it says something every 15 s
+READ_TIMEOUT = 40.0  # idle seconds after which the agent counts as gone; it sends data at least every 15 s
 RETRY = 1.0  # seconds
 OLD = "The agent does not answer. This is the last that it said."
-REDRAW = 10.0  # seconds after which ages have changed
+REDRAW = 10.0  # seconds between redraws that refresh the displayed ages
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """None: the screen shows what fits."""
+    """This command has no arguments."""
 
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
@@ -54,7 +54,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 @contextlib.contextmanager
 def keys() -> Iterator[int | None]:
-    """Standard input, which gives each key at once; None when it is no terminal."""
+    """Put stdin in cbreak mode and yield its descriptor. Yields None if stdin is not a terminal."""
     if not sys.stdin.isatty():
         yield None
         return
@@ -77,7 +77,7 @@ class Top:
         self._over = False
 
     async def show(self, fd: int | None) -> None:
-        """Draw at each change until q is pressed."""
+        """Redraw on every change until q is pressed."""
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGWINCH, self._changed.set)
         if fd is not None:
@@ -100,7 +100,7 @@ class Top:
 
     async def _follow(self) -> None:
         """Keep the state up to date."""
-        from swarm_agent import engine  # with aiohttp, which no other command needs
+        from swarm_agent import engine  # imports aiohttp, which most commands do not need
 
         async with engine.EngineHttp(str(self._path)) as agent:
             while True:

@@ -1,8 +1,8 @@
 """`swarmctl ui`: show the cluster on a web page.
 
-    swarmctl ui                             print an address for your browser; Ctrl-C ends the page
-    swarmctl ui --view                      a page that cannot change anything
-    swarmctl ui --listen :8443              for others too: with TLS, and a token for each user
+    swarmctl ui                             print a URL for your browser; Ctrl-C stops the server
+    swarmctl ui --view                      serve a read-only page
+    swarmctl ui --listen :8443              serve other users too, with TLS and a token for each user
     swarmctl ui token create --role view anna      print a new token; ls and rm manage them
 
 From your own computer: ssh -t -L 7080:127.0.0.1:7080 HOST sudo swarmctl ui
@@ -33,7 +33,7 @@ TOKENS = "/swarm-agent/v1/page-tokens"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Where to serve the page, or what to do with tokens."""
+    """Add the server options and the `token` subcommands."""
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0: any (default: %(default)s)")
     parser.add_argument("--view", action="store_true", help="the page can only read")
@@ -60,10 +60,10 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     if any(certificate) and not (all(certificate) and arguments.listen):
         raise CommandError("use --cert, --key and --listen together")
     swarm = agent.json("/info")["Swarm"]
-    if not swarm.get("ControlAvailable") and not arguments.listen:  # a permanent page waits for its host's promotion
+    if not swarm.get("ControlAvailable") and not arguments.listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
         raise CommandError(elsewhere(managers) if managers else "this host is in no cluster")
-    from swarm_agent.gateway import run as gateway  # a web server, which no other command needs
+    from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
 
     say = partial(console.print, soft_wrap=True)
 
@@ -79,7 +79,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
 
 
 def elsewhere(managers: list[str]) -> str:
-    """What to do on a worker. Its certificate must not open the cluster's state, so its user needs SSH to a manager."""
+    """The error message for a worker. Workers may not read the cluster's state, so the user needs SSH to a manager."""
     tunnel = f"ssh -t -L {PORT}:127.0.0.1:{PORT} {managers[0]} sudo swarmctl ui"
     others = f"\nOther managers: {', '.join(managers[1:])}" if managers[1:] else ""
     return f"only managers can show the cluster. Run this on your own computer:\n{tunnel}{others}"

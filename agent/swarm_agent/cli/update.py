@@ -1,7 +1,7 @@
-"""`swarmctl update pause|continue SERVICE`: hold a service's update where it is, and let it go on.
+"""`swarmctl update pause|continue SERVICE`: pause or resume a service's update.
 
-Tasks that are updated stay. The others keep their version until the update continues. `docker service rollback SERVICE`
-takes a paused update back.
+Updated tasks keep the new version. The others keep the old one until the update continues.
+`docker service rollback SERVICE` reverts a paused update.
 """
 
 from __future__ import annotations

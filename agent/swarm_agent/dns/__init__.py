@@ -1,5 +1,5 @@
-"""Names of services and tasks: zones made from the gossiped rows, and a server on this host's own network addresses.
+"""DNS for services and tasks: zones built from gossiped rows, served on this host's address on each network.
 
-`zones` and `answers` are pure (rows → names → packets); `forward` asks the host's resolvers for all other names;
-`server` holds the sockets; `service` is what the node starts and feeds.
+`zones` and `answers` are pure (rows → names → packets). `forward` sends all other queries to the host's resolvers.
+`server` owns the sockets. The node starts `service` and gives it new tables.
 """

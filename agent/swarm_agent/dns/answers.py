@@ -1,7 +1,7 @@
-"""Answers a question from the zones that the asker sees (pure).
+"""Answers a query from the zones that are visible to the client (pure).
 
-The first of the asker's zones that has a short name answers; NAME.NETWORK asks one zone. Other names are for the
-resolvers outside, but never addresses inside a cluster network, which nobody outside can know.
+The first zone that has a short name answers it. NAME.NETWORK searches only that network's zone. Other queries go to the
+upstream resolvers, except reverse lookups of addresses in a cluster network.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from .messages import Answer, Question, denial, make_answer
 from .zones import Records, Zone
 
 TTL = 2  # seconds
-DENIAL_TTL = 1  # of a name that is not there: a service may come at any moment
+DENIAL_TTL = 1  # seconds; short because a service may be created at any moment
 
 ADDRESS_TYPES = {4: QTYPE.A, 16: QTYPE.AAAA}
 REVERSE = ((".in-addr.arpa", 4), (".ip6.arpa", 32))
 
 
 class ZoneView:
-    """The zones that an asker sees. With `qualified`, only names with their network count (the host's own door)."""
+    """The zones visible to a client. With `qualified`, only NAME.NETWORK resolves (for the loopback listener)."""
 
     def __init__(self, zones: tuple[Zone, ...], *, qualified: bool = False) -> None:
         self.zones = zones
@@ -30,7 +30,7 @@ class ZoneView:
         self._unqualified = () if qualified else zones
 
     def answer(self, question: Question, limit: int) -> Answer | None:
-        """The answer, or None when the resolvers outside must be asked."""
+        """The answer, or None if the query must go to the upstream resolvers."""
         if question.rcode:
             return make_answer(question, limit, rcode=question.rcode)
         if question.qclass not in (CLASS.IN, QTYPE.ANY):
@@ -47,7 +47,7 @@ class ZoneView:
         return make_answer(question, limit, authoritative=True, answers=records, additional=glue)
 
     def lookup(self, name: str) -> Records | None:
-        """What is known of a name (lower case, without the last dot); None when it is not the cluster's."""
+        """The records of a name (lower case, no trailing dot), or None if the name is not in the cluster."""
         for ending, count in REVERSE:
             if name.endswith(ending):
                 return self._reverse(name.removesuffix(ending), count)
@@ -59,11 +59,11 @@ class ZoneView:
         return denied
 
     def _places(self, name: str) -> Iterator[Records]:
-        """All that is known of a name, best first."""
+        """All records that match a name, best match first."""
         for zone in self._unqualified:
             if (found := zone.get(name)) is not None:
                 yield found
-        # A network's name may have dots, and so may an alias: every way to divide the name is tried.
+        # Network names and aliases may contain dots, so try to split the name at every dot.
         at = name.find(".")
         while at >= 0:
             named = self._by_name.get(name[at + 1 :])
@@ -92,7 +92,7 @@ class ZoneView:
                 yield RR(name, QTYPE.SRV, CLASS.IN, TTL, SRV(0, 1, service.port, service.target))
 
     def _glue(self, found: Records) -> Iterator[RR]:
-        """Addresses of what SRV records point at, so that nobody must ask again."""
+        """Address records for the SRV targets. They save the client a second query."""
         for target in dict.fromkeys(service.target for service in found.services):
             at = self.lookup(target)
             for address in at.addresses if at is not None else ():

@@ -1,10 +1,10 @@
-"""Asks the host's resolvers for names that are not the cluster's.
+"""Forwards queries for names outside the cluster to the host's resolvers.
 
-The resolvers are asked in order: the next one as soon as the one before it fails, or has not answered for FAILOVER.
-The first usable answer counts, and after DEADLINE the asker hears SERVFAIL. A resolver that was silent SUSPECT times in
-a row is asked last for a while. When all were, nobody waits longer than SHORT_DEADLINE.
+Resolvers are tried in order, the next one after a failure or FAILOVER seconds without an answer. The first usable
+answer wins. After DEADLINE the client gets SERVFAIL. A resolver that timed out SUSPECT times in a row is tried last for
+a while. If that applies to all resolvers, the deadline is SHORT_DEADLINE.
 
-Answers are kept for as long as they allow, up to a minute. A question that many ask at once is passed on once.
+Answers are cached for their TTL, up to a minute. Identical concurrent queries are forwarded only once.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from .messages import HEADER, MalformedMessage, Question, aged, lifetimes
 
 PORT = 53
 FAILOVER = 0.25  # seconds
-DEADLINE = 1.8  # seconds for all of it; askers are promised 2
+DEADLINE = 1.8  # seconds in total; clients are promised an answer within 2
 SHORT_DEADLINE = 0.5
 SUSPECT = 2
-COOLDOWN = 10.0  # seconds that a silent resolver counts as such
+COOLDOWN = 10.0  # seconds that an unresponsive resolver stays suspect
 LONGEST_KEPT = 60  # seconds
 LONGEST_DENIAL_KEPT = 10
 MOST_KEPT = 4096
-MOST_WAITING = 1024  # questions under way; more are refused at once
+MOST_WAITING = 1024  # queries in flight; further ones fail at once
 SIZE = 65535
 
 Key = tuple[bool, bytes]
@@ -41,15 +41,15 @@ OpenSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
 
 @dataclass(frozen=True, slots=True)
 class _Kept:
-    packet: bytes  # as it came
+    packet: bytes  # as received
     since: float
     until: float
-    age: int  # seconds, of what is told now
+    age: int  # seconds subtracted from the TTLs in `told`
     told: bytes
 
 
 class Forwarder:
-    """`resolvers` returns the addresses to ask now, and `open_socket` makes the sockets. `keeps`: keep answers."""
+    """`resolvers` returns the current resolver addresses. `open_socket` creates sockets. `keeps` enables caching."""
 
     def __init__(
         self,
@@ -69,14 +69,14 @@ class Forwarder:
         self._keeps = keeps
         self._kept: dict[Key, _Kept] = {}
         self._under_way: dict[Key, asyncio.Task[bytes | None]] = {}
-        self._silent: dict[str, tuple[int, float]] = {}  # resolver → silences in a row, until when that counts
+        self._silent: dict[str, tuple[int, float]] = {}  # resolver → (timeouts in a row, end of cooldown)
 
     async def close(self) -> None:
-        """End everything that is under way."""
+        """Cancel all queries in flight."""
         await end(*self._under_way.values())
 
     def kept(self, data: bytes, *, stream: bool) -> bytes | None:
-        """The answer to a question if it is known already."""
+        """The cached answer to a query, or None."""
         key = (stream, data[2:])
         kept = self._kept.get(key)
         if kept is None:
@@ -91,9 +91,8 @@ class Forwarder:
         return data[:2] + kept.told[2:]
 
     async def ask(self, data: bytes, question: Question, *, stream: bool) -> bytes | int:
-        """The answer to a question, or the rcode to answer with: NXDOMAIN where nobody can be asked, SERVFAIL when
-        nobody answered in time.
-        """
+        """The answer to a query, or an rcode: NXDOMAIN if there are no resolvers, SERVFAIL if none answered in time or
+        too many queries are in flight."""
         if (known := self.kept(data, stream=stream)) is not None:
             return known
         servers = self._resolvers()
@@ -107,7 +106,7 @@ class Forwarder:
             task = asyncio.create_task(self._find(data, question, servers, key), name="dns-forward")
             self._under_way[key] = task
             task.add_done_callback(lambda done: self._under_way.pop(key, None))
-        # The work is shared by all who ask: one of them going away must not end it.
+        # Several clients share the task, so cancelling one of them must not cancel it.
         packet = await asyncio.shield(task)
         return int(RCODE.SERVFAIL) if packet is None else data[:2] + packet[2:]
 
@@ -117,7 +116,7 @@ class Forwarder:
             self._keep(key, packet)
         return packet
 
-    # --- whom to ask -------------------------------------------------------------------------------------------------
+    # --- upstream queries --------------------------------------------------------------------------------------------
 
     def _suspect(self, server: str) -> bool:
         count, until = self._silent.get(server, (0, 0.0))
@@ -150,7 +149,7 @@ class Forwarder:
                 done, _ = await asyncio.wait(asked, timeout=max(0.0, pause), return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     server, _ = asked.pop(task)
-                    if task.exception() is not None:  # refused, unreachable, nonsense: the next one is asked at once
+                    if task.exception() is not None:  # refused, unreachable or malformed: try the next one now
                         continue
                     self._heard(server, answered=True)
                     packet = task.result()
@@ -196,7 +195,7 @@ class Forwarder:
             raise MalformedMessage(f"resolver {server} answered another question")
         return packet
 
-    # --- what is kept ------------------------------------------------------------------------------------------------
+    # --- cache -------------------------------------------------------------------------------------------------------
 
     def _keep(self, key: Key, packet: bytes) -> None:
         seconds = _keepable(packet)
@@ -209,13 +208,13 @@ class Forwarder:
 
 
 def _keepable(packet: bytes) -> int:
-    """For how many seconds an answer may be kept."""
+    """How many seconds an answer may be cached."""
     rcode, answers, truncated = packet[3] & 15, int.from_bytes(packet[6:8], "big"), packet[2] & 2
     if rcode not in (RCODE.NOERROR, RCODE.NXDOMAIN) or truncated:
         return 0
     try:
         shortest = min(lifetimes(packet), default=0)
-        if len(aged(packet, 0)) > len(packet):  # written anew, it might not fit the asker
+        if len(aged(packet, 0)) > len(packet):  # the re-encoded answer might exceed the client's size limit
             return 0
     except MalformedMessage:
         return 0
@@ -224,7 +223,7 @@ def _keepable(packet: bytes) -> int:
 
 
 def _answers(packet: bytes, message_id: bytes, question: Question) -> bool:
-    """Whether it is the answer to our question: strays and forgeries are not."""
+    """Whether the packet answers our query. Rejects stray and forged packets."""
     if len(packet) < HEADER or packet[:2] != message_id or not packet[2] & 0x80:
         return False
     asked = packet[HEADER : HEADER + len(question.raw)]

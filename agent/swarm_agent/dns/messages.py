@@ -1,6 +1,6 @@
-"""Reads DNS questions and writes answers, with dnslib (pure).
+"""Parses DNS queries and encodes answers with dnslib (pure).
 
-Finished answers are kept as bytes (`Answer`), because a name is asked thousands of times between two changes of it.
+Answers are cached as bytes (`Answer`), because a name is queried thousands of times between two changes.
 """
 
 from __future__ import annotations
@@ -12,39 +12,39 @@ from dataclasses import dataclass
 from dnslib import CLASS, EDNS0, OPCODE, QTYPE, RCODE, RR, SOA, DNSBuffer, DNSError, DNSHeader, DNSQuestion, DNSRecord
 
 HEADER = 12  # bytes
-PLAIN_SIZE = 512  # largest answer over UDP to an asker without EDNS
-LARGEST_SIZE = 1232  # and to any other: fits every path unfragmented (DNS flag day 2020)
+PLAIN_SIZE = 512  # largest UDP answer to a client without EDNS
+LARGEST_SIZE = 1232  # with EDNS; avoids fragmentation on any path (DNS flag day 2020)
 STREAM_SIZE = 65535
-BADVERS = 16  # an EDNS version that is not 0
+BADVERS = 16  # rcode for an EDNS version other than 0
 
 _UNREADABLE = (DNSError, ValueError, RecursionError)
 
 
 class MalformedMessage(ValueError):
-    """Not a message that can be answered, not even with an error."""
+    """A message that cannot be answered, even with an error."""
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """What was asked."""
+    """A parsed DNS query."""
 
     header: DNSHeader
-    name: str | None = None  # lower case, without the last dot; None when it cannot be a name of ours
+    name: str | None = None  # lower case, no trailing dot; None if it cannot be a cluster name
     labels: tuple[bytes, ...] = ()
     qtype: int = 0
     qclass: int = 0
-    raw: bytes = b""  # the question as it came: letters keep their case in the answer
-    edns: int | None = None  # the asker's UDP size
-    rcode: int = RCODE.NOERROR  # what to answer at once when the message is not a plain question
+    raw: bytes = b""  # the question section as received, so that the answer preserves its case
+    edns: int | None = None  # the client's UDP payload size
+    rcode: int = RCODE.NOERROR  # error code to return at once if the query is malformed or unsupported
 
     @property
     def limit(self) -> int:
-        """How many bytes the asker takes over UDP."""
+        """The largest UDP answer that the client accepts, in bytes."""
         return PLAIN_SIZE if self.edns is None else max(PLAIN_SIZE, min(self.edns, LARGEST_SIZE))
 
 
 def read_question(data: bytes) -> Question:
-    """Raises MalformedMessage for what must be dropped: too short, or itself an answer."""
+    """Parse a query. Raises MalformedMessage if the message must be dropped: it is too short or is a response."""
     buffer = DNSBuffer(data)
     try:
         header = DNSHeader.parse(buffer)
@@ -76,16 +76,16 @@ def _name(labels: Sequence[bytes]) -> str | None:
 
 
 def denial(question: Question, ttl: int) -> RR:
-    """The SOA record that lets an asker remember for `ttl` seconds that there is nothing (RFC 2308)."""
+    """The SOA record that lets a client cache a negative answer for `ttl` seconds (RFC 2308)."""
     name = question.labels
     return RR(name, QTYPE.SOA, CLASS.IN, ttl, SOA(name, name, (1, 3600, 600, 86400, ttl)))
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A finished answer, but for the id and the order of its records.
+    """An encoded answer that lacks only the message id and the order of its records.
 
-    `records` are shuffled for each asker, and as many as `fits` stand between `head` and `tail`.
+    Each response has `fits` randomly chosen `records`, in random order, between `head` and `tail`.
     """
 
     head: bytes
@@ -110,15 +110,15 @@ def make_answer(
     authority: Sequence[RR] = (),
     additional: Sequence[RR] = (),
 ) -> Answer:
-    """The answer in at most `limit` bytes. If not all records fit, a random part is sent with the TC flag, because some
-    askers never repeat a question over TCP (musl before 1.2.4)."""
+    """Encode an answer of at most `limit` bytes. If the records do not fit, send a random subset with the TC flag,
+    because some clients never retry over TCP (musl before 1.2.4)."""
     records = [_packed(question, record) for record in answers]
     rest = [_packed(question, record) for record in (*authority, *additional)]
     option = [] if question.edns is None else [_packed(question, EDNS0(udp_len=LARGEST_SIZE, ext_rcode=rcode >> 4))]
     room = limit - HEADER - len(question.raw) - sum(map(len, option))
     fits = len(records)
     if sum(map(len, records)) > room:
-        fits = max(0, room) // max(map(len, records))  # whichever are chosen, they fit
+        fits = max(0, room) // max(map(len, records))  # any subset of this size fits
     cut = fits < len(records)
     if cut or sum(map(len, records)) + sum(map(len, rest)) > room:
         authority, rest = (), []
@@ -137,14 +137,14 @@ def make_answer(
 
 
 def _packed(question: Question, record: RR) -> bytes:
-    """The bytes of a record that stands anywhere in the message: its own name points at the question's."""
+    """Encode a record for any position in the message. Its name is compressed against the question's name."""
     buffer = DNSBuffer()
     buffer.names = {question.labels: HEADER} if question.labels else {}
     record.pack(buffer)
     return bytes(buffer.data)
 
 
-# --- other servers' answers ------------------------------------------------------------------------------------------
+# --- upstream answers ------------------------------------------------------------------------------------------------
 
 
 def lifetimes(packet: bytes) -> list[int]:
@@ -153,7 +153,7 @@ def lifetimes(packet: bytes) -> list[int]:
 
 
 def aged(packet: bytes, seconds: int) -> bytes:
-    """The message with its TTLs lowered by the time that it was kept. Raises MalformedMessage."""
+    """The message with its TTLs reduced by `seconds`, its time in the cache. Raises MalformedMessage."""
     message = _parse(packet)
     for record in _records(message):
         record.ttl = max(0, record.ttl - seconds)
@@ -171,5 +171,5 @@ def _parse(packet: bytes) -> DNSRecord:
 
 
 def _records(message: DNSRecord) -> Iterator[RR]:
-    """All but the EDNS option, which has no TTL."""
+    """All records except the EDNS option, which has no TTL."""
     return (record for record in (*message.rr, *message.auth, *message.ar) if record.rtype != QTYPE.OPT)

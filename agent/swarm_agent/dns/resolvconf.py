@@ -10,7 +10,7 @@ MAX_RESOLVERS = 3  # resolvers that are used, as in resolver(5)
 
 
 def nameservers(text: str) -> list[str]:
-    """The addresses behind "nameserver", without what is none."""
+    """The valid IP addresses on "nameserver" lines, without duplicates."""
     found = []
     for line in text.splitlines():
         words = line.split()
@@ -24,7 +24,7 @@ def nameservers(text: str) -> list[str]:
 
 
 def host_resolvers(path: Path, own: Collection[str]) -> list[str]:
-    """The host's resolvers without our own addresses, which would only ask themselves."""
+    """The host's resolvers, excluding our own addresses to prevent a forwarding loop."""
     try:
         text = path.read_text(errors="replace")
     except OSError:

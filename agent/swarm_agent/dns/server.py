@@ -1,7 +1,7 @@
-"""Sockets on one address: UDP read in batches, TCP with limits. A `Responder` for each asker makes the answers.
+"""DNS sockets on one address. UDP is read in batches, and TCP has limits. A `Responder` answers each client.
 
-IP_FREEBIND lets the sockets outlive their bridge, and work on when it comes back. A responder keeps its answers by the
-question's bytes, so the usual question costs one look-up and one send.
+IP_FREEBIND keeps the sockets usable when their bridge is deleted and recreated. A responder caches answers by the
+query's bytes, so a typical query costs one lookup and one send.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
 LARGEST_QUESTION = 4096
 DRAIN = 64  # datagrams per wake-up
 RECEIVE_BUFFER = 1 << 20
-MOST_ANSWERS = 4096  # kept per responder
-MOST_ASKERS = 4096  # remembered per listener
-MOST_FORWARDED = 512  # questions of one listener that wait for resolvers outside
+MOST_ANSWERS = 4096  # cached per responder
+MOST_ASKERS = 4096  # clients cached per listener
+MOST_FORWARDED = 512  # queries per listener that wait for upstream resolvers
 MOST_STREAMS = 128
 IDLE_STREAM = 5.0  # seconds
 
@@ -40,16 +40,16 @@ UDP, TCP = 0, 1
 
 
 class Outside(NamedTuple):
-    """A question for resolvers outside the cluster."""
+    """A query that must go to the upstream resolvers."""
 
     question: Question
     forwarder: Forwarder
 
 
 class Responder:
-    """Answers askers who see the same zones. `view` None: they see nothing and are refused.
+    """Answers clients that see the same zones. If `view` is None, it refuses all queries.
 
-    Without a `forwarder`, names that are not the cluster's are refused too.
+    Without a `forwarder`, it also refuses names outside the cluster.
     """
 
     def __init__(self, view: ZoneView | None, forwarder: Forwarder | None = None) -> None:
@@ -58,7 +58,7 @@ class Responder:
         self.packed: tuple[dict[bytes, Answer], dict[bytes, Answer]] = ({}, {})
 
     def answer(self, data: bytes, transport: int) -> Answer | Outside | None:
-        """None: say nothing."""
+        """The answer, or `Outside` to forward the query, or None to drop it."""
         packed = self.packed[transport]
         known = packed.get(data[2:])
         if known is not None:
@@ -80,7 +80,7 @@ class Responder:
 
 
 class Listener:
-    """Port `port` of one address of this host. `responder_for(source address)` finds who answers; see `forget`."""
+    """Serves DNS on one address and port. `responder_for(source address)` is cached until `forget` is called."""
 
     def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder], rng: random.Random) -> None:
         self.address = address
@@ -93,7 +93,7 @@ class Listener:
         self._streams: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
-        """Bind both. Raises OSError that names the address."""
+        """Bind the UDP and TCP sockets. Raises an OSError that names the address."""
         try:
             self._packets = _bound(self.address, self.port, socket.SOCK_DGRAM)
             self.port = self._packets.getsockname()[1]
@@ -102,7 +102,7 @@ class Listener:
             await self.stop()
             raise OSError(error.errno, f"{self.address} port {self.port}: {error.strerror}") from None
         asyncio.get_running_loop().add_reader(self._packets, self._readable)
-        # Serving begins in a step of its own: whoever is cancelled there has the server in hand, to close it.
+        # Start serving in a separate step, so that `stop` can close the server if that step is cancelled.
         self._server = await asyncio.start_server(
             self._accept, sock=streams, limit=LARGEST_QUESTION * 2, start_serving=False
         )
@@ -118,7 +118,7 @@ class Listener:
         await end(*self._forwarding, *self._streams)
 
     def forget(self) -> None:
-        """The zones changed: who sees what is asked anew."""
+        """Discard the cached responder of each client. Call this when the zones change."""
         self._responder.cache_clear()
 
     # --- UDP ---------------------------------------------------------------------------------------------------------
@@ -133,7 +133,7 @@ class Listener:
             except BlockingIOError:
                 return
             except OSError:
-                continue  # a delayed ICMP error of an earlier answer
+                continue  # a delayed ICMP error for an earlier answer
             answer = self._responder(peer[0]).answer(data, UDP)
             if isinstance(answer, Answer):
                 self._send(answer.packet(data[:2], self._rng), peer)
@@ -146,7 +146,7 @@ class Listener:
 
     def _send(self, packet: bytes, peer: tuple[str, int]) -> None:
         if self._packets is not None:
-            with contextlib.suppress(OSError):  # the asker is gone or floods: it asks again
+            with contextlib.suppress(OSError):  # the client is gone or the send buffer is full; clients retry
                 self._packets.sendto(packet, peer)
 
     async def _forward(self, outside: Outside, data: bytes, peer: tuple[str, int]) -> None:
@@ -177,7 +177,7 @@ class Listener:
                 async with asyncio.timeout(IDLE_STREAM):
                     await writer.drain()
         except (OSError, EOFError, TimeoutError):
-            pass  # the asker is gone, silent or does not read
+            pass  # the client disconnected, is idle or stopped reading
 
     async def _next_answer(self, reader: asyncio.StreamReader, source: str) -> bytes | None:
         async with asyncio.timeout(IDLE_STREAM):

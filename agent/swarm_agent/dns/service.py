@@ -1,7 +1,7 @@
-"""The DNS of one host: a listener on its own address on each network, and one on loopback for the host itself.
+"""A host's DNS service: one listener on its address on each network, and one on loopback for the host itself.
 
-A network's listener refuses askers whose address is not in the network's subnet. Nothing listens before `open`, so an
-agent that starts with empty tables denies no name that exists. An address that is taken is tried again.
+A network's listener refuses clients outside the network's subnet. Nothing listens before `open`, so an agent that
+starts with empty tables never returns NXDOMAIN for an existing name. If an address is in use, the bind is retried.
 """
 
 from __future__ import annotations
@@ -31,23 +31,23 @@ from .zones import Directory, Zone, build
 log = logging.getLogger("swarm.dns")
 
 LOOPBACK = "127.0.0.1"
-ENGINE_RESOLVER = "127.0.0.11"  # the engine's, inside each container on a network that a user made
-LOOPBACK_PORT = 7953  # beside gossip's 7946; 5353 is mDNS
-RETRY = 2.0  # seconds between attempts at an address that is taken
+ENGINE_RESOLVER = "127.0.0.11"  # the engine's resolver inside each container on a user-defined network
+LOOPBACK_PORT = 7953  # next to gossip's 7946; 5353 is mDNS
+RETRY = 2.0  # seconds between attempts to bind an address that is in use
 
 
 @dataclass(frozen=True, slots=True)
 class CustomResolvers:
-    """DNS servers of one asker, and how to open sockets to them."""
+    """The DNS servers of one client, and a function that opens sockets to them."""
 
     servers: tuple[str, ...]
     open_socket: OpenSocket = socket.socket
 
 
 class DnsService:
-    """`port` and `forward_port` differ from 53 only in tests; `loopback_port` 0: no such listener.
+    """`port` and `forward_port` differ from 53 only in tests. `loopback_port` 0 disables the loopback listener.
 
-    `others(address)`: the DNS servers of the asker with this address; None: the host's resolvers, as usual.
+    `others(address)` returns the DNS servers of the client at that address, or None to use the host's resolvers.
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class DnsService:
         others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
         self._rng = rng or random.SystemRandom()
-        self._shuffle = random.Random(self._rng.getrandbits(64))  # cheap; nothing rests on it
+        self._shuffle = random.Random(self._rng.getrandbits(64))  # fast; need not be secure
         self._port = port
         self._loopback_port = loopback_port
         self._forward_port = forward_port
@@ -69,7 +69,7 @@ class DnsService:
             lambda: host_resolvers(resolv_conf, self._own.values()), rng=self._rng, port=forward_port
         )
         self._others = others
-        self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # of askers with `others`, while in use
+        self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # for clients with custom resolvers
         self._directory = Directory()
         self._own: dict[str, str] = {}  # network id → this host's address there
         self._responders: dict[tuple[Zone, ...], Responder] = {}
@@ -87,8 +87,8 @@ class DnsService:
         *,
         vips6: bool = True,
     ) -> None:
-        """New tables. `own`: network id → this host's own address there, "10.0.1.2/24". `vips6`: whether this host
-        balances VIPs of IPv6; always the same."""
+        """Set new tables. `own`: network id → this host's address on it, "10.0.1.2/24". `vips6`: whether this host
+        balances IPv6 VIPs; must not change between calls."""
         self._directory = build(networks, endpoints, self._directory, vips6=vips6)
         zones = self._directory.zones
         self._responders = {
@@ -104,7 +104,7 @@ class DnsService:
             self._wake.set()
 
     async def open(self) -> None:
-        """Begin to listen, and follow the addresses from now on."""
+        """Start the listeners, and keep them in sync with this host's addresses."""
         if self._task is None:
             await self._reconcile()
             self._task = asyncio.create_task(self._run(), name="dns")
@@ -146,8 +146,8 @@ class DnsService:
                 self._complaints[key] = str(error)
 
     def _responder(self, network_id: str, source: str) -> Responder:
-        """Who answers `source` on a network's listener, or on loopback's (network_id "")."""
-        if not network_id:  # every network, by names with their network; the host asks others on its own
+        """The responder for `source` on a network's listener, or on the loopback listener (network_id "")."""
+        if not network_id:  # all networks, qualified names only; the host resolves other names itself
             return Responder(ZoneView(tuple(self._directory.zones.values()), qualified=True))
         zone = self._directory.zones.get(network_id)
         if zone is None or not zone.contains(ipaddress.ip_address(source).packed):
@@ -161,7 +161,7 @@ class DnsService:
         return self._responders[seen]
 
     def _own_forwarder(self, others: CustomResolvers) -> Forwarder:
-        """Keeps no answers, because the engine's names change with each container."""
+        """A forwarder without a cache, because the engine's names change with each container."""
         servers = list(others.servers)
         forwarder = Forwarder(
             lambda: servers, rng=self._rng, port=self._forward_port, open_socket=others.open_socket, keeps=False

@@ -1,20 +1,20 @@
-"""Which names exist on each network, from the cluster's networks and the gossiped endpoint rows (pure).
+"""Builds the DNS zone of each network from the cluster's networks and the gossiped endpoint rows (pure).
 
-A zone is one network. Its names, all in lower case and also with ".NETWORK" behind them:
+A zone is one network. Its names are in lower case and also resolve with the suffix ".NETWORK":
     SERVICE, ALIAS            the service's VIP while it has a task; in dnsrr mode the addresses of its active tasks
     tasks.SERVICE, tasks.ALIAS the addresses of the active tasks
     TASK, ID, HOSTNAME        one task's address: its container's name, the container's short id, its hostname
     _PORT._PROTO.(any of the first two)   SRV of a named port
     PTR                       of VIPs and task addresses
 
-The ingress network has no names, as in Swarm. On a network with IPv6 each address has its IPv6 address beside it.
+The ingress network has no names, as in Swarm. On a network with IPv6 each name also has the matching IPv6 addresses.
 
-A VIP is known as soon as its first task is about to start. Until one is active it refuses connections, which programs
-retry, while many give up when a name does not exist. A name that needs an active task and has none (tasks.SERVICE,
-dnsrr) is known without addresses, so resolvers outside are not asked for it.
+A service name resolves to its VIP as soon as the first task is about to start. The VIP refuses connections until a task
+is active. Programs retry a refused connection, but many give up on a missing name. A name that needs an active task and
+has none (tasks.SERVICE, dnsrr) stays in the zone without addresses, so queries for it are not forwarded.
 
-`build` keeps unchanged zones, and the answers packed from them. In a changed zone it makes only the names of changed
-services anew.
+`build` reuses unchanged zones, so their cached answers stay valid. In a changed zone it rebuilds only the names of
+changed services.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
 
-SHORT_ID = 12  # characters of a container id that name it
+SHORT_ID = 12  # length of a short container id
 Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
-Key = str | bytes  # what is looked up: a name in lower case, or a packed address
+Key = str | bytes  # a name in lower case, or a packed address
 Place = tuple[str, EndpointRow, AddressRow]  # a task on a network: its node's id, its row, and the row's address there
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class ServiceRecord:
-    """What an SRV record says: where one named port is. `target` is a name of the same zone, with the network."""
+    """An SRV record for one named port. `target` is a name in the same zone, with the network suffix."""
 
     target: str
     port: int
@@ -45,7 +45,7 @@ class ServiceRecord:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """What there is under a key, sorted; addresses are packed. When all are empty, the name is known and denied."""
+    """The sorted records for a key. Addresses are packed. If all fields are empty, the answer is NXDOMAIN."""
 
     addresses: tuple[bytes, ...] = ()
     names: tuple[str, ...] = ()
@@ -58,7 +58,7 @@ class Records:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ZonePart:
-    """What one service adds to a zone, and the places that it was made from."""
+    """The records that one service adds to a zone, and the tasks that they were built from."""
 
     places: Sequence[Place]
     found: Mapping[Key, Records]
@@ -66,17 +66,17 @@ class ZonePart:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Zone:
-    """The names of one network. `index` has what each service says of a key, mostly one."""
+    """The names of one network. `index` holds one `Records` for each service that defines a key, usually just one."""
 
     network_id: str
     name: str
     subnets: tuple[Subnet, ...] = ()
-    dual: DualStack | None = None  # of a network with IPv6
+    dual: DualStack | None = None  # set if the network has IPv6
     parts: Mapping[str, ZonePart] = field(default_factory=dict)
     index: Mapping[Key, tuple[Records, ...]] = field(default_factory=dict)
 
     def get(self, key: Key) -> Records | None:
-        """What there is under a name or address; None when nobody knows it."""
+        """The records for a name or address, or None if no service defines it."""
         found = self.index.get(key)
         if found is None or len(found) == 1:
             return found[0] if found else None
@@ -94,16 +94,16 @@ class Zone:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Directory:
-    """All zones of this host, and who may ask in more than one of them.
+    """All zones of this host, and the containers that may query more than one of them.
 
-    others   network id → a task's address there → ids of the further networks that the task is on
+    others   network id → a task's address there → ids of the task's other networks
     """
 
     zones: Mapping[str, Zone] = field(default_factory=dict)
     others: Mapping[str, Mapping[str, tuple[str, ...]]] = field(default_factory=dict)
 
     def visible(self, network_id: str, source: str) -> tuple[Zone, ...]:
-        """The zones that an asker on a network sees: its network's first, then those of its other networks."""
+        """The zones visible to a client on a network: that network's zone first, then those of its other networks."""
         ids = (network_id, *self.others.get(network_id, {}).get(source, ()))
         return tuple(zone for one in ids if (zone := self.zones.get(one)) is not None)
 
@@ -115,7 +115,7 @@ def build(
     *,
     vips6: bool = True,
 ) -> Directory:
-    """The directory for these tables. `vips6`: whether this host balances VIPs of IPv6; as for `previous`."""
+    """Build the directory. `vips6`: whether this host balances IPv6 VIPs; must be the same as for `previous`."""
     named = {network.id: network for network in networks if not network.spec.ingress}
     places: dict[str, dict[str, list[Place]]] = {network_id: defaultdict(list) for network_id in named}
     others: dict[str, dict[str, tuple[str, ...]]] = defaultdict(dict)
@@ -141,7 +141,7 @@ def build(
 
 
 def _join(places: Sequence[AddressRow], others: dict[str, dict[str, tuple[str, ...]]]) -> None:
-    """Note for each address of one container the further networks that it is on."""
+    """Record the container's other networks under each of its addresses."""
     for place in places:
         further = dict.fromkeys(other.network_id for other in places if other.network_id != place.network_id)
         if further:
@@ -149,7 +149,7 @@ def _join(places: Sequence[AddressRow], others: dict[str, dict[str, tuple[str, .
 
 
 def _changed(zone: Zone, places: Mapping[str, list[Place]], vips6: bool) -> Zone:
-    """The zone with the tasks that are there now; the same one when nothing changed."""
+    """The zone updated to the current tasks. Returns the same object if nothing changed."""
     for group in places.values():
         group.sort(key=lambda place: (place[1].task_id, place[0], place[2].ip))
     gone = [key for key, part in zone.parts.items() if places.get(key) != part.places]
@@ -172,7 +172,7 @@ def _changed(zone: Zone, places: Mapping[str, list[Place]], vips6: bool) -> Zone
 
 
 def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None, vips6: bool = True) -> ZonePart:
-    """What the tasks of one service add to the zone of a network (by its name); `dual`: one with IPv6."""
+    """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
     hosts: dict[str, set[bytes]] = defaultdict(set)
     pointers: dict[bytes, set[str]] = defaultdict(set)
     services: dict[str, set[ServiceRecord]] = defaultdict(set)
@@ -190,7 +190,7 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
         shared = tuple(name.lower() for name in (row.service_name, *place.aliases) if name)
         virtual = _both(place.vip, dual if vips6 else None) if place.vip else ()
         for name in shared:
-            # Mentioned here even when nothing is added below: then the name is known, without addresses.
+            # These lookups create the entries, so the names exist even if they get no addresses.
             balanced, tasks = hosts[name], hosts[f"tasks.{name}"]
             if virtual:
                 balanced.update(virtual)
@@ -218,14 +218,14 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
 
 
 def task_name(owner: str, row: EndpointRow) -> str:
-    """The task's name, which is its container's: SERVICE.SLOT.ID, and the node's id as slot of a global service."""
+    """The name of the task and its container: SERVICE.SLOT.ID. A global service uses the node id as the slot."""
     if not row.service_name:
         return row.hostname
     return f"{row.service_name}.{row.slot or owner}.{row.task_id}"
 
 
 def _packed(ip: str) -> bytes | None:
-    """None for what another version of the agent may have written and this one cannot read."""
+    """The packed address, or None if it is invalid (another agent version may have written it)."""
     try:
         return socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
     except OSError:
@@ -233,7 +233,7 @@ def _packed(ip: str) -> bytes | None:
 
 
 def _both(ip: str, dual: DualStack | None) -> tuple[bytes, ...]:
-    """The address, and the IPv6 address beside it."""
+    """The packed address, and the matching IPv6 address if there is one."""
     packed = _packed(ip)
     if packed is None:
         return ()

@@ -1,2 +1,2 @@
-"""The program behind `swarmctl ui`: it serves the web page, signs browsers in, and passes allowed requests on to the
-agent's socket. It runs in a process of its own, so a fault here cannot reach the agent's keys."""
+"""The program behind `swarmctl ui`: it serves the web page, signs browsers in, and forwards allowed requests to the
+agent's socket. It runs in a separate process, so a bug here cannot expose the agent's keys."""

@@ -1,6 +1,6 @@
-"""The page's TLS: a certificate of the operator's, or one that is made here.
+"""TLS for the web page: the operator's certificate, or a generated one.
 
-One that is made here is signed by itself: browsers warn, and the operator compares its fingerprint once.
+A generated certificate is self-signed. Browsers warn about it, and the operator verifies its fingerprint once.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ RENEW = datetime.timedelta(days=60)
 
 
 def context(cert: Path, key: Path) -> ssl.SSLContext:
-    """For a server with these files. Raises OSError, also for wrong content (ssl.SSLError)."""
+    """Create a server context from these files. Raises OSError, including ssl.SSLError for invalid content."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     made.minimum_version = ssl.TLSVersion.TLSv1_2
     made.load_cert_chain(cert, key)
@@ -33,12 +33,12 @@ def context(cert: Path, key: Path) -> ssl.SSLContext:
 
 
 def files() -> tuple[Path, Path]:
-    """The operator's certificate and key on this host, else some that are made here. Raises OSError."""
+    """The operator's certificate and key on this host, or else generated ones. Raises OSError."""
     return OPERATORS if all(file.exists() for file in OPERATORS) else own_files(state_folder())
 
 
 def own_files(folder: Path) -> tuple[Path, Path]:
-    """Certificate and key in the folder, made when there are none, or soon no valid ones."""
+    """Return the certificate and key in the folder. Generates both if the certificate is missing or expires soon."""
     cert, key = folder / "page.crt", folder / "page.key"
     now = datetime.datetime.now(datetime.UTC)
     if not cert.exists() or x509.load_pem_x509_certificate(cert.read_bytes()).not_valid_after_utc < now + RENEW:

@@ -1,4 +1,4 @@
-"""The built page: files of the package."""
+"""Serves the built web page from the package's static files."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ def read(name: str) -> bytes:
 
 
 def serve(request: web.Request, name: str) -> web.Response:
-    """The file of that name, or 404. Browsers keep it, and ask each time whether it is still the same."""
+    """Serve the named file, or 404. Browsers cache it and revalidate it on every use."""
     path = next((file for file in FOLDER.iterdir() if file.name == name and file.suffix in _TYPES), None)
     if path is None:
         raise web.HTTPNotFound(text="there is no such page\n")
     data = path.read_bytes()
-    tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'  # not of the time: archives may set it
+    tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'  # not the mtime: archives may override it
     headers = {"Cache-Control": "no-cache", "ETag": tag, "Vary": "Accept-Encoding"}
     if request.headers.get("If-None-Match") == tag:
         return web.Response(status=304, headers=headers)

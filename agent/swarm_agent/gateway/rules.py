@@ -1,4 +1,4 @@
-"""Who may ask what: roles, and the requests that a browser may make. Pure."""
+"""Access rules: the roles and the requests that each role may make. Pure functions."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ class Role(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """Who is signed in. `name` appears in the audit log."""
+    """A signed-in user. `name` appears in the audit log."""
 
     name: str
     role: Role
 
 
-_TERM = r"[A-Za-z0-9][A-Za-z0-9_.-]*"  # an id or a name: nothing that a path could hide in
+_TERM = r"[A-Za-z0-9][A-Za-z0-9_.-]*"  # an id or a name; cannot contain a path
 _READS = (
     rf"/swarm-agent/v1/ui/(state|stream|services/{_TERM}|nodes/{_TERM})",
     rf"/(services|tasks)/{_TERM}/logs",
@@ -36,11 +36,11 @@ _CHANGES = {
 }
 
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
-"""Names under which a page that only this host can reach may be asked for. Others are an attack by DNS rebinding."""
+"""The host names that a local-only page accepts. Other names may be a DNS rebinding attack."""
 
 
 def is_allowed(role: Role, method: str, path: str) -> bool:
-    """Whether the agent gets this request. `path`: as sent, without the query."""
+    """Whether this role may send the request to the agent. `path` is the raw path without the query."""
     if method == "GET" and any(re.fullmatch(pattern, path, re.ASCII) for pattern in _READS):
         return True
     return role is Role.OPERATE and method in _CHANGES and bool(re.fullmatch(_CHANGES[method], path, re.ASCII))

@@ -1,4 +1,4 @@
-"""Starts the web server and keeps it until it is told to stop."""
+"""Runs the web server until it receives SIGINT or SIGTERM."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from .upstream import Upstream
 Say = Callable[[str], None]
 
 ITSELF = User("the web page", Role.VIEW)
-RELOAD = 3600.0  # seconds between looks at the certificate's file, which other programs renew
+RELOAD = 3600.0  # seconds between reloads of the certificate file, which other programs renew
 
 
 async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> None:
-    """Serve the page on 127.0.0.1 for whoever runs this, until Ctrl-C. Raises OSError when the port is taken."""
+    """Serve the page on 127.0.0.1 for the current user, until Ctrl-C. Raises OSError when the port is taken."""
     name = os.environ.get("SUDO_USER") or getpass.getuser()
     listener = sockets.create_server(("127.0.0.1", port))
     actual = listener.getsockname()[1]
@@ -69,7 +69,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
 async def _follow_renewals(context: ssl.SSLContext, cert: Path, key: Path) -> None:
     while True:
         await asyncio.sleep(RELOAD)
-        with contextlib.suppress(OSError):  # half-written files: the next look finds them whole
+        with contextlib.suppress(OSError):  # half-written files: the next reload tries again
             context.load_cert_chain(cert, key)
 
 

@@ -2,10 +2,10 @@
 
 | Request | Answer |
 |---|---|
-| GET / and files | the page; anyone may load it, it holds nothing of the cluster |
-| GET /?token=… | sets the cookie and leads to /; for the one-time token of a local page |
+| GET / and files | the page; anyone may load it, but it has cluster data only after sign-in |
+| GET /?token=… | sets the cookie and redirects to /; for the one-time token of a local page |
 | GET /session | who is signed in, or 401 |
-| POST /sign-in, /sign-out | exchange a token for the cookie; forget the cookie |
+| POST /sign-in, /sign-out | exchange a token for the cookie; delete the cookie |
 | /api/… | the agent's answer to the same request without /api, if the role allows it |
 | GET /terminal/TASK | a shell, for `operate` (terminal.py) |
 """
@@ -29,10 +29,10 @@ from .upstream import Upstream, send
 log = logging.getLogger(__name__)
 
 MAX_BODY = 8 << 20
-MAX_SIGN_IN = 4096  # bytes that a stranger may send
+MAX_SIGN_IN = 4096  # bytes that an unauthenticated client may send
 STATE = "/swarm-agent/v1/ui/state"
 STATE_TIMEOUT = 2.0  # seconds that the page waits for the state
-RECHECK_INTERVAL = 10.0  # seconds between looks whether the user of a stream may still have it
+RECHECK_INTERVAL = 10.0  # seconds between checks that a stream's user is still signed in
 _TASK = re.compile(r"[A-Za-z0-9]{1,64}")
 
 HEADERS = {
@@ -49,7 +49,7 @@ HEADERS = {
 }
 TERMINAL = "/terminal.html"
 TERMINAL_HEADERS = HEADERS | {
-    # The library of the terminal writes style elements. So it has a page of its own, in a frame of the main page.
+    # The terminal library creates style elements. So it gets its own page, in a frame of the main page.
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; connect-src 'self'; "
         "base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
@@ -61,7 +61,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Gateway:
-    """Serves the page. `local`: only this host can reach it, so only loopback names are right, and it needs no TLS."""
+    """Serves the page. `local`: only this host can reach it, so it accepts only loopback names and needs no TLS."""
 
     def __init__(self, upstream: Upstream, sign_in: LocalSignIn | ClusterTokens, *, local: bool) -> None:
         self._upstream = upstream
@@ -77,11 +77,11 @@ class Gateway:
         self.app.router.add_get("/terminal/{task}", self._terminal)
         self.app.router.add_get("/{name:.+}", self._file)
 
-    # --- what holds for all requests ---------------------------------------------------------------------------------
+    # --- middleware for all requests ---------------------------------------------------------------------------------
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Refuse requests that other sites make a browser send."""
+        """Reject DNS rebinding, and cross-site requests that can change state."""
         if self._local and host_name(request.host) not in LOOPBACK:
             raise web.HTTPMisdirectedRequest(text="open this page as http://127.0.0.1 or http://localhost\n")
         headers = request.headers
@@ -91,13 +91,13 @@ class Gateway:
         return await handler(request)
 
     async def _add_headers(self, request: web.Request, response: web.StreamResponse) -> None:
-        # No Strict-Transport-Security: it would hold for all ports of this host, so also for those of services.
+        # No Strict-Transport-Security: it would apply to all ports of this host, including those of services.
         response.headers.update(TERMINAL_HEADERS if request.path == TERMINAL else HEADERS)
 
     # --- signing in --------------------------------------------------------------------------------------------------
 
     def _cookie(self, request: web.Request) -> str:
-        """The cookie's name. Browsers share cookies between ports, so it has the port: one page for each tunnel."""
+        """The cookie's name. Browsers share cookies across ports, so it includes the port to keep tunnels apart."""
         port = request.host.rpartition(":")[2]
         return f"{'' if self._local else '__Host-'}swarm-{port if port.isdigit() else 'page'}"
 
@@ -114,9 +114,9 @@ class Gateway:
         return bool(content)
 
     async def _front(self, request: web.Request) -> web.StreamResponse:
-        if self._local and "token" in request.query:  # others' tokens work again, so they must not be in addresses
+        if self._local and "token" in request.query:  # cluster tokens are reusable, so they must not be in URLs
             response = web.Response(status=303, headers={"Location": "/", "Cache-Control": "no-store"})
-            await self._let_in(request, request.query["token"], response)  # without success, the page asks for a token
+            await self._let_in(request, request.query["token"], response)  # on failure, the page asks for a token
             return response
         user = await self._user(request)
         if user is None:
@@ -125,17 +125,17 @@ class Gateway:
         return await send(request, web.StreamResponse(headers=headers), self._first_screen(user), compress=True)
 
     async def _first_screen(self, user: User) -> AsyncIterator[bytes]:
-        """The page with the cluster's state in it, so that the browser's first frame shows it. The browser loads the
-        page's files while the agent looks at the cluster."""
+        """Yield the page with the cluster's state embedded, so that the first frame shows it. The browser loads the
+        page's assets while the agent computes the state."""
         page, end, rest = files.read("index.html").partition(b"</body>")
         yield page
-        with contextlib.suppress(TimeoutError):  # the page asks again
+        with contextlib.suppress(TimeoutError):  # the page then fetches the state itself
             async with asyncio.timeout(STATE_TIMEOUT):
                 status, state = await self._upstream.call("GET", STATE, user)
             if status == 200:
                 session = json.dumps(described(user)).encode()
                 data = b'{"session":%s,"state":%s}' % (session, state)
-                # Without <, no text from the cluster can end the element.
+                # Escape <, so that no text from the cluster can close the element.
                 yield b'<script type="application/json" id="first">%s</script>' % data.replace(b"<", rb"\u003c")
         yield end + rest
 
@@ -163,7 +163,7 @@ class Gateway:
 
     @contextlib.asynccontextmanager
     async def _while_signed_in(self, request: web.Request) -> AsyncIterator[None]:
-        """Close the connection of an answer that goes on, when its user's token ends."""
+        """Close a streaming response's connection when the user's token expires or is revoked."""
 
         async def watch() -> None:
             while True:
@@ -208,10 +208,10 @@ class Gateway:
 
 
 def described(user: User) -> dict[str, str]:
-    """The user as the page knows them: name and role."""
+    """The user's name and role, as JSON for the page."""
     return {"name": user.name, "role": user.role.value}
 
 
 def refusal(status: int, message: str) -> web.Response:
-    """An error in the agent's form."""
+    """An error response in the agent's format."""
     return web.json_response({"message": message}, status=status, headers={"Cache-Control": "no-store"})

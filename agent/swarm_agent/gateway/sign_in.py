@@ -1,11 +1,11 @@
-"""How a browser proves who uses it.
+"""Browser authentication.
 
-The browser keeps one secret in a cookie. A page for one person has a secret of its own, which the browser gets for the
-one-time token in the printed address. A page for many takes tokens of the cluster, and the cookie holds the token: so
-it ends with the token, and signing in on one host is enough for all behind one name.
+The browser keeps one secret in a cookie. A single-user page generates its own secret and exchanges it for the one-time
+token in the printed URL. A multi-user page accepts cluster tokens and stores the token itself in the cookie. So the
+session ends with the token, and one sign-in works for all hosts behind the same name.
 
-Both kinds of page have the same methods. `exchange` gives the cookie's content for a token, "" for a wrong one. `who`
-tells whose cookie it is, if anyone's. `trouble` says why tokens cannot be checked now, or is empty.
+Both classes have the same interface. `exchange` returns the cookie value for a token, or "" for an invalid token. `who`
+returns the cookie's user, or None. `trouble` says why tokens cannot be checked now, or is empty.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from typing import Any
 from .rules import Role, User
 
 TOKENS_TTL = 5.0
-"""Seconds for which the cluster's list of tokens is used. A revoked token works for that long."""
+"""Seconds for which the cluster's token list is cached. A revoked token keeps working for up to that long."""
 
 
 class LocalSignIn:
-    """For the person who started the program. `invite(token)` is called with each token that works next, once."""
+    """Sign-in for the user who started the program. `invite(token)` is called with each new one-time token."""
 
     trouble = ""
 
@@ -48,7 +48,7 @@ class LocalSignIn:
 
 
 class ClusterTokens:
-    """For everybody with a token of the cluster. `ask()`: status and body of GET /swarm-agent/v1/page-tokens."""
+    """Sign-in with cluster tokens. `ask()` returns the status and body of GET /swarm-agent/v1/page-tokens."""
 
     def __init__(self, ask: Callable[[], Awaitable[tuple[int, bytes]]], clock: Callable[[], float] = time.time) -> None:
         self._ask = ask
@@ -59,7 +59,7 @@ class ClusterTokens:
         self.trouble = ""
 
     async def exchange(self, token: str) -> str:
-        """A token that is not known yet may have been made a moment ago."""
+        """Return the token if it is valid. An unknown token refreshes the list, because it may be new."""
         if await self.who(token) is None:
             await self._learn(self._clock())
         return token if self._owner(token) is not None else ""
@@ -69,8 +69,8 @@ class ClusterTokens:
         return self._owner(cookie)
 
     async def _learn(self, since: float) -> None:
-        """Ask for the tokens unless that was done since then. One request at a time, however many strangers try to sign
-        in. While the managers do not answer, the last known tokens count."""
+        """Fetch the tokens unless they were fetched after `since`. One request runs at a time, however many clients
+        try to sign in. While the managers are unavailable, the last known tokens stay valid."""
         async with self._asking:
             if self._at > since:
                 return
@@ -95,5 +95,5 @@ def _same(one: str, other: str) -> bool:
 
 
 def _now(seconds: float) -> str:
-    """In the form of the cluster's times, which compare as texts."""
+    """Format a time like the cluster's timestamps, which can be compared as strings."""
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

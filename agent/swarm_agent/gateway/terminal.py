@@ -1,7 +1,7 @@
 """GET /terminal/TASK: a shell in a task's container, over a WebSocket.
 
-Binary messages are the terminal's bytes. A text message {"resize": [columns, rows]} tells its size. Behind it are the
-calls of `docker exec -it TASK sh`.
+Binary messages are the terminal's bytes. A text message {"resize": [columns, rows]} sets its size. The gateway makes
+the same API calls as `docker exec -it TASK sh`.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from .upstream import Upstream, close
 SHELL = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"]
 MAX_MESSAGE = 1 << 20
 PING = 20.0  # seconds
-GOOD_BYE = (b"\x03", b"\x04")  # Ctrl-C, then Ctrl-D: engines let a shell run on when its terminal is gone
-PAUSE = 0.3  # seconds after each, since a shell forgets what was typed before its prompt
+GOOD_BYE = (b"\x03", b"\x04")  # Ctrl-C, then Ctrl-D: the engine keeps a shell running after a disconnect
+PAUSE = 0.3  # seconds after each key, because a shell discards input typed before its prompt
 NOT_POSSIBLE = 4000  # close code; the reason says what failed
 
 
 async def serve(request: web.Request, upstream: Upstream, task: str, user: User) -> web.WebSocketResponse:
-    """Open the shell and carry bytes both ways until one side ends."""
+    """Open the shell and relay bytes in both directions until one side closes."""
     socket = web.WebSocketResponse(heartbeat=PING, max_msg_size=MAX_MESSAGE, compress=False)
     await socket.prepare(request)
     wanted = {"AttachStdin": True, "AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": SHELL}
@@ -68,7 +68,7 @@ async def _output(reader: asyncio.StreamReader, socket: web.WebSocketResponse) -
 
 
 def _size(text: str) -> tuple[int, int] | None:
-    """Columns and rows; None for anything else."""
+    """Parse a resize message into (columns, rows); None if it is invalid."""
     try:
         columns, rows = json.loads(text)["resize"]
     except (ValueError, TypeError, KeyError):

@@ -22,7 +22,7 @@ _COMPRESSED = ("application/json", "text/event-stream")
 
 
 class Upstream:
-    """The agent behind the page."""
+    """A client for the agent's socket."""
 
     def __init__(self, socket: Path) -> None:
         self.socket = socket
@@ -39,7 +39,7 @@ class Upstream:
             await self._http.close()
 
     async def call(self, method: str, path: str, user: User, body: object = None) -> tuple[int, bytes]:
-        """Status and body of a short answer. An agent that does not answer is a 502, too."""
+        """Send a request and return the status and the whole body. Returns 502 if the agent is unreachable."""
         url = f"http://agent{path}"
         try:
             async with self._session().request(method, url, json=body, headers={USER: user.name}) as reply:
@@ -48,12 +48,12 @@ class Upstream:
             return 502, json.dumps({"message": f"the agent does not answer: {error}"}).encode()
 
     async def forward(self, request: web.Request, path: str, user: User) -> web.StreamResponse:
-        """Answer the browser's request with what the agent says, as it comes."""
+        """Forward the browser's request to the agent and stream the response back."""
         headers = CIMultiDict({USER: user.name})
         if "Content-Type" in request.headers:
             headers["Content-Type"] = request.headers["Content-Type"]
         body = await request.read()
-        # What a reader must not see, the agent leaves out. Of repeated parameters the first counts.
+        # The agent hides sensitive values from viewers. The first of repeated parameters wins, so ours comes first.
         query = "&".join(filter(None, ("secretive=1" if user.role is Role.VIEW else "", request.query_string)))
         url = f"http://agent{path}" + (f"?{query}" if query else "")
         try:
@@ -68,7 +68,7 @@ class Upstream:
             return web.json_response({"message": f"the agent does not answer: {error.os_error}"}, status=502)
 
     async def hijack(self, path: str, user: User, body: object) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """A POST after which the connection carries bytes both ways. Raises OSError."""
+        """Send a POST that upgrades the connection to a two-way byte stream. Raises OSError."""
         reader, writer = await asyncio.open_unix_connection(str(self.socket))
         content = json.dumps(body).encode()
         head = (
@@ -93,12 +93,12 @@ class Upstream:
 async def send(
     request: web.Request, response: web.StreamResponse, parts: AsyncIterable[bytes], *, compress: bool
 ) -> web.StreamResponse:
-    """Answer with the parts, each as soon as it comes."""
+    """Stream the parts to the browser as they arrive."""
     squeeze = None
     if compress and "gzip" in request.headers.get("Accept-Encoding", ""):
         response.headers["Content-Encoding"] = "gzip"
         squeeze = zlib.compressobj(level=1, wbits=31)
-    with contextlib.suppress(aiohttp.ClientConnectionResetError):  # the browser has left
+    with contextlib.suppress(aiohttp.ClientConnectionResetError):  # the browser disconnected
         await response.prepare(request)
         async for part in parts:
             await response.write(squeeze.compress(part) + squeeze.flush(zlib.Z_SYNC_FLUSH) if squeeze else part)

@@ -1,4 +1,4 @@
-"""Gossip: who is alive (SWIM with Lifeguard), and every node's endpoint rows. See docs/design/gossip.md."""
+"""Gossip: membership (SWIM with Lifeguard) and every node's endpoint rows. See docs/design/gossip.md."""
 
 from .config import GossipConfig
 from .driver import GossipNode

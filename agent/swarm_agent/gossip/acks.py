@@ -1,9 +1,9 @@
 """Acknowledgement: which members have applied which version of our rows to their kernel and DNS.
 
-A host that has applied what it saw calls mark(). Its version goes straight to each owner, in one small packet. That may
-be lost, so an owner that waits asks those it has not heard from: directly and, from the third time on, through another
-member too. The question names the version, so a host that lacks rows starts their repair at once. The cost grows with
-the number of hosts per change. If acknowledgements were spread to all, it would grow with the square.
+A host calls mark() after it applies rows. That sends the version to each owner in one small packet. The packet may be
+lost, so a waiting owner asks the late members: directly, and from the third round on also through another member. The
+request names the version, so a host that lacks rows starts a repair at once. The cost per change is linear in the
+number of hosts. Broadcasting the acknowledgements would make it quadratic.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from .tables import RowLog
 from .timers import Timer
 from .types import AckChanged, Address, RowVersion
 
-MAX_ASKED = 64  # members asked per turn
+MAX_ASKED = 64  # members asked per round
 
 
 class Acks:
     def __init__(self, kernel: GossipContext, own: RowLog) -> None:
         self.kernel = kernel
         self._own = own
-        self._acked: dict[str, int] = {}  # member: sequence of ours it has applied, for our present epoch
+        self._acked: dict[str, int] = {}  # member: the sequence of our rows that it applied, in our current epoch
         self._applied: dict[str, RowVersion] = {}  # owner: what this host has applied
         self._waits: list[int] = []
         self._turns = 0
@@ -32,11 +32,11 @@ class Acks:
         return {peer.id for peer in self.kernel.members.live() if self._acked.get(peer.id, 0) < sequence}
 
     def acked(self, id: str) -> int:
-        """Up to which of our changes that member has applied all."""
+        """The sequence up to which that member has applied all our changes."""
         return self._acked.get(id, 0)
 
     def wait(self, sequence: int) -> None:
-        """Ask late members for it until end_wait()."""
+        """Ask late members to acknowledge this sequence until end_wait() is called."""
         self._waits.append(sequence)
         if self._timer is None:
             self._turns = 0
@@ -67,7 +67,7 @@ class Acks:
         self._timer = kernel.timers.after(kernel.config.ask_interval, self._ask)
 
     def on_applied(self, ack: m.Applied, sender: str) -> None:
-        """An acknowledgement for us or to be passed on, once only, so that wrong addresses cannot make it circle."""
+        """Record an acknowledgement, or forward it to the owner. One hop at most, so wrong addresses cause no loop."""
         kernel = self.kernel
         if ack.owner != self._own.owner:
             owner = kernel.members.get_live(ack.owner)
@@ -81,7 +81,7 @@ class Acks:
             kernel.effects.append(AckChanged())
 
     def forget_peer(self, id: str) -> None:
-        """Another process runs there now: what its host has applied is unknown."""
+        """Forget a restarted member's acknowledgement: we no longer know what its host has applied."""
         self._acked.pop(id, None)
 
     def members_changed(self) -> None:
@@ -95,7 +95,7 @@ class Acks:
         return self._applied.get(owner)
 
     def mark(self, versions: dict[str, RowVersion]) -> None:
-        """This host has applied these versions: tell the owners of those that moved."""
+        """Record that this host applied these versions, and acknowledge the new ones to their owners."""
         kernel = self.kernel
         for owner, version in versions.items():
             old = self._applied.get(owner)
@@ -107,7 +107,7 @@ class Acks:
                 kernel.tell(peer, m.Applied(kernel.me.id, owner, *version))
 
     def on_ask(self, question: m.AskApplied, sender: str, back: Address) -> bool:
-        """Answer, or pass the question on, once only. Returns whether it was for us."""
+        """Answer the request, or forward it (one hop at most). Return whether it was for this node."""
         kernel = self.kernel
         if question.target != kernel.me.id:
             target = kernel.members.get_live(question.target)

@@ -1,13 +1,13 @@
-"""The broadcast queue: which facts ride on the next packet.
+"""The broadcast queue: selects the facts that are piggybacked on the next packet.
 
 Each node that learns a fact sends it L = ceil(ln N + 11.5) times to random members, then retires it. memberlist rounds
-up a logarithm to base 10, which is weakest just below each power of ten: at 50 nodes 1 of 80 broadcasts misses
-somebody. This L misses about 1 in 100,000 at any size. Three classes share one packet budget, in order: membership, own
-rows, relayed rows. So news about who lives is never late behind rows, and a busy relay does not starve its own news
-(moby #50193). Within a class the least-sent goes first, then the newest.
+up a base-10 logarithm, which is weakest just below each power of ten: at 50 nodes, 1 in 80 broadcasts misses a member.
+This L misses about 1 in 100,000 at any size. Three classes share a packet, in this order: membership, own rows, relayed
+rows. So rows never delay membership facts, and a busy relay does not starve its own rows (moby #50193). Within a class
+the least-sent entry goes first, then the newest.
 
-A newer entry replaces the older one of the same subject. Entries also age by rounds, as all peers may already know one.
-Entries larger than a packet are never queued.
+A newer entry replaces the older one with the same subject. Entries also expire after some rounds, because all peers may
+already have them. Entries larger than a packet are never queued.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class Queue:
             del entries[entry.subject]
 
     def fresh(self) -> bool:
-        """Whether some fact was not sent at all yet."""
+        """Whether a newly queued fact has not been sent yet."""
         return any(entry.sent == 0 and entry.rounds == 0 for entries in self._entries for entry in entries.values())
 
     def fill(self, to: str, budget: int, limit: int, fresh_only: bool = False) -> list[bytes]:
@@ -103,7 +103,7 @@ class Queue:
         return picked
 
     def end_round(self, limit: int) -> None:
-        """One gossip tick is over: retire what had its chances though nobody was left to take it."""
+        """End a gossip round. Retire the entries that have stayed too many rounds without finding recipients."""
         for entries in self._entries:
             for entry in list(entries.values()):
                 entry.rounds += 1

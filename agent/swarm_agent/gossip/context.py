@@ -1,7 +1,7 @@
-"""What the parts of the protocol share: this node's identity, timers, members, the broadcast queue, and the way out.
+"""State that all parts of the protocol share: this node's identity, timers, members, the broadcast queue and output.
 
-Nothing here decides anything about others. `send` packs messages, fills the rest of the packet with queued facts, seals
-it and appends it to `effects`, where the driver finds it. The gossip tick runs only while there is something to spread.
+This module makes no decisions about peers. `send` packs messages, fills the rest of the packet with queued facts, seals
+it and appends it to `effects` for the driver. The gossip tick runs only while there is something to spread.
 """
 
 from __future__ import annotations
@@ -51,10 +51,10 @@ class GossipContext:
         self._last_regular = now - 1.0
         self._show_header = False
         self._seq = rng.getrandbits(32)
-        self.latest = m.NEVER  # the latest incarnation or epoch that is believed
+        self.latest = m.NEVER  # the highest incarnation or epoch that is accepted
 
     def next_seq(self) -> int:
-        """Number of a question. They start at random, so nobody can guess an answer, and old answers do not fit."""
+        """The next request number. The start is random, so replies cannot be guessed and old ones do not match."""
         self._seq += 1
         return self._seq
 
@@ -66,12 +66,12 @@ class GossipContext:
         return m.begin(m.Header(me.id, me.incarnation, me.epoch, self.row_sequence, self.digest.value))
 
     def member(self, id: str) -> Peer | None:
-        """This node or another."""
+        """The member with that id, which may be this node."""
         return self.me if id == self.me.id else self.members.get(id)
 
     @property
     def limit(self) -> int:
-        """Sends per fact at the present size."""
+        """Sends per fact at the current cluster size."""
         return sends(self.members.live_count, self.config.spread_margin, self.config.sends_per_peer)
 
     def send(self, to: Address, *messages: m.Message, peer: Peer | None = None) -> None:
@@ -105,7 +105,7 @@ class GossipContext:
     def broadcast(
         self, subject: Hashable, group: str, rank: Rank, message: m.Message, skip: frozenset[str] = frozenset()
     ) -> bool:
-        """Queue a fact for everybody. False when it is too large for a packet or nobody is left to hear it."""
+        """Queue a fact for all members. Return False if it is too large for a packet or no member needs it."""
         data = m.encode(message)
         if len(data) + m.PACKET_FRAME > self.room():
             return False
@@ -118,7 +118,7 @@ class GossipContext:
         return True
 
     def flush_soon(self) -> None:
-        """Fresh facts leave within flush_delay, unless the last tick was just now."""
+        """Schedule a tick after flush_delay, but at least 4 · flush_delay after the last tick."""
         earliest = self._last_tick + 4 * self.config.flush_delay
         when = max(self.timers.now + self.config.flush_delay, earliest)
         if self._tick is not None and self._tick.call is not None:
@@ -128,29 +128,29 @@ class GossipContext:
         self._tick = self.timers.at(when, self._gossip)
 
     def spread(self, fact: m.Fact) -> None:
-        """Queue news about a member."""
+        """Queue a fact about a member."""
         subject = ("suspect", fact.id, fact.by) if isinstance(fact, m.Suspect) else ("state", fact.id)
         self.broadcast(subject, fact.id, Rank.MEMBERSHIP, fact)
 
     def announce(self) -> None:
-        """Spread what this node says of itself."""
+        """Broadcast this node's Alive."""
         self.update_own_digest()
         self.spread(self.me.alive())
 
     def announce_anew(self, least: int = 0) -> None:
-        """Spread it with a new incarnation, above `least`, because it has changed or somebody denies it."""
+        """Broadcast this node's Alive with a new incarnation above `least`, after a change or to refute."""
         self.me.incarnation = self.me.info = max(self.me.incarnation, least) + 1
         self.announce()
 
     def show_header(self) -> None:
-        """Let some peers see our header although there is no fact that fits a packet."""
+        """Send our header to some peers, even if no fact fits in a packet."""
         self._show_header = True
         self.flush_soon()
 
     def _gossip(self) -> None:
         self._tick = None
         now = self.timers.now
-        # A tick before the interval is over is for fresh facts only: sends spread in time survive a burst of loss.
+        # An early tick sends only new facts: retransmits that are spaced out in time survive a burst of loss.
         fresh_only = now < self._last_regular + self.config.gossip_interval - ROUNDING
         limit = self.limit
         for peer in self.members.pick(self.config.gossip_nodes):

@@ -1,11 +1,11 @@
 """One gossip node without I/O: datagrams, stream messages, time and commands in, effects out.
 
-The caller passes the time with each call and does what `take()` returns (types.Effect). It must call `tick` at
-`next_deadline()`, after it has read the socket dry. The same inputs and seed give the same outputs, so the simulator
-(tests/sim) runs many of these in one thread.
+The caller passes the time with each call and carries out the effects that `take()` returns (types.Effect). It must
+drain the socket and then call `tick` at `next_deadline()`. The same inputs and seed give the same outputs, so the
+simulator (tests/sim) runs many cores in one thread.
 
-Parts: kernel (shared state, sending), rows and acks (endpoint tables), sync (anti-entropy), membership (facts), probe
-(failure detection). This file connects them, dispatches messages, calls seeds and forgets old members.
+Parts: context (shared state, sending), rows and acks (endpoint tables), sync (anti-entropy), membership (facts), probe
+(failure detection). This file connects them, dispatches messages, contacts seeds and forgets old members.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ CLOCKS_DIFFER = 24 * 3600 * 1000  # milliseconds by which hosts' clocks may be a
 class GossipCore:
     """`incarnation`: wall-clock milliseconds at start, so that a restarted process is ahead of its predecessor.
 
-    `admit`: whether to believe that somebody is a member at that address.
-    `session`: seal.SESSION_SIZE random bytes that no other process ever had. Packet keys are derived from it.
+    `admit`: decides whether to accept an announced member at that address.
+    `session`: seal.SESSION_SIZE random bytes, unique to this process. Packet keys are derived from it.
     """
 
     def __init__(
@@ -95,11 +95,11 @@ class GossipCore:
         self.kernel.timers.fire()
 
     def tell_time(self, milliseconds: int) -> None:
-        """This host's clock, in milliseconds since 1970. Facts from more than a day later are forged."""
+        """Set the wall clock, in milliseconds since 1970. Facts more than a day ahead are rejected as forged."""
         self.kernel.latest = milliseconds + CLOCKS_DIFFER
 
     def take(self) -> list[Effect]:
-        """What to do now."""
+        """Return and clear the pending effects."""
         effects, self.kernel.effects = self.kernel.effects, []
         return effects
 
@@ -139,7 +139,7 @@ class GossipCore:
         self._after_header(header, peer)
 
     def _unpack(self, payload: bytes, frame: int = m.PACKET_FRAME) -> tuple[m.Header, list[m.Message]]:
-        """The credible part of a payload. Raises Malformed."""
+        """Decode a payload and drop the members that are not admitted. Raises Malformed."""
         header, messages, skipped = m.unpack(payload, frame, self.kernel.latest)
         admitted = [message for message in messages if not isinstance(message, m.Alive) or self._admit(message)]
         self.kernel.counters["messages_skipped"] += skipped
@@ -147,7 +147,7 @@ class GossipCore:
         return header, admitted
 
     def _after_header(self, header: m.Header, peer: Peer | None) -> None:
-        """Compare the header with our knowledge, after the messages: they may have brought the difference."""
+        """Compare the header with our state. This runs after the messages, which may have removed the difference."""
         if peer is None:
             return
         if header.epoch >= peer.epoch:
@@ -213,14 +213,14 @@ class GossipCore:
         return self.kernel.stream_payload(final) if final else b""
 
     def stream_connected(self, now: float, request: OpenExchange) -> None:
-        """The peer's host took the connection. Its process may still be silent."""
+        """The peer's host accepted the connection. Its process may still be unresponsive."""
         self._wake(now)
         peer = self.kernel.members.get_live(request.peer)
         if peer is not None:
             self.membership.accepted(peer)
 
     def stream_refused(self, now: float, request: OpenExchange) -> None:
-        """The peer's host answered that nobody listens: its agent is away. Call stream_failed() next."""
+        """The peer's host refused the connection: its agent is not running. Call stream_failed() next."""
         self._wake(now)
         peer = self.kernel.members.get_live(request.peer)
         if peer is not None:
@@ -238,7 +238,7 @@ class GossipCore:
             self.rows.pull_ended(request.request)
 
     def join(self, now: float, address: Address) -> None:
-        """Exchange all with the node there."""
+        """Start a full exchange with the node at that address."""
         self._wake(now)
         if address != (self.kernel.me.host, self.kernel.me.port):
             self.sync.begin(address)
@@ -249,7 +249,7 @@ class GossipCore:
 
     @property
     def left(self) -> bool:
-        """Whether the farewell has been sent often enough."""
+        """Whether the leave announcement has been sent often enough."""
         return self.kernel.leaving and ("state", self.kernel.me.id) not in self.kernel.queue
 
     def members(self) -> list[Member]:
@@ -257,7 +257,7 @@ class GossipCore:
         return [self._own(), *(peer.public() for peer in sorted(self.kernel.members, key=lambda peer: peer.id))]
 
     def member(self, id: str) -> Member | None:
-        """One member by its id, this one too; None when it is not known."""
+        """One member by id, including this node. None if it is unknown."""
         if id == self.kernel.me.id:
             return self._own()
         peer = self.kernel.members.get(id)
@@ -269,7 +269,7 @@ class GossipCore:
         return Member(me.id, me.host, me.port, state, me.incarnation, me.meta)
 
     def stats(self) -> dict[str, int]:
-        """Counters since start and gauges of now, by name."""
+        """Counters since the start and current gauges, by name."""
         kernel = self.kernel
         membership, own, relayed = kernel.queue.lengths()
         gauges = {

@@ -1,8 +1,8 @@
 """The gossip node that the agent runs: sockets and clock around `core.GossipCore`.
 
-UDP is read with add_reader and recvfrom until the socket is dry. That is five times cheaper than asyncio's transport.
-Also, all that has arrived is read before any timer runs: a paused process must see the acks that wait for it before it
-accuses anybody. TCP on the same port carries anti-entropy, large rows and fallback pings.
+The driver drains the UDP socket with add_reader and recvfrom, which is five times cheaper than asyncio's transport. It
+also reads pending packets before any timer runs: a paused process must see the queued acks before it accuses a peer.
+TCP on the same port carries anti-entropy, large rows and fallback pings.
 
     g = GossipNode("id", ("0.0.0.0", 7946), ("10.0.0.1", 7946), label=b"cluster id", keys=[key])
     await g.start()
@@ -10,7 +10,7 @@ accuses anybody. TCP on the same port carries anti-entropy, large rows and fallb
     version = g.publish("endpoints", "task id", b"...")
     late = await g.wait_applied(version, 2.0)
 
-All methods belong to the event loop that ran start(). Callbacks run there too, after the changes, many changes at once.
+Call all methods from the event loop that ran start(). Callbacks run there too, in batches, after the changes.
 """
 
 from __future__ import annotations
@@ -51,16 +51,16 @@ from .types import (
 log = logging.getLogger("swarm.gossip")
 
 DATAGRAM = 65_536  # recvfrom above 128 KiB makes CPython map and unmap memory each time
-DRAIN = 256  # datagrams per wake-up, so that a flood cannot keep the loop
-RECEIVE_BUFFER = 4 * 1024 * 1024  # the socket's, so that a pause of a second loses nothing
+DRAIN = 256  # datagrams per wake-up, so that a flood cannot block the loop
+RECEIVE_BUFFER = 4 * 1024 * 1024  # socket buffer, large enough to lose nothing in a pause of a second
 STREAM_TIMEOUT = 10.0
 
 
 class GossipNode:
     """Runs the gossip core on real sockets and timers.
 
-    Port 0 of `bind` picks a free one, port 0 of `advertise` stands for the bound one (tests).
-    `admit` says whether a member that somebody speaks of is one."""
+    Port 0 in `bind` picks a free port. Port 0 in `advertise` means the bound port (for tests). `admit` decides whether
+    an announced member belongs to the cluster."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class GossipNode:
     async def start(self) -> None:
         """Bind UDP and TCP. Raises OSError that names the address when it is taken."""
         self._socket, listener = _bind(self._bind)
-        # Serving begins in a step of its own (below): whoever is cancelled there has the server in hand, to close it.
+        # Serving starts in a separate step below. If that step is cancelled, stop() can still close the server.
         self._server = await asyncio.start_server(self.streams.handle, sock=listener, start_serving=False)
         me = self.core.kernel.me
         me.port = me.port or self._socket.getsockname()[1]
@@ -117,10 +117,10 @@ class GossipNode:
         self._pump()
 
     async def join(self, addresses: Iterable[Address], timeout: float = 5.0) -> int:
-        """Exchange all with the nodes there. Returns how many answered.
+        """Run a full exchange with the nodes at these addresses. Return how many answered.
 
-        The addresses are kept as seeds and called again whenever no live member is there. So a cluster that was split
-        or fully restarted finds together.
+        The addresses are kept as seeds. A seed is retried while no live member has its address, so the cluster merges
+        again after a partition or a full restart.
         """
         loop = asyncio.get_running_loop()
         self.core.seeds = tuple(address for address in dict.fromkeys(addresses) if address != self.address)
@@ -134,7 +134,7 @@ class GossipNode:
         return sum(future.result() for future in done)
 
     async def leave(self, timeout: float = 3.0) -> None:
-        """Say farewell to the others, so that they do not take it for a death. Call stop() after it."""
+        """Announce that this node leaves, so that peers do not declare it dead. Call stop() afterwards."""
         self.core.leave(time.monotonic())
         self._pump()
         with contextlib.suppress(TimeoutError):  # others will find out by probing
@@ -144,7 +144,7 @@ class GossipNode:
                     await self._ticked.wait()
 
     async def stop(self) -> None:
-        """Close everything at once. Without leave() before it, others see a death."""
+        """Close everything at once. Without a prior leave(), peers declare this node dead."""
         if self._socket is None:
             return
         if self._timer is not None:
@@ -159,15 +159,15 @@ class GossipNode:
         self._acked.set()
 
     def set_keys(self, keys: Sequence[bytes]) -> None:
-        """Replace the keyring. See `Keyring` for how to lose no packet."""
+        """Replace the keyring. See `Keyring` for how to rotate keys without packet loss."""
         self._ring.replace(keys)
 
     def set_seeds(self, addresses: Iterable[Address]) -> None:
-        """Addresses to call while no live member is there (the managers')."""
+        """Set the seeds (the managers' addresses). Each is retried while no live member has that address."""
         self.core.seeds = tuple(addresses)
 
     def set_meta(self, meta: bytes) -> None:
-        """Change what members() shows of this node everywhere. At most GossipConfig.meta_limit bytes."""
+        """Set this node's meta and announce it. The limit is GossipConfig.meta_limit bytes."""
         limit = self.core.kernel.config.meta_limit
         if len(meta) > limit:
             raise GossipError(f"meta has {len(meta)} bytes, the limit is {limit}")
@@ -176,35 +176,35 @@ class GossipNode:
 
     @property
     def address(self) -> Address:
-        """What others use to reach this node."""
+        """The address at which peers reach this node."""
         return self.core.kernel.me.host, self.core.kernel.me.port
 
     def members(self) -> list[Member]:
         return self.core.members()
 
     def member(self, id: str) -> Member | None:
-        """One of members(), without a walk over all. None when it is not known."""
+        """One member by id, in constant time. None if it is unknown."""
         return self.core.member(id)
 
     def on_members(self, callback: Callable[[Member, State | None], None]) -> None:
-        """callback(member, old state or None for a new one), per change."""
+        """Register callback(member, old state) for each change. The old state is None for a new member."""
         self._member_callbacks.append(callback)
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        """Create or replace an own row. Raises RowTooLarge."""
+        """Create or replace a row of this node. Raises RowTooLarge."""
         version = self.core.rows.publish(table, key, value)
         self._pump()
         return version
 
     def withdraw(self, table: str, key: str) -> RowVersion:
-        """Remove an own row. To withdraw what is not there changes nothing."""
+        """Remove a row of this node. Does nothing if the row does not exist."""
         return self.publish(table, key, None)
 
     def baseline(self) -> RowVersion:
-        """Say that this process has published what it had to from the start.
+        """Announce that this process has published all its initial rows.
 
-        Rows of its predecessor are shown until then, so that a restart does not make endpoints blink. Without this call
-        they go after GossipConfig.takeover_grace.
+        Peers keep the previous process's rows until then, so that endpoints do not disappear during a restart. Without
+        this call, those rows expire after GossipConfig.takeover_grace.
         """
         version = self.core.rows.baseline()
         self._pump()
@@ -215,20 +215,20 @@ class GossipNode:
         return self.core.rows.rows(table)
 
     def on_rows(self, callback: Callable[[], None]) -> None:
-        """Called after rows changed. Read them with rows(), then use snapshot() and mark_applied()."""
+        """Register a callback for row changes. It should read rows(), then use snapshot() and mark_applied()."""
         self._row_callbacks.append(callback)
 
     def snapshot(self) -> dict[str, RowVersion]:
-        """What this node has seen so far. Hand it to mark_applied() when the host has applied it."""
+        """The row versions received so far. Pass them to mark_applied() when the host has applied them."""
         return self.core.rows.snapshot()
 
     def mark_applied(self, token: dict[str, RowVersion]) -> None:
-        """The host's kernel and DNS have applied that snapshot. Tell the owners of the rows."""
+        """Notify the rows' owners that this host's kernel and DNS have applied that snapshot."""
         self.core.rows.acks.mark(token)
         self._pump()
 
     async def wait_applied(self, version: RowVersion, timeout: float) -> set[str]:
-        """Wait until all live members have applied this own version. Returns the ids of those that have not in time.
+        """Wait until all live members have applied this version of our rows. Return the ids of those that are late.
 
         Members that die or leave meanwhile do not count.
         """
@@ -246,7 +246,7 @@ class GossipNode:
         return acks.missing(version.sequence)
 
     def stats(self) -> dict[str, int]:
-        """Counters (only growing) and gauges by name, for metrics and for people."""
+        """Monotonic counters and gauges by name, for metrics and diagnostics."""
         return self.core.stats()
 
     # -- inner: loop and sockets
@@ -264,7 +264,7 @@ class GossipNode:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError:
-                self._count("receive_errors")  # an ICMP error of an earlier send; the next read goes on
+                self._count("receive_errors")  # an ICMP error from an earlier send; the next read still works
                 continue
             self.core.receive(time.monotonic(), address[:2], data)
 
@@ -280,7 +280,7 @@ class GossipNode:
         self.core.tell_time(int(time.time() * 1000))
 
     def _pump(self) -> None:
-        """Do what the core asks for, and set the timer again."""
+        """Carry out the core's effects and reschedule the timer."""
         if self._socket is None:
             return
         loop = asyncio.get_running_loop()
@@ -290,7 +290,7 @@ class GossipNode:
                     try:
                         self._socket.sendto(data, to)
                     except OSError:
-                        self._count("send_errors")  # no route, full buffer: as good as lost on the way
+                        self._count("send_errors")  # no route or a full buffer: the same as packet loss
                 case OpenExchange():
                     task = loop.create_task(self._stream(effect))
                     self._tasks.add(task)

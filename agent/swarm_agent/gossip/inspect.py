@@ -1,6 +1,6 @@
-"""What one node knows of each member, for people: structs for `swarmctl members`, and sentences that say why.
+"""Diagnostics: one node's view of each member, as structs for `swarmctl members` and as explanatory sentences.
 
-It only reads a core. Times are seconds before now, in the core's active time, so a stop of this process does not count.
+This module only reads the core. Times are seconds before now, in active time: pauses of this process do not count.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from .types import State
 
 
 class MemberView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """One member. `heard`: seconds since it spoke to us itself.
+    """One member. `heard`: seconds since its last direct message to us.
 
-    `rows`: those of it that are here. Of its changes, `version` of `newest` are here, and `applied` are in this host's
-    kernel and names. `acked` of our own changes are in its.
+    `rows`: how many of its rows this node holds. Of its `newest` changes, this node has received `version` and has
+    applied `applied` to the kernel and DNS. `acked`: how many of our changes the member has applied.
     """
 
     id: str
@@ -38,7 +38,7 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class GossipView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """This node and its members, itself first. `health` 0 is well. Timers stretch by health + 1."""
+    """This node and all members, itself first. `health` 0 is healthy. Timers stretch by health + 1."""
 
     id: str
     health: int
@@ -50,7 +50,7 @@ class GossipView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 def view(core: GossipCore) -> GossipView:
-    """Everything at once. Costs one pass over members and rows."""
+    """Build the full view in one pass over members and rows."""
     kernel = core.kernel
     me = kernel.me
     newest = core.rows.own.watermark
@@ -93,7 +93,7 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
 
 
 def explain_member(core: GossipCore, id: str) -> list[str]:
-    """Why that member is in the state that it is in here. Empty when it is not known."""
+    """Explain a member's state as this node sees it. Empty if the member is unknown."""
     kernel = core.kernel
     if id == kernel.me.id:
         health = f"health score {kernel.awareness.score}" + (" (well)" if not kernel.awareness.score else "")
@@ -133,7 +133,7 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
 
 
 def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
-    """What has become of a row with that key: one sentence for each owner that has or had it."""
+    """Explain the state of the rows with that key: one sentence for each owner that has or had one."""
     found = []
     for log in core.rows.logs():
         entry = log.entries.get((table, key))
@@ -175,7 +175,7 @@ def explain_row(core: GossipCore, table: str, key: str, owner: str) -> str:
 
 
 def keys_like(core: GossipCore, table: str, prefix: str) -> list[str]:
-    """Keys of that table that begin so, visible or not."""
+    """The table's keys with that prefix, visible or not."""
     keys = {key for log in core.rows.logs() for (name, key) in log.entries if name == table and key.startswith(prefix)}
     return sorted(keys)
 

@@ -1,9 +1,9 @@
-"""The list of members: who is known, in what state, since when. Also random picks from it, and its digest.
+"""The member list: the known members and their states, random selection, and the digest.
 
-`Peer` is the mutable record that the protocol works on. Users get frozen `Member`s. The digest is the sum of one hash
-for each live member over its id, the incarnation of its address and meta, and the version of its rows. Two nodes with
-equal digests know the same. Dead members are not in it, as nodes forget them at different times. A missed death still
-shows, since its subject is in one sum and not in the other.
+`Peer` is the protocol's mutable record. Callers get frozen `Member`s. The digest is the sum of one hash per live
+member. The hash covers its id, the incarnation of its address and meta, and the version of its rows. Equal digests mean
+equal state. Dead members are excluded, because nodes forget them at different times. A missed death still shows,
+because the member is in only one of the two sums.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ _MASK = (1 << 63) - 1
 class Peer:
     """One known member.
 
-    `incarnation`: highest in any admitted evidence, never lowered. `info`: incarnation at which address, epoch and
-    meta were learnt (≤ incarnation, as an accusation may bring a higher one without them).
+    `incarnation`: the highest in any accepted fact; it never decreases. `info`: the incarnation of the stored address,
+    epoch and meta. It can be lower, because an accusation may raise `incarnation` without carrying them.
     """
 
     id: str
@@ -35,16 +35,16 @@ class Peer:
     epoch: int
     meta: bytes
     since: float
-    stall: int = 0  # its longest stop lately, as it says, in tenths of a second
+    stall: int = 0  # the longest recent pause that it reports, in tenths of a second
     info: int = field(init=False)
     state: State = State.ALIVE
     suspicion: Suspicion | None = None
-    heard: float = -1e9  # when it last spoke to us itself
-    accepted: float = -1e9  # when its host last took a TCP connection of ours
+    heard: float = -1e9  # when we last received a message directly from it
+    accepted: float = -1e9  # when its host last accepted a TCP connection from us
     away: float = -1e9  # when its host last refused one
     told: float = -1e9  # when we last corrected it
-    place: int = -1  # in the list of the live; -1: not there
-    flaps: float = 0.0  # wrong accusations lately, as of `flapped`
+    place: int = -1  # index in the list of live members, or -1
+    flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0
 
     def __post_init__(self) -> None:
@@ -59,7 +59,7 @@ class Peer:
         return self.state <= State.SUSPECT
 
     def flapping(self, now: float, memory: float) -> float:
-        """Wrong accusations that still count: each fades over `memory` seconds."""
+        """The current flap score. It decays to zero over `memory` seconds."""
         return self.flaps * max(0.0, 1.0 - (now - self.flapped) / memory)
 
     def flap(self, weight: float, now: float, most: float, memory: float) -> None:
@@ -67,11 +67,11 @@ class Peer:
         self.flapped = now
 
     def alive(self) -> m.Alive:
-        """What it said of itself."""
+        """The member's last announcement."""
         return m.Alive(self.id, self.info, self.host, self.port, self.epoch, self.meta, self.stall)
 
     def fact(self) -> m.Fact:
-        """The strongest thing that we know of it."""
+        """The fact that describes the member's current state."""
         if self.state == State.SUSPECT:
             return m.Suspect(self.id, self.incarnation, "")
         if self.state == State.ALIVE:
@@ -83,7 +83,7 @@ class Peer:
 
 
 class Digest:
-    """Order-free sum of one 63-bit hash per fact."""
+    """Order-independent sum of one 63-bit hash per member."""
 
     def __init__(self) -> None:
         self._parts: dict[str, int] = {}
@@ -102,7 +102,7 @@ class Digest:
 class MemberList:
     """All peers by id, the live ones also in a list for cheap random picks, and the order in which they are probed.
 
-    Nothing that happens often walks over all members: its cost must not grow with the cluster.
+    Frequent operations must not iterate over all members, so that their cost does not grow with the cluster.
     """
 
     def __init__(self, rng: random.Random) -> None:
@@ -112,7 +112,7 @@ class MemberList:
         self._gone: dict[str, None] = {}  # not live: dead or left
         self._order: list[str] = []
         self._next = 0
-        self._due: set[str] = set()  # whose turn in this pass is still to come
+        self._due: set[str] = set()  # members not yet probed in this pass
 
     def __iter__(self) -> Iterator[Peer]:
         return iter(self._peers.values())
@@ -139,11 +139,11 @@ class MemberList:
         return (self._peers[id] for id in self._live)
 
     def gone(self) -> list[Peer]:
-        """The dead and those that left, the longest gone first."""
+        """Members that are dead or have left, in the order in which they went."""
         return [self._peers[id] for id in self._gone]
 
     def at(self, address: Address) -> Peer | None:
-        """The live member with that address. Walks over all."""
+        """The live member with that address. Takes linear time."""
         return next((peer for peer in self.live() if peer.address == address), None)
 
     def add(self, peer: Peer) -> None:
@@ -172,12 +172,12 @@ class MemberList:
         self._gone.pop(id, None)
 
     def pick(self, count: int, exclude: Collection[str] = ()) -> list[Peer]:
-        """Up to `count` different live peers, uniformly. Always that many when there are enough."""
+        """Pick `count` distinct live peers uniformly at random, or all if there are fewer."""
         pool = [id for id in self._live if id not in exclude] if exclude else self._live
         return [self._peers[id] for id in self._rng.sample(pool, min(count, len(pool)))]
 
     def next_target(self) -> Peer | None:
-        """Each live member once per pass, in random order, so that none waits longer than two passes."""
+        """The next member to probe. Each pass visits all live members in random order: none waits over two passes."""
         for _ in range(len(self._order) + 1):
             if self._next >= len(self._order):
                 self._order = list(self._live)

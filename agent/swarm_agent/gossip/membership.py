@@ -1,20 +1,20 @@
-"""Who is alive: the rules of SWIM with Lifeguard's suspicion.
+"""Membership: the rules of SWIM with Lifeguard's suspicion.
 
-    alive    needs a higher incarnation than any admitted evidence → ALIVE
+    alive    needs a higher incarnation than any accepted fact → ALIVE
     suspect  needs at least that incarnation → SUSPECT with a deadline; more accusers shorten it
-    dead     needs at least that incarnation → DEAD; said by its subject itself → LEFT
+    dead     needs at least that incarnation → DEAD; sent by the member itself → LEFT
 
 Only the member itself raises its incarnation, to refute. These rules go beyond the papers, each because of a bug that
 other implementations had:
 
-- The stored incarnation never falls, so an old `alive` cannot raise the dead.
-- A suspicion at a higher incarnation is a new one with a new deadline: its subject has refuted in between.
-- When somebody speaks of whom we know something worse (accused, dead, a higher incarnation), we tell it at once.
+- The stored incarnation never decreases, so an old `alive` cannot revive a dead member.
+- A suspicion at a higher incarnation gets a new deadline, because the member has refuted in between.
+- When a packet comes from a member that we hold as suspect, dead or at a higher incarnation, we notify it at once.
 - When we are accused below our incarnation, we announce the current one again: our refutation was lost.
-- A death is only taken as a suspicion when anti-entropy tells it, or when we have just heard the member.
-- A member that was wrongly accused lately gets more time (flap damping).
-- A member that stops now and then says for how long, and gets that time.
-- Before we declare a death, we ask the subject once more by UDP and TCP. Any word from it starts the suspicion anew.
+- A death counts only as a suspicion if anti-entropy reports it, or if the member has just sent us a packet.
+- A member that was falsely accused recently gets more time (flap damping).
+- A member that pauses now and then announces for how long, and gets that much time.
+- Before we declare a death, we ping the member again by UDP and TCP. Any message from it restarts the suspicion.
 """
 
 from __future__ import annotations
@@ -69,8 +69,8 @@ class MembershipRules:
             else:
                 self._rows.member_changed(peer.id)
         elif fact.incarnation == peer.incarnation and (fact.incarnation, fact.epoch) > (peer.info, peer.epoch):
-            # An accusation brought this incarnation before its owner's word did, or a process whose clock is behind
-            # uses it again: address, epoch and meta still count, the state does not.
+            # An accusation with this incarnation arrived before the member's Alive, or a process whose clock is behind
+            # reuses it. Accept the address, epoch and meta, but keep the state.
             self._take_info(peer, fact)
             self._lengthen(peer)
             kernel.spread(fact)
@@ -113,10 +113,10 @@ class MembershipRules:
         self.prober.prefer(peer)
 
     def dead(self, id: str, incarnation: int, by: str, sender: str = "", hearsay: bool = False) -> None:
-        """`hearsay`: told by anti-entropy."""
+        """Apply a Dead fact. `hearsay`: it came from anti-entropy."""
         kernel = self.kernel
         if id == kernel.me.id:
-            self._accused(incarnation)  # or it is the farewell of an earlier process of ours
+            self._accused(incarnation)  # it may also be the leave announcement of our previous process
             return
         peer = kernel.members.get(id)
         if peer is None:
@@ -138,7 +138,7 @@ class MembershipRules:
             self._bury(peer, incarnation, State.DEAD, by)
 
     def merge(self, messages: list[m.Message], sender: str) -> None:
-        """Take in what the other side of a stream sent."""
+        """Apply the facts and rows that a peer sent over a stream."""
         ends = {fact.id: fact for fact in messages if isinstance(fact, m.Dead)}
         for message in messages:
             if isinstance(message, m.Alive):
@@ -155,7 +155,7 @@ class MembershipRules:
                 self._rows.on_delta(message)
 
     def _learn_dead(self, fact: m.Alive, end: m.Dead) -> None:
-        """Remember a member that we never knew and that is gone. Say nothing."""
+        """Record a previously unknown member that is dead or has left. Do not broadcast it."""
         peer = self._new_peer(fact)
         peer.incarnation = end.incarnation
         peer.state = State.LEFT if end.by == end.id else State.DEAD
@@ -166,7 +166,7 @@ class MembershipRules:
         me = self.kernel.me
         if self.kernel.leaving:
             return
-        if fact.epoch > me.epoch:  # somebody remembers a later process of ours
+        if fact.epoch > me.epoch:  # a peer remembers a later process of ours
             me.incarnation = max(me.incarnation, fact.incarnation)
             self._rows.restamp(fact.epoch + 1)
         same = (fact.host, fact.port, fact.meta) == (me.host, me.port, me.meta)
@@ -201,7 +201,7 @@ class MembershipRules:
         self.kernel.announce_anew()
 
     def stalled(self, seconds: float) -> None:
-        """This process did not run for that long: tell the others, so that they wait that long the next time."""
+        """Announce a pause of this process, so that peers wait that long next time."""
         kernel, config = self.kernel, self.kernel.config
         if not config.stall_min <= seconds <= config.stall_max or kernel.leaving:
             return
@@ -223,7 +223,7 @@ class MembershipRules:
         kernel.spread(m.Dead(kernel.me.id, kernel.me.incarnation, kernel.me.id))
 
     def heard(self, header: m.Header, address: Address | None) -> Peer | None:
-        """A packet of that sender arrived: correct it, or ask it, when its word and our knowledge differ."""
+        """Record a packet's sender. If its header disagrees with our state, correct it or request its Alive."""
         kernel = self.kernel
         now = kernel.timers.now
         peer = kernel.members.get(header.sender)
@@ -248,13 +248,13 @@ class MembershipRules:
         return peer
 
     def _schedule(self, peer: Peer, suspicion: Suspicion) -> None:
-        """(Re)start the clock of this suspicion: the last check, then the verdict."""
+        """Set or reset the suspicion's timer: first the last check, then the verdict."""
         kernel = self.kernel
         if suspicion.timer is not None:
             suspicion.timer.cancel()
         deadline = suspicion.deadline
         if kernel.me.id not in suspicion.accusers and kernel.members.live_count > 3:
-            # Not our accusation: its makers go first, and all of a large group need not check at the same moment.
+            # We are not an accuser. Let the accusers go first, and add jitter so a large group does not check at once.
             deadline += kernel.config.probe_interval * (1 + kernel.rng.random())
         if suspicion.asked:
             suspicion.timer = kernel.timers.at(deadline, self._verdict, peer, suspicion)
@@ -263,17 +263,17 @@ class MembershipRules:
             suspicion.timer = kernel.timers.at(check, self._last_check, peer, suspicion)
 
     def accepted(self, peer: Peer) -> None:
-        """Its host took a TCP connection, so it has power. Its process may stand still."""
+        """The member's host accepted a TCP connection, so it is up. Its process may be paused."""
         peer.accepted = self.kernel.timers.now
         self._lengthen(peer)
 
     def refused(self, peer: Peer) -> None:
-        """Its host refused a TCP connection, so it has power, but its agent does not run."""
+        """The member's host refused a TCP connection, so it is up, but its agent is not running."""
         peer.away = self.kernel.timers.now
         self._lengthen(peer)
 
     def _patience(self, peer: Peer) -> float:
-        """Shortest suspicion of this member, in seconds, given what we know of its stops."""
+        """Minimum suspicion of this member, in seconds, given its known pauses and restarts."""
         kernel = self.kernel
         low = allowance(peer.stall / 10)
         lately = kernel.timers.now - kernel.awareness.scale(kernel.config.probe_interval)
@@ -285,7 +285,7 @@ class MembershipRules:
         return low
 
     def _lengthen(self, peer: Peer) -> None:
-        """We have learnt that this member may be silent for long. Its suspicion may be too short for that."""
+        """Extend a running suspicion if the member's minimum has grown."""
         low, suspicion = self._patience(peer), peer.suspicion
         if suspicion is not None and low > suspicion.low:
             suspicion.low = low
@@ -314,7 +314,7 @@ class MembershipRules:
             self._bury(peer, peer.incarnation, State.DEAD, self.kernel.me.id)
 
     def _renew(self, peer: Peer, suspicion: Suspicion) -> None:
-        """It spoke to us, so it lives, but its refutation did not come: tell it again and wait again."""
+        """Resend the accusation and restart the suspicion: the member sent us a packet but no refutation."""
         kernel = self.kernel
         kernel.counters["deaths_averted"] += 1
         suspicion.start = kernel.timers.now
@@ -324,7 +324,7 @@ class MembershipRules:
         self._schedule(peer, suspicion)
 
     def _note_flap(self, peer: Peer) -> None:
-        """The same process refutes: was it declared dead, or close to it?"""
+        """Count a flap if the refuting process was declared dead, or nearly so."""
         config = self.kernel.config
         now = self.kernel.timers.now
         if peer.state is State.DEAD:
@@ -345,11 +345,11 @@ class MembershipRules:
         kernel.spread(m.Dead(peer.id, incarnation, by))
         if state == State.DEAD:
             kernel.counters["deaths"] += 1
-            kernel.tell(peer, m.Dead(peer.id, incarnation, by))  # should it live, it can say so at once
+            kernel.tell(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
         self._changed(peer, old)
 
     def _take_info(self, peer: Peer, fact: m.Alive) -> bool:
-        """Store what a member says of itself. Return whether what others see of it has changed."""
+        """Store a member's announcement. Return whether its address, meta or epoch changed."""
         before = (peer.host, peer.port, peer.meta, peer.epoch)
         peer.host, peer.port, peer.meta, peer.stall = fact.host, fact.port, fact.meta, fact.stall
         peer.info = peer.incarnation = fact.incarnation

@@ -1,14 +1,14 @@
-"""What travels: message types, and how they are packed into datagrams and stream messages.
+"""The message types, and their encoding in datagrams and stream messages.
 
     payload = version(1) | header length(1) | header | ( length | message )*
 
-The header speaks for the sender in every packet: its incarnation, the version of its rows, and a digest of all that it
-knows. So one ping tells a peer that it missed something, without a byte of its own. Each message is a msgpack array
-with a number for its type. Lengths have 2 bytes in datagrams, 4 in streams. msgspec checks types and bounds. Messages
-of unknown types are skipped and counted, so newer peers may say new things. A broken frame voids the packet. Everything
-is decoded before anything takes effect.
+Every packet's header carries the sender's incarnation, the version of its rows, and its digest. So any ping shows a
+peer that it missed something, at no extra cost. Each message is a msgpack array with a type number. Lengths take 2
+bytes in datagrams and 4 in streams. msgspec checks types and bounds. Messages of unknown types are skipped and counted,
+so newer peers can add types. A broken frame invalidates the packet. The whole packet is decoded before any message
+takes effect.
 
-Wire numbers: only append.
+The tag numbers are part of the wire format: only append new ones.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from msgspec import Meta
 from swarm_agent.model.addresses import is_address
 
 WIRE_VERSION = 1
-NEVER = 2**63 - 1  # as a time
+NEVER = 2**63 - 1  # a timestamp later than any real one
 MAX_MESSAGES = 255  # in a datagram
 MAX_STREAM_MESSAGES = 200_000
 MAX_ENTRIES = 20_000  # members in one anti-entropy exchange
@@ -54,7 +54,7 @@ class Ping(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class PingReq(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Ping the target for me and tell me either way."""
+    """Asks the receiver to ping the target and to reply with an Ack or a Nack."""
 
     seq: U63
     target: Id
@@ -77,11 +77,11 @@ class Alive(msgspec.Struct, frozen=True, array_like=True, tag=5):
     port: Port
     epoch: U63
     meta: MetaData
-    stall: Annotated[int, Meta(ge=0, le=65535)] = 0  # its longest stop lately, in tenths of a second
+    stall: Annotated[int, Meta(ge=0, le=65535)] = 0  # its longest recent pause, in tenths of a second
 
 
 class Suspect(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """`by`: whose probe failed; empty when that is not known (then it confirms nothing)."""
+    """`by`: the member whose probe failed. If empty (unknown), the message does not count as a confirmation."""
 
     id: Id
     incarnation: U63
@@ -89,7 +89,7 @@ class Suspect(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class Dead(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """`by` the member itself: it left."""
+    """The member is dead. If `by` is the member itself, it left."""
 
     id: Id
     incarnation: U63
@@ -97,7 +97,7 @@ class Dead(msgspec.Struct, frozen=True, array_like=True, tag=7):
 
 
 class Record(msgspec.Struct, frozen=True, array_like=True, tag=8):
-    """One change of one row. Value None withdraws it. `replaces`: earlier changes of this row that it stands for."""
+    """One change of one row. Value None withdraws the row. `replaces`: the earlier changes that it supersedes."""
 
     owner: Id
     epoch: U63
@@ -109,7 +109,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, tag=8):
 
 
 class Applied(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """`node` has applied the owner's rows up to this version. Passed on when the owner is not the receiver."""
+    """`node` has applied the owner's rows up to this version. A receiver that is not the owner forwards it."""
 
     node: Id
     owner: Id
@@ -118,7 +118,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 
 class AskApplied(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """The owner waits for the target's acknowledgement. Passed on when the target is not the receiver."""
+    """The owner requests the target's acknowledgement. A receiver that is not the target forwards it."""
 
     target: Id
     owner: Id
@@ -127,7 +127,7 @@ class AskApplied(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 class Pull(msgspec.Struct, frozen=True, array_like=True, tag=11):
-    """Send me the owner's rows after this version."""
+    """Requests the owner's rows after this version."""
 
     owner: Id
     epoch: U63
@@ -142,7 +142,7 @@ class DeltaRow(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Delta(msgspec.Struct, frozen=True, array_like=True, tag=12):
-    """With these rows, who had all up to `since` has all up to `upto`. since 0: a snapshot, all other rows are gone."""
+    """Brings a replica from `since` to `upto`. If `since` is 0, it is a snapshot: unlisted rows are deleted."""
 
     owner: Id
     epoch: U63
@@ -152,13 +152,13 @@ class Delta(msgspec.Struct, frozen=True, array_like=True, tag=12):
 
 
 class TooBig(msgspec.Struct, frozen=True, array_like=True, tag=13):
-    """The rows asked for do not fit a packet: come by TCP."""
+    """The requested rows do not fit in a packet. The receiver must pull them over TCP."""
 
     owner: Id
 
 
 class Who(msgspec.Struct, frozen=True, array_like=True, tag=14):
-    """Tell me about yourself: I know nothing of you, or only something older."""
+    """Requests the receiver's Alive, because the sender has none or an outdated one."""
 
 
 class SyncEntry(msgspec.Struct, frozen=True, array_like=True):
@@ -171,13 +171,13 @@ class SyncEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Sync(msgspec.Struct, frozen=True, array_like=True, tag=15):
-    """A summary of all that I know. Answer with what I lack."""
+    """A summary of the sender's state. The receiver replies with what the sender lacks."""
 
     entries: Annotated[tuple[SyncEntry, ...], Meta(max_length=MAX_ENTRIES)]
 
 
 class Want(msgspec.Struct, frozen=True, array_like=True, tag=16):
-    """Entries of your Sync that are ahead of mine. `more`: I have more for you than fitted, so come again."""
+    """The sender's entries for which the Sync was ahead. `more`: the reply was truncated, so sync again."""
 
     entries: Annotated[tuple[SyncEntry, ...], Meta(max_length=MAX_ENTRIES)]
     more: bool
@@ -199,7 +199,7 @@ STREAM_FRAME = 4
 
 
 class Malformed(Exception):
-    """The payload is not one of ours, though it was encrypted with our key."""
+    """The payload was encrypted with our key but cannot be decoded."""
 
 
 def begin(header: Header) -> bytes:
@@ -216,7 +216,7 @@ def pack(start: bytes, messages: list[bytes], frame: int = PACKET_FRAME) -> byte
     return b"".join(parts)
 
 
-# Whether a host is an IP address. To send to a name would ask DNS, and stop everything until that answers.
+# Whether a host is an IP address. Sending to a name would block the event loop on a DNS lookup.
 _is_numeric = lru_cache(maxsize=1 << 14)(is_address)
 
 
@@ -228,10 +228,10 @@ def _time_in(message: Message) -> int:
 
 
 def unpack(payload: bytes, frame: int = PACKET_FRAME, latest: int = NEVER) -> tuple[Header, list[Message], int]:
-    """Header, messages, number of messages skipped as not understood. Raises Malformed.
+    """Return the header, the messages, and the number of skipped messages. Raises Malformed.
 
-    latest: milliseconds since 1970. Incarnations and epochs begin as times, so later ones are forged, and nobody could
-    refute them.
+    latest: milliseconds since 1970. Incarnations and epochs start as timestamps, so later values are forged. They are
+    rejected because no member could refute them.
     """
     if len(payload) < 2 or payload[0] != WIRE_VERSION:
         raise Malformed("unknown wire version")

@@ -1,12 +1,12 @@
 """Failure detection: one round per interval against one member, in shuffled order (SWIM §4.3, Lifeguard §IV-A).
 
     0 ──────────── timeout ───────────────────── interval
-    ping           relays ping it, and we by TCP  no answer by any way: suspected
-                   (a relay says so when it too gets none: a nack)
+    ping           relay pings and a TCP ping     no ack on any path: suspect
+                   (a relay that gets no ack sends a nack)
 
-All times stretch with our health score. Missing nacks count against ourselves: if even the relays are silent, it is
-probably us. An answer by TCP alone means that UDP is broken on the way, which is noted, not punished. The target's
-process must answer, not its kernel: so a frozen host is found though its TCP connections look alive.
+All times stretch with our health score. Missing nacks raise that score: if the relays are silent too, the fault is
+probably local. An ack over TCP alone means that UDP is broken on the path. That is counted but causes no suspicion. The
+target's process must answer, not its kernel, so a frozen host is detected even if its TCP connections look alive.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from .members import Peer
 from .timers import Timer
 from .types import Address, State, StreamKind
 
-MAX_SKIPS = 8  # members passed over in one round
+MAX_SKIPS = 8  # members skipped in one round
 
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """One question to one member. `verdict`: whether silence leads to a suspicion."""
+    """One probe of one member. `verdict`: whether a missing ack leads to a suspicion."""
 
     target: Peer
     verdict: bool
@@ -41,7 +41,7 @@ class Prober:
         self.kernel = kernel
         self._suspect = suspect
         self._rounds: dict[int, Round] = {}
-        self._relays: dict[int, tuple[Address, int]] = {}  # pings for others: who asked, its number
+        self._relays: dict[int, tuple[Address, int]] = {}  # relayed pings: (requester, its sequence number)
         self._urgent: list[str] = []
         self._reconnect_at = kernel.timers.now + kernel.config.reconnect_interval
 
@@ -50,8 +50,8 @@ class Prober:
         self.kernel.timers.after(self.kernel.rng.random() * self.kernel.config.probe_interval, self._next)
 
     def prefer(self, peer: Peer) -> None:
-        """Probe this one next, with a chance such that about five members do. They confirm the suspicion, or tell its
-        subject of it."""
+        """Probe this suspect next, with a probability that makes about five members do so. They either confirm the
+        suspicion or notify the suspect."""
         chance = 5 / max(1, self.kernel.members.live_count)
         if len(self._urgent) < 3 and peer.id not in self._urgent and self.kernel.rng.random() < chance:
             self._urgent.append(peer.id)
@@ -66,13 +66,13 @@ class Prober:
         target = target or self._next_due()
         if target is not None:
             self._begin(target)
-        if kernel.timers.now >= self._reconnect_at:  # without a timer of its own, which would wake an idle host
+        if kernel.timers.now >= self._reconnect_at:  # a separate timer would wake an idle host
             self._reconnect()
         kernel.timers.after(kernel.awareness.scale(kernel.config.probe_interval), self._next)
 
     def _next_due(self) -> Peer | None:
-        """The next in turn that has not just spoken to us. A node that doubts itself asks all the same: the answers
-        tell it that it is well."""
+        """The next member that has not sent us a packet recently. A node with a raised health score skips no member,
+        because it needs acks to lower the score."""
         kernel = self.kernel
         others = kernel.members.live_count - 1
         recent = kernel.config.skip_heard * min(2, others) * kernel.config.probe_interval
@@ -97,7 +97,7 @@ class Prober:
     def _ping(self, target: Peer, seq: int) -> None:
         messages: list[m.Message] = [m.Ping(seq, target.id)]
         if target.state != State.ALIVE:
-            messages.append(target.fact())  # whoever is accused hears it with the question
+            messages.append(target.fact())  # the accused member receives the accusation with the ping
         self.kernel.tell(target, *messages)
 
     def _indirect(self, seq: int, round: Round) -> None:
@@ -124,7 +124,7 @@ class Prober:
             self._suspect(round.target.id, round.target.incarnation, kernel.me.id)
 
     def _reconnect(self) -> None:
-        """Call one dead member, so that a split heals from both sides however long it lasted."""
+        """Ping one dead member, so that a partition heals from both sides however long it lasted."""
         kernel = self.kernel
         self._reconnect_at = kernel.timers.now + kernel.config.reconnect_interval
         dead = [peer for peer in kernel.members.gone() if peer.state == State.DEAD]
@@ -132,7 +132,7 @@ class Prober:
             self.call(kernel.rng.choice(dead), False)
 
     def call(self, peer: Peer, stream: bool) -> None:
-        """Ask a suspect or dead member directly. Any answer counts as hearing it."""
+        """Ping a suspect or dead member directly. Any reply counts as a sign of life."""
         kernel = self.kernel
         seq = kernel.next_seq()
         round = self._rounds[seq] = Round(peer, False)
@@ -175,7 +175,7 @@ class Prober:
         kernel.timers.after(kernel.config.probe_timeout * 0.8, self._silent, seq)
 
     def _silent(self, seq: int) -> None:
-        """Say that the target has not answered. It still may for a while."""
+        """Send a nack to the requester. A late ack is still relayed for a while."""
         if seq in self._relays:
             asker, asked = self._relays[seq]
             self.kernel.send(asker, m.Nack(asked))

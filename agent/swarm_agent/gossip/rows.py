@@ -1,9 +1,9 @@
 """Endpoint tables between nodes: publishing, spreading, repairing, hiding and showing the rows of all owners.
 
-Every packet's header names the version of its sender's rows, so the next packet from an owner shows a gap. The repair
-asks the owner, then others, for what comes after our watermark: by UDP when the answer fits a packet, else by TCP. Rows
-of an owner that is not live are hidden, not forgotten. When it returns with the same process they are right, and repair
-brings what changed meanwhile.
+Every packet's header carries the version of its sender's rows, so the owner's next packet reveals a gap. A repair asks
+the owner, then other members, for the changes after our watermark: by UDP if they fit in a packet, else by TCP. Rows of
+an owner that is not live are hidden but kept. If the same process returns, they are still valid, and a repair fetches
+the changes since then.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .tables import BASELINE, RowLog
 from .types import Address, Row, RowsChanged, RowTooLarge, RowVersion, StreamKind
 
 MAX_PULLS = 4
-GIVE_UP = 8  # failed tries, 12 seconds, until we doubt that the owner has these changes
+GIVE_UP = 8  # failed pulls (12 seconds) before we assume that the owner lacks these changes
 GIVE_UP_DEAD = 3  # tries for rows of an owner that is gone
 MAX_REPLACES = 32
 
@@ -42,7 +42,7 @@ class Rows:
         self._replaces: dict[int, tuple[int, ...]] = {}
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        """Create, replace, or with None withdraw an own row. An unchanged value is no change. Raises RowTooLarge."""
+        """Create or replace a row of this node; None withdraws it. An equal value is a no-op. Raises RowTooLarge."""
         config = self.kernel.config
         if not table or len(table) > 255 or not key or len(key) > 255:
             raise ValueError(f"table {table!r} and key {key!r} must have 1 to 255 characters")
@@ -60,7 +60,7 @@ class Rows:
         return self._write(table, key, value)
 
     def baseline(self) -> RowVersion:
-        """All rows that this process will have from the start are published: those of an earlier process may go."""
+        """Mark the initial rows as published, so that peers can drop those of an earlier process."""
         return self._write(*BASELINE, b"")
 
     def _write(self, table: str, key: str, value: bytes | None) -> RowVersion:
@@ -81,13 +81,13 @@ class Rows:
         return self.own.version
 
     def heard_of_ours(self, epoch: int, sequence: int) -> None:
-        """A peer remembers rows of ours with this version. If they are later than ours, they are forged or of a process
-        whose clock was ahead. Then ours must be later still."""
+        """Move to a higher epoch if a peer reports a later version of our rows than we have. Such a version is forged,
+        or comes from a process whose clock was ahead."""
         if (epoch, sequence) > self.own.version:
             self.restamp(epoch + 1)
 
     def restamp(self, epoch: int) -> None:
-        """Our rows are those of a process with this epoch from now on, which makes all earlier ones void."""
+        """Move our rows to this epoch, which invalidates all earlier epochs."""
         kernel = self.kernel
         if epoch <= self.own.epoch:
             return
@@ -123,7 +123,7 @@ class Rows:
         return self.kernel.members.get_live(owner) is not None
 
     def member_changed(self, id: str) -> None:
-        """A member appeared, came back, or is gone: its rows are shown or hidden."""
+        """Show or hide a member's rows after it joined, returned, died or left."""
         self.acks.members_changed()
         log = self._logs.get(id)
         self._update_digest(id)
@@ -131,7 +131,7 @@ class Rows:
             self.kernel.effects.append(RowsChanged())
 
     def process(self, id: str, epoch: int) -> None:
-        """That member runs as this process now."""
+        """Record that the member runs a new process with this epoch."""
         self.acks.forget_peer(id)
         log = self._logs.get(id)
         if log is not None:
@@ -147,7 +147,7 @@ class Rows:
         return [owner for owner in self._logs if self.kernel.members.get(owner) is None]
 
     def _log(self, owner: str) -> RowLog | None:
-        """The log of that owner, made when missing: rows may arrive before their owner is known."""
+        """The owner's log, created if missing: rows may arrive before their owner is known."""
         log = self._logs.get(owner)
         if log is None:
             peer = self.kernel.members.get(owner)
@@ -160,7 +160,7 @@ class Rows:
         if not log.switch(epoch):
             return
         if not self._visible(log.owner):
-            log.drop_stale()  # its host was gone: nothing on screen to keep from blinking, and those tasks ended
+            log.drop_stale()  # the rows were hidden, so no grace period is needed, and those tasks ended
         else:
             self.kernel.timers.after(self.kernel.config.takeover_grace, self._end_grace, log, epoch)
 
@@ -211,13 +211,13 @@ class Rows:
     def _after_merge(self, log: RowLog) -> None:
         log.trim(self.kernel.config.tombstone_limit)
         self._update_digest(log.owner)
-        # Also without a visible change: the host acknowledges versions.
+        # Notify even without a visible change, because the host must acknowledge the version.
         if self._visible(log.owner):
             self.kernel.effects.append(RowsChanged())
         self._repair(log)
 
     def on_pull(self, pull: m.Pull, to: Address | None) -> list[m.Message]:
-        """Answer by packet to that address. Without an address, return the answer for the stream."""
+        """Send the reply as a packet to that address. Without an address, return it for the stream."""
         log = self.log(pull.owner)
         if log is self.own:
             self.heard_of_ours(pull.epoch, pull.have)
@@ -246,7 +246,7 @@ class Rows:
                 self._pulling.discard(message.owner)
 
     def heard_version(self, owner: str, epoch: int, sequence: int) -> None:
-        """A reliable source says that the owner's rows have this version."""
+        """Record a version of the owner's rows from a reliable source. Start a repair if we are behind."""
         if owner == self.own.owner:
             self.heard_of_ours(epoch, sequence)
         elif sequence and (log := self._log(owner)) is not None:
@@ -254,7 +254,7 @@ class Rows:
             self._repair(log)
 
     def correct(self, owner: Peer, epoch: int) -> None:
-        """The owner speaks as this process. It must hear of rows that we know of a later one: they are forged."""
+        """Notify the owner if we hold its rows under a later epoch than it reports. Those rows are forged."""
         log = self._logs.get(owner.id)
         if log is not None and log.epoch > epoch:
             self.kernel.tell(owner, m.Pull(owner.id, log.epoch, log.watermark))
@@ -275,7 +275,7 @@ class Rows:
             repair.reached, repair.tries = log.version, 0
         if log is None or not log.behind or repair.tries >= (GIVE_UP_DEAD if gone else GIVE_UP):
             if log is not None and gone:
-                log.heard = log.version  # nobody left to know more
+                log.heard = log.version  # no member can supply the missing changes
             elif log is not None and log.behind:
                 log.doubt()
                 kernel.timers.after(kernel.config.takeover_grace, self._end_grace, log, log.epoch)

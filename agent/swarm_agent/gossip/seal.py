@@ -2,20 +2,20 @@
 
     packet = version(1) | session(12) | sequence(8) | AES-256-GCM(payload) + tag(16)
 
-Packets: each process picks a random `session` and counts its packets. A packet's key is HMAC-SHA256(cluster key, label,
-session). So every sender encrypts under a key of its own with the sequence as nonce, and nonces never repeat. (Random
-nonces under one shared key would reach their limit within hours in a large cluster.) The packet header and the cluster
-label are authenticated. The label also enters the key, so clusters cannot talk across even with equal keys. The
-sender's id is inside.
+Packets: each process picks a random `session` and counts its packets. The packet key is HMAC-SHA256(cluster key, label,
+session). So every sender has its own key and uses the sequence as the nonce, and nonces never repeat. (Random nonces
+under one shared key would reach their limit within hours in a large cluster.) The packet header and the cluster label
+are authenticated. The label is also part of the key, so clusters stay separate even with equal keys. The sender's id is
+in the encrypted payload.
 
-Replay: each session has a window of 1,024 sequence numbers and belongs to one sender. The last sessions of a sender are
-remembered, and none shuts out another, else whoever has the key could silence any node.
+Replay: each session has a window of 1,024 sequence numbers and belongs to one sender. A sender's recent sessions are
+all remembered. A new session does not block an older one, or any key holder could silence any node.
 
-What remains: packets of older sessions can be replayed while their key is in the ring. As every fact has a version,
-they only repeat what the cluster knows better. Who holds a key can speak as any node. The leader signs what matters.
+Limits: packets of older sessions can be replayed while their key is in the ring. Every fact has a version, so replayed
+facts are ignored as outdated. Any key holder can impersonate any node. The leader signs the data that matters.
 
-Streams: both sides send 16 random bytes, and the key is derived from both. Frames are counted per direction. So nothing
-of one connection can be used in another.
+Streams: both sides send 16 random bytes, and the key is derived from both. Frames are counted per direction. So data
+from one connection cannot be replayed in another.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ HEADER_SIZE = 1 + SESSION_SIZE + 8
 OVERHEAD = HEADER_SIZE + 16
 KEY_SIZE = 32
 WINDOW = 1024
-MAX_SESSIONS = 16_384  # keys of others' packets that are kept
+MAX_SESSIONS = 16_384  # cached packet keys of peers
 MAX_SENDERS = 16_384
 SESSIONS_EACH = 8  # sessions remembered per sender
 
@@ -44,7 +44,7 @@ MAX_STREAM_MESSAGE = 32 * 1024 * 1024
 
 
 class Refused(Exception):
-    """A packet or frame under no key of ours, or seen before. `reason` names a counter."""
+    """A packet or frame was rejected, for example as undecryptable or replayed. `reason` names a counter."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -76,7 +76,7 @@ def _derive(key: bytes, purpose: bytes, label: bytes, salt: bytes) -> AESGCM:
 
 
 class PacketSealer:
-    """Seals own packets, opens others'. `session`: 12 random bytes, new for each process."""
+    """Encrypts outgoing packets and decrypts incoming ones. `session`: 12 random bytes, new for each process."""
 
     def __init__(self, label: bytes, ring: Keyring, session: bytes) -> None:
         if len(session) != SESSION_SIZE:
@@ -101,7 +101,7 @@ class PacketSealer:
         return header + self._own[1].encrypt(b"\0\0\0\0" + sequence, payload, header + self._label)
 
     def open(self, datagram: bytes) -> tuple[bytes, int, bytes]:
-        """Session, sequence, payload. Raises Refused. A stranger's packet leaves no trace here."""
+        """Return session, sequence and payload. Raises Refused. An unauthenticated packet changes no state."""
         if len(datagram) < OVERHEAD or datagram[0] != SEAL_VERSION:
             raise Refused("foreign")
         header = datagram[:HEADER_SIZE]
@@ -119,7 +119,7 @@ class PacketSealer:
         raise Refused("undecryptable")
 
     def _ciphers(self, session: bytes) -> Iterator[tuple[bytes, AESGCM]]:
-        """What that session's packets may be encrypted with, the known cipher first."""
+        """The candidate keys and ciphers for that session, the cached one first."""
         keys = self._ring.keys
         known = self._others.get(session)
         if known is not None and known[0] in keys:
@@ -137,7 +137,7 @@ class _Session:
 
 
 class ReplayGuard:
-    """Lets each packet through once."""
+    """Accepts each packet only once."""
 
     def __init__(self) -> None:
         self._sessions: dict[bytes, _Session] = {}
@@ -171,7 +171,7 @@ class ReplayGuard:
 
 
 class StreamSealer:
-    """One TCP connection, no I/O: hello bytes out, peer's hello in, then messages to frames and back.
+    """Encrypts one TCP connection, without I/O: exchanges hellos, then converts messages to frames and back.
 
     The client seals with its first key. The server finds out which key that was, and answers with the same.
     """
@@ -191,7 +191,7 @@ class StreamSealer:
         self._size = 0
 
     def greet(self, hello: bytes) -> None:
-        """Take the peer's hello."""
+        """Process the peer's hello."""
         if len(hello) != HELLO_SIZE or hello[0] != SEAL_VERSION:
             raise Refused("foreign")
         self._salt = self.hello + hello if self._client else hello + self.hello

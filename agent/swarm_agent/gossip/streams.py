@@ -5,9 +5,9 @@
 
 Other protocols share the port (`guests`). Their greeting has as many bytes, and another first byte.
 
-The server answers each message or stays silent. The client closes. A stranger can make the server send 17 random bytes
-and hold a connection for a few seconds. When there are too many such connections, a new one replaces the oldest, of the
-same source first. So strangers keep nobody out: a member proves itself within a round trip.
+The server sends at most one reply per message. The client closes. An unauthenticated client can only get 17 random
+bytes and hold a connection for a few seconds. If there are too many such connections, a new one replaces the oldest,
+preferably of the same source. They cannot lock members out: a member authenticates in one round trip.
 """
 
 from __future__ import annotations
@@ -26,9 +26,9 @@ CONNECT_TIMEOUT = 3.0
 IDLE_TIMEOUT = 10.0
 
 Guest = Callable[[asyncio.StreamWriter, Callable[[], None]], Awaitable[None]]
-"""Serves a connection of another protocol. It calls the function when the other side has proven that it is a member."""
-PROOF_TIMEOUT = 5.0  # seconds until the first message that only a member can have sealed
-MAX_STRANGERS, MAX_OF_SOURCE = 128, 16  # connections without such a message, in all and from one address
+"""Serves a connection of another protocol. It calls the callback once the peer has authenticated as a member."""
+PROOF_TIMEOUT = 5.0  # seconds allowed for the first authenticated message
+MAX_STRANGERS, MAX_OF_SOURCE = 128, 16  # unauthenticated connections, in total and per address
 
 
 async def exchange(
@@ -40,7 +40,7 @@ async def exchange(
     on_reply: Callable[[bytes], bytes],
     timeout: float,
 ) -> None:
-    """Send a request, hand the answer to on_reply, send what that returns.
+    """Send a request, pass the reply to on_reply, and send its result.
 
     Raises OSError, EOFError, TimeoutError, Refused, Malformed.
     """
@@ -64,7 +64,7 @@ async def exchange(
 
 
 class StreamServer:
-    """Serves peers' exchanges. `serve` is given a message and returns the answer; `count` names what was refused."""
+    """Serves peers' exchanges. `serve` returns the reply to a message. `count` increments an error counter by name."""
 
     def __init__(
         self, label: bytes, ring: Keyring, serve: Callable[[bytes], bytes], count: Callable[[str], None]
@@ -75,10 +75,10 @@ class StreamServer:
         self._count = count
         self.guests: dict[bytes, Guest] = {}  # by the first HELLO_SIZE bytes
         self._open: set[asyncio.Task[None]] = set()
-        self._strangers: dict[asyncio.Task[None], str] = {}  # and where they come from, the oldest first
+        self._strangers: dict[asyncio.Task[None], str] = {}  # source address of each, oldest first
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """For asyncio.start_server."""
+        """Serve one connection. This is the callback for asyncio.start_server."""
         task = asyncio.current_task()
         assert task is not None
         source = str((writer.get_extra_info("peername") or ("",))[0])
@@ -104,7 +104,7 @@ class StreamServer:
         self._strangers.pop(task, None)
 
     def _make_room(self, source: str) -> None:
-        """End the oldest stranger's connection when there are too many."""
+        """Close the oldest unauthenticated connection if there are too many."""
         same = [task for task, other in self._strangers.items() if other == source]
         crowd = same if len(same) >= MAX_OF_SOURCE else list(self._strangers)
         if len(same) >= MAX_OF_SOURCE or len(crowd) >= MAX_STRANGERS:

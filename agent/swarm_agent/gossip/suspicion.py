@@ -1,7 +1,7 @@
-"""How long a suspect has to defend itself (Lifeguard §IV-B).
+"""The suspicion timeout: how long a suspect has to refute (Lifeguard §IV-B).
 
-The time starts at the maximum. Each *independent* accuser, whose own probe failed, shortens it logarithmically down to
-the minimum. So one sick accuser gives everybody a long time to contradict, and a real death gathers accusers quickly.
+The timeout starts at the maximum. Each *independent* accuser, whose own probe failed, shortens it logarithmically
+toward the minimum. So one faulty accuser leaves a long time to refute, while a real death is confirmed quickly.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def minimum(config: GossipConfig, members: int) -> float:
 
 
 def timeout(low: float, high: float, confirmations: int, wanted: int) -> float:
-    """`high` without confirmation, `low` with all that are wanted, or where too few members exist to confirm."""
+    """`high` with no confirmations. `low` with all wanted confirmations, or if too few members exist to confirm."""
     if wanted < 1:
         return low
     share = math.log(confirmations + 1) / math.log(wanted + 1)
@@ -30,7 +30,7 @@ LONGEST_ALLOWANCE = 20.0  # seconds; the leader gives up on a silent session bef
 
 
 def allowance(stall: float) -> float:
-    """Shortest suspicion, in seconds, of a member whose process stopped for up to `stall` seconds lately."""
+    """Minimum suspicion, in seconds, of a member whose process recently paused for up to `stall` seconds."""
     return min(LONGEST_ALLOWANCE, 1.5 * stall + 0.5) if stall else 0.0
 
 
@@ -51,7 +51,7 @@ class Suspicion:
         self.accusers = {self.accuser} if self.accuser else set()
 
     def confirm(self, accuser: str) -> bool:
-        """True when this accuser is new and counts."""
+        """Add an accuser. Return True if it is new and counts as a confirmation."""
         if not accuser or accuser in self.accusers or len(self.accusers) > self.wanted:
             return False
         self.accusers.add(accuser)
@@ -63,10 +63,10 @@ class Suspicion:
 
 
 class Awareness:
-    """How far this node trusts itself (Lifeguard §IV-A: local health multiplier). 0 is healthy.
+    """This node's health score (Lifeguard §IV-A: local health multiplier). 0 is healthy.
 
-    A node whose own packets go missing should blame itself before others. Each sign of own trouble raises the score,
-    each probe that went well lowers it. Own timers are stretched by score + 1.
+    A node that loses packets should suspect itself before its peers. Each sign of local trouble raises the score, and
+    each successful probe lowers it. The node's timers are stretched by score + 1.
     """
 
     def __init__(self, limit: int) -> None:

@@ -1,4 +1,4 @@
-"""Anti-entropy: two nodes tell each other in short what they know, then exchange exactly what one of them lacks.
+"""Anti-entropy: two nodes compare summaries of their state, then exchange exactly what each one lacks.
 
     A → B   Sync(all entries of A)
     B → A   facts and rows that A lacks; Want(entries in which A is ahead)
@@ -8,10 +8,10 @@ An entry is (member, incarnation, incarnation of its address, state, version of 
 kind of fact, a member before its rows. It runs over TCP:
 
 - on join,
-- when the digest in a peer's packets has differed from ours for a while in which we learnt nothing new,
+- when a peer's digest has differed from ours for a while, and ours has not changed in that time,
 - each sync_interval as a backstop.
 
-A death that is told here is hearsay and becomes a suspicion at most. So the two halves of a healed split find together.
+A death reported here is second-hand and causes a suspicion at most. This lets the sides of a healed partition merge.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class AntiEntropy:
         self.kernel.timers.after(config.sync_interval * (0.5 + self.kernel.rng.random() / 2), self._periodic)
 
     def note_digest(self, peer: Peer, digest: int) -> None:
-        """A packet of that live peer carried this digest."""
+        """Compare a live peer's digest with ours. Start an exchange if the difference persists."""
         kernel = self.kernel
         own = kernel.digest.value
         if digest == own:
@@ -55,7 +55,7 @@ class AntiEntropy:
             self.begin(peer.address, peer.id)
 
     def unknown(self, sender: str) -> None:
-        """The sender speaks of a member that we do not know."""
+        """Start an exchange with a sender that mentioned an unknown member."""
         peer = self.kernel.members.get_live(sender)
         if peer is not None and self._free():
             self.begin(peer.address, peer.id)
@@ -94,7 +94,7 @@ class AntiEntropy:
         return [*news, m.Want(wants + unknown, more)]
 
     def closing(self, want: m.Want) -> list[m.Message]:
-        """The last message of an exchange: what the other side wants."""
+        """The last message of an exchange: the facts and rows that the peer asked for."""
         asked = {entry.id: entry for entry in want.entries}
         news, _ = self._news(asked, [member for id in asked if (member := self.kernel.member(id)) is not None])
         return news
@@ -116,7 +116,7 @@ class AntiEntropy:
 
     @staticmethod
     def _ahead(theirs: m.SyncEntry | None, ours: m.SyncEntry) -> bool:
-        """Whether they know something of this member that we do not."""
+        """Whether the peer's entry for this member is newer than ours in any field."""
         if theirs is None:
             return False
         return (
@@ -126,9 +126,9 @@ class AntiEntropy:
         )
 
     def _news(self, theirs: dict[str, m.SyncEntry], members: Iterable[Peer]) -> tuple[list[m.Message], bool]:
-        """Facts, then rows, that a node with these entries lacks. True: rows were left out for size."""
+        """The facts and rows that a node with these entries lacks, and whether the size limit left rows out."""
         if (ours := theirs.get(self.kernel.me.id)) is not None:
-            self.rows.heard_of_ours(ours.epoch, ours.seq)  # they may have been told of rows in our name that never were
+            self.rows.heard_of_ours(ours.epoch, ours.seq)  # the peer may hold forged rows in our name
         facts: list[m.Message] = []
         rows: list[m.Message] = []
         left = self.kernel.config.sync_bytes

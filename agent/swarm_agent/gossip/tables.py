@@ -1,21 +1,21 @@
 """One owner's rows as a log of changes: written by the owner, replicated by everybody else.
 
-Each change has the next sequence number of its owner. A replica knows its `watermark`, up to which it misses nothing,
-and `ahead`, the later changes that came out of order. This makes three hard things simple:
+Each change gets its owner's next sequence number. A replica tracks its `watermark`, up to which it has every change,
+and `ahead`, the later changes that arrived out of order. This simplifies three things:
 
-- To *acknowledge* is to name the watermark.
-- To *repair* is to ask for what comes after the watermark.
-- *Withdrawn rows* stay gone without a tombstone: a late copy of an old change is below the watermark and ignored.
-  Tombstones only make repairs small and may be dropped at any time (`floor`; who is behind it gets a snapshot).
+- An *acknowledgement* names the watermark.
+- A *repair* requests the changes after the watermark.
+- *Withdrawn rows* need no tombstone: a late copy of an old change is below the watermark and is ignored. Tombstones
+  only keep repairs small and may be dropped at any time. A replica that is behind `floor` gets a snapshot.
 
-When a row changes twice in quick succession, the later change lists the earlier ones it `replaces`. Whoever has it
-misses none of them.
+When a row changes twice in quick succession, the later change lists the earlier ones that it `replaces`. A replica that
+receives it counts those as received too.
 
 Pitfalls:
 
-- A new process of the owner starts a new history with a higher `epoch`. Rows of the earlier one stay visible until the
-  owner says that it has published everything (`BASELINE`), so that a restart does not make endpoints blink. After a
-  while `drop_stale` ends that anyway.
+- A new process of the owner starts a new history with a higher `epoch`. The old rows stay visible until the owner has
+  published everything (`BASELINE`), so that endpoints do not disappear during a restart. After a grace period,
+  `drop_stale` removes them anyway.
 - A snapshot contains changes after its watermark too. Otherwise a row that just changed would vanish for a moment.
 """
 
@@ -29,7 +29,7 @@ from .types import Row, RowVersion
 
 Key = tuple[str, str]
 
-BASELINE: Key = ("", "")  # a marker in the log, no row: all that its owner has is published
+BASELINE: Key = ("", "")  # a marker in the log, not a row: the owner has published all its initial rows
 MAX_AHEAD = 8192
 
 
@@ -69,7 +69,7 @@ class RowLog:
 
     @property
     def newest(self) -> int:
-        """Sequence of the last change that we know of, here or not."""
+        """Sequence of the newest change known to exist, whether received or not."""
         return self.heard.sequence if self.behind else self.watermark
 
     def rows(self, table: str) -> Iterator[Row]:
@@ -79,7 +79,7 @@ class RowLog:
                 yield Row(self.owner, key, entry.value, RowVersion(entry.epoch, entry.sequence))
 
     def write(self, table: str, key: str, value: bytes | None) -> tuple[Record, int]:
-        """The next change, and the sequence of the change of this row it comes after (0: none)."""
+        """Write a change. Return its record and the sequence of the row's previous change (0 if none)."""
         old = self.entries.get((table, key))
         self.watermark += 1
         self.entries[table, key] = RowEntry(self.epoch, self.watermark, value)
@@ -87,14 +87,14 @@ class RowLog:
         return Record(self.owner, self.epoch, self.watermark, table, key, value), old.sequence if old else 0
 
     def restamp(self, epoch: int) -> None:
-        """Own history under a higher epoch: somebody remembers a process of ours that was, by its clock, later."""
+        """Move our history to a higher epoch, because a peer remembers a process of ours with a later timestamp."""
         self.epoch = epoch
         for entry in self.entries.values():
             entry.epoch = epoch
         self.heard = self.version
 
     def switch(self, epoch: int) -> bool:
-        """A new process of the owner. True when rows of the earlier one are now stale."""
+        """Switch to a new process of the owner. Return True if rows of the previous one are now stale."""
         if epoch <= self.epoch:
             return False
         self.epoch = epoch
@@ -105,7 +105,7 @@ class RowLog:
         return bool(self.entries)
 
     def doubt(self) -> None:
-        """The owner does not have the changes that somebody spoke of. Take all its rows anew; these stay until then."""
+        """Fetch all rows again, because the owner lacks changes that a peer reported. The current rows become stale."""
         for entry in self.entries.values():
             entry.epoch = min(entry.epoch, self.epoch - 1)
         self.watermark = self.floor = 0
@@ -113,7 +113,7 @@ class RowLog:
         self.heard = self.version
 
     def merge_record(self, record: Record) -> bool:
-        """Returns whether it was news. The caller has switched epochs before."""
+        """Merge a change and return whether it was new. The caller must switch epochs first."""
         if record.epoch != self.epoch:
             return False
         sequence = record.seq
@@ -129,7 +129,7 @@ class RowLog:
         return True
 
     def merge_delta(self, delta: Delta) -> bool:
-        """Returns whether it brought news. A delta that starts after the watermark still brings its rows."""
+        """Merge a delta and return whether anything was new. Its rows count even if it starts after the watermark."""
         if delta.epoch != self.epoch:
             return False
         news = False
@@ -154,7 +154,7 @@ class RowLog:
         return news or self.version != before
 
     def delta_since(self, epoch: int, have: int) -> Delta:
-        """What brings a replica at that version to ours."""
+        """The delta that brings a replica from that version to ours."""
         since = min(have, self.watermark) if epoch == self.epoch and have >= self.floor else 0
         rows = sorted(
             (
@@ -168,7 +168,7 @@ class RowLog:
         return Delta(self.owner, self.epoch, since, self.watermark, tuple(rows))
 
     def drop_stale(self) -> bool:
-        """Forget rows of earlier processes. Returns whether visible ones went."""
+        """Drop the rows of earlier processes. Return whether any of them was visible."""
         stale = [key for key, entry in self.entries.items() if entry.epoch < self.epoch]
         visible = any(self.entries[key].value is not None for key in stale)
         for key in stale:
@@ -195,7 +195,7 @@ class RowLog:
         return True
 
     def _advance(self, watermark: int) -> None:
-        """Move the watermark over what is there, and drop stale rows once the owner has published everything."""
+        """Advance the watermark over consecutive changes. Drop stale rows once it reaches the owner's baseline."""
         self.watermark = watermark
         while self.watermark + 1 in self.ahead:
             self.watermark += 1

@@ -1,9 +1,8 @@
 """Deadlines in *active time*: the clock stands still while this process is paused.
 
-A process that was stopped for a second (a starved host, a frozen VM, a blocked loop) wakes with every deadline in the
-past and the answers still in the socket. To fire the deadlines would accuse healthy peers. So they are relative to
-`offset`, the sum of pauses. A pause that is found on waking moves them all at once. The driver reads the socket dry
-before it calls tick.
+After a pause of a second (a starved host, a frozen VM, a blocked loop), every deadline has passed while the replies
+still wait in the socket. Firing those timers would accuse healthy peers. So deadlines are relative to `offset`, the sum
+of all pauses, and a newly detected pause postpones them all. The driver drains the socket before it calls tick.
 """
 
 from __future__ import annotations
@@ -13,12 +12,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-ROUNDING = 1e-6  # (at + offset) - offset need not be at
+ROUNDING = 1e-6  # tolerance for float error: (at + offset) - offset may differ from at
 
 
 @dataclass(slots=True, eq=False)
 class Timer:
-    """A scheduled call. cancel() is enough to forget it."""
+    """A scheduled call. cancel() needs no further cleanup."""
 
     at: float
     order: int
@@ -45,14 +44,14 @@ class Timers:
         self.now = now
 
     def wake(self, clock: float) -> float:
-        """Take the clock's time. Returns the seconds of a new pause, else 0."""
+        """Update `now` from the clock. Return the length of a newly detected pause in seconds, else 0."""
         pause = 0.0
         due = self._peek()
         if due is not None:
             late = clock - self.offset - due.at
             if late > self._stall:
-                # A moment more, as our peers may have been paused with us and answer only now; but not twice in a row,
-                # or a process that is always late would never do anything.
+                # Add a grace period: peers may have been paused with us and reply only now. Never add it twice in a
+                # row, or a process that is always late would never fire a timer.
                 self.offset += late + (0.0 if self._graced else self._stall)
                 self._graced = True
                 pause = late
@@ -69,7 +68,7 @@ class Timers:
         return timer
 
     def fire(self) -> None:
-        """Run what is due now, in order, and what these calls schedule for now."""
+        """Run the due timers in order, including those that they schedule for now."""
         while (timer := self._peek()) is not None and timer.at <= self.now + ROUNDING:
             heapq.heappop(self._heap)
             self._graced = False
@@ -79,7 +78,7 @@ class Timers:
                 call(*args)
 
     def next(self) -> float | None:
-        """The clock's time at which fire() has something to do."""
+        """The clock time at which the next timer is due."""
         timer = self._peek()
         return None if timer is None else timer.at + self.offset
 

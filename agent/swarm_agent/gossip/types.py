@@ -1,4 +1,4 @@
-"""What users of the gossip see (members, versions, rows), and what a core asks its driver to do (effects)."""
+"""The public types (members, versions, rows), and the effects that the core asks its driver to carry out."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ Address = tuple[str, int]
 
 
 class State(enum.IntEnum):
-    """A member as this node sees it. Only append: the numbers travel in anti-entropy entries."""
+    """A member's state as this node sees it. Only append: anti-entropy entries carry the numbers."""
 
     ALIVE = 0
-    SUSPECT = 1  # somebody's probe failed; it has until the suspicion's deadline to say otherwise
+    SUSPECT = 1  # a probe failed; the member can refute until the suspicion's deadline
     DEAD = 2
-    LEFT = 3  # said so itself
+    LEFT = 3  # the member announced that it leaves
 
     @property
     def live(self) -> bool:
@@ -24,7 +24,7 @@ class State(enum.IntEnum):
 
 
 class Member(msgspec.Struct, frozen=True):
-    """One host. `incarnation` is raised by the member itself only; `meta` is what it handed to its GossipNode."""
+    """One host. Only the member itself raises `incarnation`. `meta` is the value it passed to its GossipNode."""
 
     id: str
     host: str
@@ -35,7 +35,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class RowVersion(NamedTuple):
-    """Place of a change in its owner's history: the process (its first incarnation), then a count from 1."""
+    """A change's position in its owner's history: the process's first incarnation, then a sequence from 1."""
 
     incarnation: int
     sequence: int
@@ -64,7 +64,7 @@ class SendPacket(msgspec.Struct, frozen=True):
 
 
 class OpenExchange(msgspec.Struct, frozen=True):
-    """Open a TCP exchange: write `request`, give the answer to Core.stream_reply, write what that returns, close."""
+    """Open a TCP exchange: write `request`, pass the reply to GossipCore.stream_reply, write its result, close."""
 
     kind: StreamKind
     to: Address
@@ -80,15 +80,15 @@ class MemberChanged(msgspec.Struct, frozen=True):
 
 
 class RowsChanged(msgspec.Struct, frozen=True):
-    """Some visible row appeared, changed or went."""
+    """A visible row was added, changed or removed."""
 
 
 class AckChanged(msgspec.Struct, frozen=True):
-    """A member acknowledged more of our own rows, or one of those we waited for is no longer live."""
+    """A member acknowledged more of our rows, or the membership changed during a wait for acknowledgements."""
 
 
 class Notice(msgspec.Struct, frozen=True):
-    """Something that a person reading the log should see."""
+    """A warning for the log."""
 
     text: str
 
@@ -97,8 +97,8 @@ Effect = SendPacket | OpenExchange | MemberChanged | RowsChanged | AckChanged | 
 
 
 class GossipError(Exception):
-    """Base of what this package raises to its callers."""
+    """Base class of the errors that this package raises to its callers."""
 
 
 class RowTooLarge(GossipError):
-    """A row, or all own rows together, exceed what the tables carry."""
+    """A row, or the total of this node's rows, exceeds the size limit."""

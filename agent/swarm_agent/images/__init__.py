@@ -1,1 +1,1 @@
-"""Images that hosts give to each other, so that a cluster needs no registry. See docs/design/images.md."""
+"""Shares images between hosts, so that a cluster needs no registry. See docs/design/images.md."""

@@ -1,7 +1,7 @@
 """The archives of `docker save` and `docker load`.
 
-`unpack` reads the engine's archive of one image and keeps the layers as files. `pack` makes an archive that every
-engine loads. It may leave out layers that the engine has already.
+`unpack` reads the engine's archive of one image and keeps the layers as files. `pack` builds an archive that every
+engine can load. It may omit layers that the engine already has.
 """
 
 from __future__ import annotations
@@ -67,8 +67,8 @@ def _write(content: IO[bytes], folder: Path) -> Layer:
 
 
 def pack(contents: Contents, tag: str, wanted: Iterable[Layer]) -> Iterator[bytes | Layer]:
-    """An archive for `docker load` with the `wanted` layers, which gives the image this tag. A layer in it stands for
-    its bytes."""
+    """Yield the parts of a `docker load` archive that has the `wanted` layers and gives the image this tag. A `Layer`
+    is a placeholder for its bytes."""
     listing = {
         "Config": _blob(digest_of(contents.configuration)),
         "RepoTags": [tag],

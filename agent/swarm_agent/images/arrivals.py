@@ -1,7 +1,7 @@
-"""The images that this host got from other hosts. Those that no container has used for a while are removed.
+"""Tracks the images that this host got from other hosts, and removes those that stay unused for a while.
 
-Images that people built or pulled are not in this list, and an image leaves it when somebody gives it another name. So
-neither is ever removed. The list is a file in the state folder, because the engine cannot say where an image came from.
+Images that users built or pulled are not in this list, and an image leaves the list when a user gives it another tag.
+Such images are never removed. The list is a file in the state folder, because the engine records no image origin.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 class Arrival(msgspec.Struct):
-    """`tag`: what we named it. `reference`: what was asked for. `used`: seconds since the epoch."""
+    """A received image. `tag`: our tag. `reference`: as requested. `used`: last use, seconds since the epoch."""
 
     tag: str
     reference: str
@@ -29,7 +29,7 @@ class Arrival(msgspec.Struct):
 
 
 class Arrivals:
-    """Arrivals by the image's id in this engine."""
+    """The received images, by their id in this engine."""
 
     def __init__(self, path: Path, engine: EngineHttp) -> None:
         self._path = path

@@ -1,7 +1,7 @@
-"""The images that this host can give to others now: those of its engine, and those that it is getting.
+"""The images that this host can serve to others: those in its engine, and those that it is downloading.
 
-Layers are files in one folder for each image. They are removed some minutes after the last request for them. Used by
-threads.
+Each image has a folder of layer files, which is removed a few minutes after the last request. Several threads use the
+cache.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ TTL = 120.0
 """Seconds for which layers stay on the disk after their last use."""
 
 UPLOADS = 4
-"""Layers that this host sends at the same time. Others try another source, or again."""
+"""Maximum number of concurrent layer uploads. Further clients try another source or retry."""
 
 
 class CachedImage:
-    """An image, or the part of it that this host lacked, as files. `ready`: there are contents, or an `error`."""
+    """The layer files of an image, or only those that this host lacked. `ready`: `contents` or `error` is set."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(mode=0o700)
@@ -46,17 +46,17 @@ class CachedImage:
         self.ready = threading.Event()
 
     def fill(self, contents: Contents, files: Iterable[LayerFile | StoredLayer]) -> None:
-        """Its contents are known. The files may still be empty."""
+        """Set the contents and mark the entry as ready. The files may still be empty."""
         self.contents, self.files = contents, {file.layer.digest: file for file in files}
         self.ready.set()
 
     def arrived(self) -> None:
-        """The engine has loaded the image. The files stay only for other hosts."""
+        """Record that the engine has loaded the image. The files stay only for other hosts."""
         self.used = time.monotonic()
         self.arriving = False
 
     def close(self, error: str) -> None:
-        """Remove the files, and tell those who wait for them."""
+        """Remove the files and wake all waiting readers with an error."""
         self.error = self.error or error
         for file in self.files.values():
             file.fail()
@@ -77,13 +77,13 @@ class LayerCache:
         self._uploads = threading.BoundedSemaphore(UPLOADS)
 
     def open(self) -> None:
-        """Remove what an earlier process left. Raises OSError."""
+        """Create an empty cache folder, removing what an earlier process left. Raises OSError."""
         shutil.rmtree(self._folder, ignore_errors=True)
         self._folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._folder.mkdir(mode=0o700)
 
     def free(self) -> int:
-        """Bytes that the disk has left."""
+        """Free disk space in bytes."""
         return shutil.disk_usage(self._folder).free
 
     def _new(self, image: str) -> CachedImage:
@@ -91,7 +91,7 @@ class LayerCache:
         return entry
 
     def expect(self, image: str) -> CachedImage:
-        """The image is on its way. Those who ask for it wait until its entry is filled or dropped."""
+        """Add an entry for an incoming image. Requests for it wait until the entry is filled or dropped."""
         self.drop(image)
         entry = self._new(image)
         entry.arriving = True
@@ -104,14 +104,14 @@ class LayerCache:
             entry.close("it could not get the image itself")
 
     def tidy(self) -> None:
-        """Remove what nobody has asked for lately."""
+        """Remove the entries that have not been used for `TTL` seconds."""
         oldest = time.monotonic() - TTL
         for image, entry in list(self._entries.items()):
             if entry.ready.is_set() and not entry.arriving and entry.used < oldest:
                 self.drop(image)
 
     def prepare(self, image: str) -> Iterator[None]:
-        """Yields each second until the image can be given. Raises SourceError."""
+        """Yield once per second until the image is ready to serve. Raises SourceError."""
         with self._lock:
             entry = self._entries.get(image)
             if entry is None:
@@ -133,7 +133,7 @@ class LayerCache:
                 del self._entries[image]
 
     def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
-        """Send what is asked for: its size and its pieces. Call `prepare` first. Raises SourceError."""
+        """Call `send` with the size and the chunks of the requested data. Call `prepare` first. Raises SourceError."""
         entry = self._entries.get(request.ticket.image)
         if entry is None or not entry.ready.is_set():
             raise SourceError("it does not have the image any more")
@@ -158,7 +158,7 @@ class LayerCache:
 
 
 def _noted(entry: CachedImage, pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """The pieces; the entry stays in use as long as they are sent."""
+    """Yield the chunks and refresh the entry's time of last use with each one."""
     for piece in pieces:
         entry.used = time.monotonic()
         yield piece

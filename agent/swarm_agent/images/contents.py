@@ -1,4 +1,4 @@
-"""What an image consists of, with the proof that these are its parts. Pure.
+"""The parts of an image, and the proof that they belong to it. Pure.
 
 An image's id is the digest of its configuration, which lists the digests of its layers. In engines with the containerd
 image store, the id is the digest of a manifest, which names the configuration. So a chain of documents leads from the
@@ -24,7 +24,7 @@ class Layer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Contents(msgspec.Struct, frozen=True):
-    """`documents` lead from the one with the image's id to the configuration. `layers`: the lowest first."""
+    """An image's parts. `documents` is the chain from the image's id to its configuration. `layers`: lowest first."""
 
     documents: list[bytes]
     layers: list[Layer]
@@ -35,7 +35,7 @@ class Contents(msgspec.Struct, frozen=True):
 
     @property
     def diff_ids(self) -> list[str]:
-        """The digests of the unpacked layers. They tell which layers an engine has already."""
+        """The digests of the unpacked layers. They show which layers an engine already has."""
         return _diff_ids(msgspec.json.decode(self.configuration))
 
     @property
@@ -84,7 +84,7 @@ def proof(image: str, configuration: str, documents: Mapping[str, bytes]) -> lis
 
 
 def _names(document: Any) -> list[str]:
-    """The digests of the documents that a manifest, or an index of manifests, names."""
+    """The digests of the documents that a manifest or an index refers to."""
     if not isinstance(document, dict):
         return []
     found = [document.get("config"), *(document.get("manifests") or ())]

@@ -1,4 +1,4 @@
-"""`docker save` and `docker load` on this host's engine, and what layers it has. Blocking, for threads."""
+"""Runs `docker save` and `docker load` on this host's engine and finds its layers. Blocking: use a thread."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .engine_store import StoredLayer, find_layers
 from .layer_files import LayerFile
 
 TIMEOUT = 600.0
-"""Seconds for a step of the engine: it writes an image to its disk before it answers."""
+"""Seconds to wait for the engine, which writes a whole image to disk before it responds."""
 
 
 class EngineArchive:
@@ -29,8 +29,8 @@ class EngineArchive:
         self._socket = socket
 
     def layers(self, image: str, folder: Path) -> tuple[Contents, Sequence[LayerFile | StoredLayer]]:
-        """The image's contents and layers, from the engine's store if that has the classic form, else from files that
-        are written to `folder`."""
+        """The image's contents and layers. Reads a classic image store directly; otherwise saves the layers as files in
+        `folder`."""
         try:
             return find_layers(self.folder(), image)
         except (OSError, ValueError):
@@ -45,7 +45,7 @@ class EngineArchive:
                 raise EngineRefusal(502, f"cannot read the engine's archive of {image}: {error}") from error
 
     def load(self, archive: Sequence[bytes | LayerFile]) -> None:
-        """Load the archive that consists of these parts. Its layers may still arrive."""
+        """Load the archive that consists of these parts. Its layers may still be downloading."""
         with self._answer("POST", "/images/load?quiet=1", archive) as reply:
             for message in (msgspec.json.decode(line) for line in reply if line.strip()):
                 if problem := message.get("error"):
@@ -54,7 +54,7 @@ class EngineArchive:
                     raise EngineRefusal(500, text.strip())
 
     def present(self, diff_ids: Sequence[str]) -> int:
-        """How many of an image's layers, from the lowest on, the engine has in other images."""
+        """The number of an image's layers, counted from the lowest, that the engine already has in other images."""
         most = 0
         for image in self._json("/images/json"):
             with contextlib.suppress(EngineRefusal):  # it was removed meanwhile

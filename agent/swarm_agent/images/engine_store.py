@@ -1,7 +1,7 @@
 """Reads layers from this host's engine without `docker save`, which copies and hashes the whole image first.
 
-The classic image store (overlay2) keeps the files of a layer, and a record of the bytes between them. Together they are
-the layer's archive again, byte for byte. The engine reads them in the same way. Below its data folder:
+The classic image store (overlay2) keeps a layer's files and a record of the tar bytes between them. They reproduce
+the layer's archive byte for byte. The engine reads them in the same way. Below its data folder:
 
 image/overlay2/imagedb/content/sha256/ID      the image's configuration
 image/overlay2/layerdb/sha256/CHAIN/          tar-split.json.gz, the record; cache-id, the folder of the files
@@ -29,11 +29,11 @@ class _Entry(msgspec.Struct, frozen=True):
     name: str = ""
     name_raw: bytes = b""  # in place of a name that is not UTF-8
     size: int = 0
-    payload: bytes | None = None  # the bytes themselves; of a file, its checksum
+    payload: bytes | None = None  # the raw bytes; for a file, its checksum
 
 
 class StoredLayer:
-    """A layer in the engine's store, with the interface of LayerFile. All of it is there."""
+    """A layer in the engine's store, with the interface of LayerFile. It is always complete."""
 
     def __init__(self, record: Path, files: Path, digest: str) -> None:
         """Raises OSError and ValueError when the record cannot be read."""
@@ -46,7 +46,7 @@ class StoredLayer:
         self.layer = Layer(digest, self.received)
 
     def fail(self) -> None:
-        """Nothing: nobody waits for bytes."""
+        """Do nothing, because readers never wait for a stored layer."""
 
     def read(self, offset: int = 0) -> Iterator[bytes]:
         """The bytes from `offset` on. Raises OSError."""
@@ -67,7 +67,7 @@ class StoredLayer:
             yield b"".join(gathered)
 
     def _parts(self) -> Iterator[tuple[bytes | str, int]]:
-        """Bytes, or the path of a file, and their size."""
+        """Yield each part of the archive (raw bytes or a file path) with its size."""
         decode = msgspec.json.Decoder(_Entry).decode
         with gzip.open(self._record) as lines:
             for line in lines:
@@ -79,7 +79,7 @@ class StoredLayer:
                     yield os.path.join(self._files, name.lstrip("/")), entry.size
 
     def _content(self, path: str, offset: int, size: int) -> Iterator[bytes]:
-        found = os.open(path, os.O_PATH)  # does not open the file itself, which has an effect on some devices
+        found = os.open(path, os.O_PATH)  # does not open the file itself: opening a device can have side effects
         try:
             place = f"/proc/self/fd/{found}"
             if not os.readlink(place).startswith(f"{self._files}/"):
@@ -97,8 +97,8 @@ class StoredLayer:
 
 
 def find_layers(root: Path, image: str) -> tuple[Contents, list[StoredLayer]]:
-    """The image with this id. `root`: the engine's data folder. Raises OSError and ValueError when it is not there in
-    this form, as with other image stores."""
+    """Find the contents and layers of an image by id. `root` is the engine's data folder. Raises OSError or ValueError
+    if the image is not in a classic store."""
     store = root / "image" / "overlay2"
     configuration = (store / "imagedb" / "content" / "sha256" / file_name(image)).read_bytes()
     layers: list[StoredLayer] = []

@@ -1,13 +1,13 @@
-"""How a host gets the parts of an image from another one: requests and answers over TLS, used by threads.
+"""The protocol for transferring images between hosts: requests and responses over TLS. Blocking: use threads.
 
-Hosts meet at the port of gossip, which is open between all of them. The client's first bytes (`GREETING`) tell the two
-apart. Each side shows its node certificate, and the client a ticket that the leader signed for it. So only members get
-images, and only those that the leader lets them have.
+It shares the gossip port, which is open between all hosts. The client's first bytes (`GREETING`) distinguish it from
+gossip. Each side presents its node certificate, and the client also presents a ticket that the leader signed for it. So
+only members get images, and only the images that the leader allows.
 
     client → server   GREETING, then TLS: LayerRequest as one line of JSON, any number of times
     server → client   one byte, then TLS: LayerAnswer as one line of JSON, then the bytes
 
-The server may send empty lines before an answer. They say that it is still preparing the image.
+The server may send empty lines before a response to signal that it is still preparing the image.
 """
 
 from __future__ import annotations
@@ -35,21 +35,21 @@ ANSWER_TIMEOUT = 300.0
 """Seconds that a source may prepare an image before another one is tried."""
 
 SLOW_SECONDS, SLOW_BYTES = 10.0, 10 * 1024 * 1024
-"""A source that gives fewer bytes in this time is slow, and another one is tried if there is any."""
+"""A source that sends fewer bytes in this time is slow. The client then tries another source, if there is one."""
 
 STEP = 1.0
-"""Seconds after which the bytes that came are used, also when they are few."""
+"""Seconds after which a partly filled buffer is passed on."""
 
 PIECE = 1024 * 1024
 MAX_LINE = 16 * 1024 * 1024  # bytes; the contents of an image are sent as one answer
 
 
 class SourceError(Exception):
-    """The other host does not give this. The text says why."""
+    """The source host cannot or will not send the data. The message says why."""
 
 
 class SlowSource(SourceError):
-    """The other host gives it, but slowly."""
+    """The source host sends too slowly."""
 
 
 class LayerClient:
@@ -115,7 +115,7 @@ class LayerClient:
 
     def _receive(self, buffer: memoryview) -> int:
         """Fill the buffer, or a part of it if that takes longer than `STEP`. One read gives at most 16 KiB (a TLS
-        record), and what callers do with each piece costs more than that."""
+        record), and chunks that small are too costly for callers to process."""
         count, end = 0, time.monotonic() + STEP
         while count < len(buffer) and (not count or time.monotonic() < end):
             got = self._socket.recv_into(buffer[count:])
@@ -126,20 +126,20 @@ class LayerClient:
 
 
 class LayerProvider(Protocol):
-    """What a server gives. Both methods raise SourceError."""
+    """The source of the data that a server sends. Both methods raise SourceError."""
 
     def prepare(self, image: str) -> Iterator[None]:
-        """Yields from time to time until the image can be given."""
+        """Yield periodically until the image is ready to serve."""
 
     def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
-        """Send what is asked for: its size and its pieces."""
+        """Call `send` with the size and the chunks of the requested data."""
 
 
 def serve(
     plain: socket.socket, context: ssl.SSLContext, key: str, provider: LayerProvider, proven: Callable[[], None]
 ) -> None:
     """Answer the requests on a connection whose greeting was read. `key`: public key of the leader's signatures.
-    `proven()` is called when the other side has shown a valid ticket."""
+    `proven()` is called when the client has presented a valid ticket."""
     plain.settimeout(READ_TIMEOUT)
     plain.sendall(WELCOME)
     with context.wrap_socket(plain, server_side=True) as secure, secure.makefile("rb") as requests:
@@ -165,7 +165,7 @@ def serve(
 
 
 def check_ticket(ticket: ImageTicket, node_id: str, key: str, now: float) -> None:
-    """Raise SourceError unless the leader lets this node have the image now."""
+    """Raise SourceError unless the ticket is signed by the leader, belongs to this node and has not expired."""
     if not key or ticket.node_id != node_id or not is_ticket(key, ticket):
         raise SourceError(f"the leader did not let node {node_id} have this image")
     if ticket.expires < now:

@@ -1,4 +1,4 @@
-"""Layers on this host's disk for a short time. Threads can read a layer while another one still writes it."""
+"""Temporary layer files on this host's disk. Threads can read a layer while another thread still writes it."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from .archive import PIECE, file_name
 from .contents import Layer
 
 READ_TIMEOUT = 60.0
-"""Seconds that a reader waits for the next bytes of a layer that arrives."""
+"""Seconds that a reader waits for the next bytes of an incoming layer."""
 
 
 class LayerFile:
-    """The bytes of one layer. `received`: how many are there."""
+    """The file of one layer. `received` is the number of bytes written so far."""
 
     def __init__(self, folder: Path, layer: Layer, received: int = 0) -> None:
         self.layer = layer
@@ -52,7 +52,7 @@ class LayerFile:
             connection.sendfile(file, start, count)
 
     def _arriving(self, offset: int) -> Iterator[tuple[IO[bytes], int, int]]:
-        """The file, and where in it the next bytes are."""
+        """Yield (file, offset, count) for each chunk as it becomes available."""
         if offset == self.layer.size:
             return
         self._wait_beyond(offset)

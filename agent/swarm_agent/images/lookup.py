@@ -1,4 +1,4 @@
-"""Which image of an engine a reference means.
+"""Resolves an image reference to an image of the engine.
 
 A service's image is pinned when it is declared: "app:1@sha256:…". The digest is that of a registry, or the id of an
 image that was built on the cluster. Engines find the first by the whole reference, and the second by the digest alone.
@@ -27,14 +27,14 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     repo_tags: list[str] | None = None
     repo_digests: list[str] | None = None
     size: int = 0
-    created: str | int = ""  # a time, and in lists the seconds
+    created: str | int = ""  # a timestamp; in image lists, seconds since the epoch
     architecture: str = ""
     os: str = ""
     root_fs: RootFs = msgspec.field(default=RootFs(), name="RootFS")
 
 
 async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:
-    """The image that the reference means. Raises EngineError."""
+    """The image that the reference resolves to, or None. Raises EngineError."""
     for name in filter(None, (digest_in(reference), reference)):
         try:
             return await engine.get(ImageInfo, f"/images/{name}/json")
@@ -45,7 +45,7 @@ async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:
 
 
 def name_for(info: ImageInfo, reference: str) -> str:
-    """How to name the image so that `docker ps` shows what was declared, and no other image is meant."""
+    """A name that identifies exactly this image and, if possible, makes `docker ps` show the declared name."""
     name, _, digest = reference.partition("@")
     of_registry = digest != info.id and any(one.endswith(digest) for one in info.repo_digests or ())
     if not digest or of_registry:
@@ -68,10 +68,10 @@ class OwnImages:
         return name_for(info, reference) if info is not None else ""
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
-        """Where the cluster has the image. `everywhere`: ask all hosts, not only managers."""
+        """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
         return ImageOffer()
 
     async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
-        """Get an image that is on offer from other hosts. Returns its name on this host. `report` is told the progress.
-        Raises EngineError, also when no host can give it."""
+        """Download an offered image from other hosts and return its local name. `report` receives progress texts.
+        Raises EngineError, also if no host can provide the image."""
         raise EngineRefusal(404, offer.reason)

@@ -1,4 +1,4 @@
-"""Gets one image from other hosts into this host's engine. Runs in threads.
+"""Downloads one image from other hosts into this host's engine. Runs in threads.
 
 The engine loads the layers while they arrive. When a source fails or is slow, the transfer continues at the same byte
 with another source.
@@ -25,18 +25,18 @@ from .exchange import LayerClient, SourceError
 from .layer_files import LayerFile
 
 DISK_FACTOR = 3
-"""Times an image's size that its host needs on the disk: the transfer, the engine's own copy of it, the layers."""
+"""Disk space needed, as a multiple of the image's size: the download, the engine's copy, and the unpacked layers."""
 
 
 class ImageUnavailable(EngineRefusal):
-    """The image cannot come to this host; the text says why."""
+    """This host cannot get the image. The message says why."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(404, reason)
 
 
 class Receiver:
-    """One image on its way. `tag`: its name in the engine."""
+    """The download of one image. `tag` is the image's name in the engine."""
 
     def __init__(self, image: str, tag: str, engine: EngineArchive, cache: LayerCache) -> None:
         self._image = image
@@ -55,7 +55,7 @@ class Receiver:
 
     @property
     def size(self) -> int:
-        """Bytes to get; 0 as long as that is not known."""
+        """Total bytes to download; 0 until that is known."""
         return sum(file.layer.size for file in self._files or ())
 
     @property
@@ -63,7 +63,7 @@ class Receiver:
         return sum(file.received for file in self._files or ())
 
     def take(self, client: LayerClient, progress: Callable[[], None]) -> None:
-        """Get all that is missing from this source. Raises OSError, SourceError, ImageUnavailable, EngineError."""
+        """Download all missing data from this source. Raises OSError, SourceError, ImageUnavailable, EngineError."""
         with closing(client):
             if self._files is None:
                 self._files = self._begin(client.contents())
@@ -71,8 +71,8 @@ class Receiver:
                 self._fill(file, client, progress)
 
     def load(self) -> None:
-        """Wait until the engine has loaded the image. Raises EngineError, OSError, and SourceError when it must come
-        again with all its layers."""
+        """Wait until the engine has loaded the image. Raises EngineError, OSError, and SourceError if it must be
+        downloaded again with all its layers."""
         try:
             self._loaded.result()
         except EngineRefusal as error:
@@ -84,7 +84,7 @@ class Receiver:
         self._entry.arrived()
 
     def give_up(self) -> None:
-        """End the load, and forget what arrived."""
+        """Abort the load and discard the downloaded data."""
         self._cache.drop(self._image)
 
     def _begin(self, data: bytes) -> list[LayerFile]:
@@ -123,12 +123,12 @@ class Receiver:
                 self.load()  # the engine refused the archive: no need to get the rest
             digest.update(piece)
             if file.received + len(piece) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
-                self._restart()  # an earlier source may be to blame, so nothing of it is used
+                self._restart()  # an earlier source may have sent the bad bytes, so discard everything
                 raise SourceError(f"layer {layer.digest} does not match its digest")
             file.append(piece)
             progress()
 
 
 def show(size: int) -> str:
-    """Bytes as people write them: 340 MB, 1.1 GB."""
+    """Format a byte count for display: 340 MB, 1.1 GB."""
     return f"{size / 1e9:.1f} GB" if size >= 1e9 else f"{size / 1e6:.0f} MB"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 def image_reference(image: str) -> str:
-    """The image as Swarm asks the engine for it: short, and with the tag "latest" when there is no tag or digest."""
+    """Normalize a reference as Swarm does: strip the Docker Hub prefix, and add ":latest" without a tag or digest."""
     name = image
     for prefix in ("docker.io/library/", "index.docker.io/library/", "docker.io/", "index.docker.io/"):
         if name.startswith(prefix):
@@ -22,7 +22,7 @@ def registry_host(reference: str) -> str:
 
 
 def is_digest(reference: str) -> bool:
-    """True when the reference names one content for ever, so that a present image needs no pull."""
+    """True if the reference is pinned to a digest. Its content never changes, so a local copy needs no pull."""
     return "@sha256:" in reference
 
 

@@ -1,6 +1,6 @@
-"""Image sharing on one host: gets images that its tasks need from other hosts, and gives them to others.
+"""Image sharing on one host: downloads the images that its tasks need from other hosts, and serves its own.
 
-The leader says who has an image (manager/image_sources.py) and signs a ticket for it.
+The leader names the hosts that have an image (manager/image_sources.py) and signs a ticket for it.
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ log = logging.getLogger(__name__)
 
 ROUTE = "/v1/image"
 AT_ONCE = 4
-"""Images that this host gets at the same time."""
+"""Maximum number of concurrent image downloads."""
 
 MAX_STALLED_ROUNDS = 3
-"""Rounds over all sources without a new byte after which a transfer fails."""
+"""A transfer fails after this many rounds over all sources without progress."""
 
 PAUSE = 1.0  # seconds between rounds
-CLEANUP_INTERVAL = 60.0  # seconds between looks for layers that nobody asks for any more
-CLEANUPS_PER_PRUNE = 60  # of these between looks for images that no container uses
+CLEANUP_INTERVAL = 60.0  # seconds between cleanups of unused cached layers
+CLEANUPS_PER_PRUNE = 60  # cleanups between two prunes of unused images
 REPORT = 2.0  # seconds between reports of progress
-LEADER_TIMEOUT = 2.5  # seconds to look for a leader before the registry is asked
+LEADER_TIMEOUT = 2.5  # seconds to wait for a leader before falling back to the registry
 SHORT_ID = 12
 
 
@@ -62,8 +62,8 @@ class Post(Protocol):
 class ImageSharing(OwnImages):
     """Downloads images from other hosts and serves them.
 
-    `key()`: the public key of the leader's signatures. `port`: where hosts meet. `keep`: seconds
-    after which unused images from other hosts are removed."""
+    `key()`: the public key of the leader's signatures. `port`: the gossip port, which transfers also use. `keep`:
+    seconds after which unused images from other hosts are removed."""
 
     def __init__(
         self,
@@ -88,12 +88,12 @@ class ImageSharing(OwnImages):
         self._work: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
-        """Remove what an earlier process left, and go on removing what is unused. Raises OSError."""
+        """Remove files that an earlier process left, and start the periodic cleanup. Raises OSError."""
         await asyncio.to_thread(self._cache.open)
         self._work.add(asyncio.create_task(self._tidy(), name="image-tidying"))
 
     async def stop(self, *, leave: bool = False) -> None:
-        """Stop removing, and getting what was ordered. With `leave`, remove what came from other hosts now."""
+        """Stop the cleanup and ordered downloads. With `leave`, also remove unused images from other hosts."""
         await end(*self._work)
         if leave:
             await self._remove_unused(0)
@@ -178,7 +178,7 @@ class ImageSharing(OwnImages):
     def _take(
         self, receiver: Receiver, source: ImageSource, ticket: ImageTicket, report: Callable[[str], None]
     ) -> None:
-        """Get what is missing from one source, and wait until the engine has loaded it. In a thread."""
+        """Download the missing layers from one source and wait until the engine has loaded them. Runs in a thread."""
         last = 0.0
 
         def progress() -> None:
@@ -200,7 +200,7 @@ class ImageSharing(OwnImages):
         return tag
 
     async def _tag(self, image: str, reference: str) -> str:
-        """A tag for an image that comes: the declared one, or a longer one when a user has an image of that name."""
+        """The tag for an incoming image: the declared one, or a longer one if a user's image has that name."""
         name = reference.partition("@")[0]
         if ":" not in name.rpartition("/")[2]:
             return f"{name}:{image.removeprefix('sha256:')[:SHORT_ID]}"
@@ -210,7 +210,7 @@ class ImageSharing(OwnImages):
         return f"{name}-{image.removeprefix('sha256:')[:SHORT_ID]}"
 
     def order(self, reference: str) -> None:
-        """Get an image that a manager has ordered for this host."""
+        """Start downloading an image that a manager ordered for this host."""
         spawn(self._work, self._order(reference), f"get {reference}")
 
     async def _order(self, reference: str) -> None:
@@ -225,10 +225,10 @@ class ImageSharing(OwnImages):
     # --- for other hosts ---------------------------------------------------------------------------------------------
 
     async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], None]) -> None:
-        """Give images on a connection that began with the greeting."""
+        """Serve images on a connection whose greeting has been read."""
         loop = asyncio.get_running_loop()
         connection = socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno()))
-        writer.transport.abort()  # this closes the loop's handle; the connection goes on
+        writer.transport.abort()  # closes only the event loop's descriptor; the duplicate stays open
         context = tls.server_context(self._certificate())
 
         def tell() -> None:
@@ -244,7 +244,7 @@ class ImageSharing(OwnImages):
             await _in_thread(work)
         except asyncio.CancelledError:
             with contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)  # which ends the thread
+                connection.shutdown(socket.SHUT_RDWR)  # this ends the thread
             raise
 
 

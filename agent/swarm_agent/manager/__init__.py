@@ -1,1 +1,1 @@
-"""What managers run: control (what users may change) and, on the leader, the loops that make it so."""
+"""Manager code: validation of user requests (`control`) and the control loops that run on the leader."""

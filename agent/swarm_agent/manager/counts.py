@@ -1,4 +1,4 @@
-"""Numbers of nodes and tasks for Prometheus, kept up with the store's changes: a scrape need not look at all tasks."""
+"""Node and task counts for Prometheus. Store changes update them, so a scrape does not scan all tasks."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ _EVENTS = frozenset((TaskState.RUNNING, TaskState.FAILED, TaskState.REJECTED))
 
 
 class Counts:
-    """Nodes and tasks by observed state. While `leads()`, also how long tasks took to run, and how many failed: each
-    event has to count on one manager only."""
+    """Counts nodes and tasks by observed state. While `leads()` is true, it also records task start times and failures,
+    so that only one manager counts each event."""
 
     def __init__(self, store: Store, leads: Callable[[], bool]) -> None:
         self.nodes: Counter[str] = Counter()
-        self.tasks: dict[str, int] = dict.fromkeys(TaskState, 0)  # half the time of a Counter
+        self.tasks: dict[str, int] = dict.fromkeys(TaskState, 0)  # twice as fast as a Counter
         self.start_times = Histogram()
         self.failures = 0
         self._leads = leads

@@ -1,6 +1,6 @@
-"""The cluster's events: what a change of the store is to people, and the last ones, for those who ask later.
+"""Converts store changes to cluster events, and keeps the recent events for later queries.
 
-As in Swarm, every manager makes them from its own copy of the store, and remembers 256.
+As in Swarm, every manager derives events from its own copy of the store and keeps the last 256.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ KINDS: dict[type[Any], str] = {
     Secret: "secret",
     Config: "config",
 }
-CATCH_UP = 30 * times.SECOND  # by then a manager that starts has read its log
-MAX_AGE = 10 * times.SECOND  # a change of this age was not read from an old log
+CATCH_UP = 30 * times.SECOND  # a starting manager has replayed its log by then
+MAX_AGE = 10 * times.SECOND  # a younger change is live, not replayed from the log
 
 Event = dict[str, Any]
-"""As GET /events shows it."""
+"""An event in the format of GET /events."""
 
 
 def event_of(change: Change, now_ns: int) -> Event | None:
-    """The event that tells of a change of the store; None for kinds that make none (tasks, the cluster itself). It has
-    the time of the object's change, and of a removal the present."""
+    """The event for a store change; None for kinds without events (tasks, the cluster itself). The event's time is the
+    object's timestamp, or `now_ns` for a removal."""
     kind = KINDS.get(change.kind)
     if kind is None:
         return None
@@ -59,8 +59,8 @@ def _name(obj: Any) -> str:
 
 
 def _compared(old: Any, new: Any) -> Iterator[tuple[str, str, str]]:
-    """What Swarm tells about an update, before and after; of what there was not before, only what there is now, and
-    nothing of what there is no more."""
+    """Yield (attribute, old, new) for the attributes that Swarm reports in an update event. The caller omits an empty
+    old value, and skips the attribute if the new value is empty."""
     if isinstance(old, Service):
         yield "replicas", _replicas(old), _replicas(new)
         yield "image", _image(old), _image(new)
@@ -70,7 +70,7 @@ def _compared(old: Any, new: Any) -> Iterator[tuple[str, str, str]]:
         yield "role", old.spec.role, new.spec.role
         yield "state", old.status.state, new.status.state
         before, after = old.manager_status, new.manager_status
-        if before is not None and after is not None:  # else its role tells enough
+        if before is not None and after is not None:  # otherwise the role attribute covers the change
             yield "leader", str(before.leader).lower(), str(after.leader).lower()
             yield "reachability", before.reachability, after.reachability
 
@@ -90,7 +90,7 @@ def _update_state(service: Service) -> str:
 
 
 class History:
-    """The last events, from the moment on that this manager has a store."""
+    """The most recent events since this manager opened its store."""
 
     LIMIT = 256
 
@@ -101,8 +101,8 @@ class History:
         store.subscribe(self._changed)
 
     def between(self, since: int, until: int) -> list[Event]:
-        """Those between two moments (nanoseconds since the epoch; `until` 0: up to now), oldest first."""
-        known = sorted(self._events, key=lambda event: event["timeNano"])  # a snapshot brings them by kinds
+        """The events in a time range, oldest first. Times are ns since the epoch; `until` 0 means now."""
+        known = sorted(self._events, key=lambda event: event["timeNano"])  # a snapshot orders them by kind
         return [event for event in known if since <= event["timeNano"] and (not until or event["timeNano"] <= until)]
 
     def _changed(self, changes: list[Change]) -> None:
@@ -112,6 +112,6 @@ class History:
                 age = now - times.parse_rfc3339(change.new.updated_at)
                 self._caught_up_by = now if age < MAX_AGE else self._caught_up_by
             event = event_of(change, now)
-            # While a log is read that was written long ago, there is no telling when something was removed.
+            # Skip removals while replaying an old log, because their time is unknown.
             if event is not None and (change.new is not None or now >= self._caught_up_by):
                 self._events.append(event)

@@ -1,6 +1,6 @@
-"""Why things are as they are: why a task waits, why it was replaced or moved, why a node is empty.
+"""Explains the cluster's state: why a task waits, why it was replaced or moved, why a node is empty.
 
-The reasons are kept in the store where they arise (`Task.cause`, the observed error, the update's message), so any
+The control loops record their reasons in the store (`Task.cause`, the observed error, the update's message), so any
 manager can answer.
 """
 
@@ -34,14 +34,14 @@ from .scheduler.core import SchedulerCore
 from .scheduler.objections import objections
 
 MAX_HISTORY = 20
-"""Tasks in a story at most."""
+"""Maximum number of tasks in an explanation's history."""
 
 WAITING_SHOWN = 3
-"""Waiting tasks of a service that are explained one by one."""
+"""Maximum number of distinct reasons shown for a service's waiting tasks."""
 
 
 class ClusterFacts:
-    """What explanations are made from, read from one view, so that the rest may be done in a thread."""
+    """The input for explanations, copied from one view so that the rest can run in a thread."""
 
     def __init__(self, reader: Reader) -> None:
         self.nodes: dict[str, Node] = {node.id: node for node in reader.all(Node)}
@@ -69,7 +69,7 @@ class ClusterFacts:
 
 
 def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
-    """Why the task is where and what it is, and the story of its slot."""
+    """Explain the task's state and placement, with the history of its slot."""
     service = facts.services.get(task.service_id)
     history = next((tasks for tasks in facts.of_service(task.service_id).values() if task in tasks), [task])
     sentences = [state_of(facts, task, now)]
@@ -94,7 +94,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
 
 
 def _is_given_up(service: Service | None, task: Task, history: Sequence[Task]) -> bool:
-    """The slot's last task ended, and nothing will come in its place."""
+    """Whether the slot has no live task and the restart policy allows no replacement."""
     return service is not None and not any(is_live(one) for one in history) and not should_restart(task, history)
 
 
@@ -114,7 +114,7 @@ def _waits_for_node(task: Task) -> bool:
 
 
 def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
-    """What the task does, or waits for."""
+    """Describe what the task is doing or waiting for."""
     state, where = task.status.state, f" on node {facts.host(task.node_id)}" if task.node_id else ""
     error = f": {task.status.err}" if task.status.err else ""
     if has_ended(task):
@@ -138,7 +138,7 @@ def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
 
 
 def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
-    """Why a task was made, with what befell the task before it."""
+    """Describe why a task was created, including what happened to its predecessor."""
     index = next((number for number, one in enumerate(history) if one.id == task.id), 0)
     before = history[index - 1] if index else None
     node = facts.host(before.node_id) if before is not None and before.node_id else ""
@@ -185,7 +185,7 @@ def _step(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> HistorySt
 
 
 def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explanation:
-    """Whether the service is as declared, what its update and its schedule say, and why tasks wait or were replaced."""
+    """Explain the service's task counts, update and schedule, and why its tasks wait or were replaced."""
     slots = facts.of_service(service.id)
     tasks = [task for history in slots.values() for task in history]
     live = [task for task in tasks if is_live(task)]
@@ -245,7 +245,7 @@ def _schedule_facts(service: Service, now: int) -> list[str]:
 
 
 def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
-    """Whether the node takes tasks, what it has, and what came or went."""
+    """Explain whether the node accepts tasks, its load, and which tasks moved to or from it."""
     here = [task for task in facts.tasks if task.node_id == node.id]
     leaving = sum(not is_live(task) and not has_ended(task) for task in here)
     sentences = []

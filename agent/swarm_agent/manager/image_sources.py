@@ -1,7 +1,7 @@
-"""From which host another one gets an image. Pure; the leader keeps it in memory.
+"""Chooses the host from which another host copies an image. Pure; the leader keeps the state in memory.
 
-Hosts that need the same image form a line. Each gets it from one before it, which may still be getting it. So ten hosts
-take hardly longer than one, and each host sends the image about once. A new leader begins with empty lines.
+Hosts that need the same image form a line. Each copies from an earlier host, which may itself still be receiving. So
+ten hosts take barely longer than one, and each sends the image about once. A new leader starts with empty lines.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 from swarm_agent.images.lookup import ImageInfo
 
 OFFERED = 5
-"""Sources that a host is told at once."""
+"""Maximum number of sources in one answer."""
 
 
 @dataclass(slots=True)
 class Line:
-    """The hosts that have one image or get it, by node id, in the order in which they came. The value: whom it gets the
-    image from, "" when it has it."""
+    """The hosts that have or are receiving one image, in arrival order. `sources` maps a node id to the node that it
+    copies from, or to "" if it has the image."""
 
     sources: dict[str, str] = field(default_factory=dict)
 
@@ -30,7 +30,7 @@ class ImageSources:
         self._lines: dict[str, Line] = {}
 
     def has(self, image: str, node_id: str) -> None:
-        """This node has the image."""
+        """Record that the node has the image."""
         self._lines.setdefault(image, Line()).sources[node_id] = ""
 
     def known(self, image: str, alive: Collection[str]) -> bool:
@@ -39,12 +39,12 @@ class ImageSources:
         return line is not None and any(not source for node_id, source in line.sources.items() if node_id in alive)
 
     def lacks(self, image: str, node_id: str) -> None:
-        """This node has given up."""
+        """Remove a node that has given up on getting the image."""
         if image in self._lines:
             self._lines[image].sources.pop(node_id, None)
 
     def lost(self, image: str, node_id: str) -> None:
-        """This node's engine does not have the image. It may be getting it."""
+        """Record that the node's engine does not have the image. A transfer in progress stays listed."""
         if image in self._lines and self._lines[image].sources.get(node_id) == "":
             del self._lines[image].sources[node_id]
 
@@ -73,10 +73,10 @@ class ImageSources:
 
 
 def agreed(digest: str, found: Mapping[str, ImageInfo], managers: Collection[str]) -> str:
-    """The id of the image that all may use, out of what nodes have for one reference; "" when it is not certain.
+    """Choose the image id for a reference from the images that nodes have for it. Returns "" if uncertain.
 
-    `digest`: the one in the reference. An image with that id proves itself. Otherwise a manager decides, or two nodes
-    that agree. For a tag, a manager's newest image counts.
+    `digest` is the reference's digest; an image with that id needs no confirmation. Otherwise a manager's image wins,
+    then an image that two nodes agree on. For a tag, the managers' newest image wins.
     """
     ids = [info.id for info in found.values()]
     if digest in ids:

@@ -1,7 +1,7 @@
 """`Leader`: everything that runs only on the manager that leads.
 
-Made and started when this manager becomes the leader, stopped and thrown away when it ceases to be. Nothing is handed
-over: all loops read what they need from the store, so a new leader takes up the work wherever the old one left it.
+A manager creates and starts it on becoming the leader, and stops and discards it on losing leadership. There is no
+handover: all loops read their state from the store, so a new leader continues where the old one stopped.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ log = logging.getLogger(__name__)
 class Leader:
     """The leader's loops.
 
-    `rng`: where ids come from, `random.SystemRandom()`; `clock`: wall clock in ns since the epoch; `liveness(node_id)`:
-    gossip's verdict, True alive, False dead, None unknown; `more`: further loops. Sessions of nodes go to `dispatcher`.
+    `rng`: id source (`random.SystemRandom()`). `clock`: wall clock in ns since the epoch. `liveness(node_id)`: gossip's
+    verdict (True alive, False dead, None unknown). `more`: extra loops. `dispatcher` serves node sessions.
     """
 
     def __init__(
@@ -45,8 +45,7 @@ class Leader:
         more: Iterable[BackgroundLoop] = (),
     ) -> None:
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
-        # Tasks flow through them in this order; each only waits for the store, so the order of starting does not
-        # matter.
+        # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
         self._loops: list[BackgroundLoop | Orchestrator | Dispatcher] = [
             Orchestrator(store, clock=clock, rng=rng),
             Allocator(store, clock=clock),
@@ -59,12 +58,12 @@ class Leader:
         ]
 
     async def start(self) -> None:
-        """Begin to lead. Returns when all loops run."""
+        """Start all loops. Returns when they are running."""
         for loop in self._loops:
             await loop.start()
         log.info("started %d control loops", len(self._loops))
 
     async def stop(self) -> None:
-        """Cease to lead. A write under way may still take effect. Stopping twice is harmless."""
+        """Stop all loops. A write in progress may still take effect. Stopping twice is harmless."""
         for loop in reversed(self._loops):
             await loop.stop()

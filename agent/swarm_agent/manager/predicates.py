@@ -1,7 +1,7 @@
-"""What services, tasks and nodes are, in the terms in which control loops and API decide.
+"""Predicates on services, tasks and nodes, shared by the control loops and the API.
 
-A task is *live* as long as somebody wants it to run, or (jobs) to have run. It *occupies* its node from its assignment
-until it is seen to have ended, also while it is being stopped.
+A task is *live* while its desired state is READY, RUNNING or (for jobs) COMPLETE. It *occupies* its node from its
+assignment until it is observed to have ended, including while it is being stopped.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 
-# Tuples with the most frequent state first: the scheduler asks for each task, and hashing an enum takes longer.
+# Tuples, most frequent state first: the scheduler checks every task, and hashing an enum is slower.
 _LIVE = (TaskState.RUNNING, *(state for state in TaskState if state.rank <= TaskState.COMPLETE.rank))
 _ON_NODE = (
     TaskState.RUNNING,
@@ -63,12 +63,12 @@ def is_running(task: Task) -> bool:
 
 
 def has_ended(task: Task) -> bool:
-    """It was observed to run no more, or to never have run."""
+    """The task's observed state is terminal."""
     return task.status.state in _ENDED
 
 
 def was_assigned(task: Task) -> bool:
-    """A node may have something of it."""
+    """The task reached ASSIGNED or a later state, so a node may have a container for it."""
     return task.status.state.rank >= TaskState.ASSIGNED.rank
 
 

@@ -1,7 +1,7 @@
-"""Ends a change of the root certificate when every node has a certificate by the next root. Runs on the leader.
+"""Completes a root certificate rotation when every node has a certificate from the next root. Runs on the leader.
 
-Nodes that are down are waited for: they could not come back otherwise. Who has lost a node for good removes it, which
-lets the rotation end.
+The rotation also waits for nodes that are down, because they could not reconnect otherwise. Remove a permanently lost
+node to let the rotation complete.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 
 
 class RootRotation(SingleLoop):
-    """The loop around `roots.is_complete`."""
+    """Completes the rotation as soon as `roots.is_complete` is true."""
 
     NAME = "root-rotation"
     KINDS = (Cluster, Node)

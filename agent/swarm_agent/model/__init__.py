@@ -1,1 +1,1 @@
-"""Cluster objects in the shape of the Engine API, and what all parts share: ids, states, errors, wire messages."""
+"""Cluster objects in the Engine API's format, and shared definitions: ids, states, errors, wire messages."""

@@ -1,4 +1,4 @@
-"""Addresses that follow from other addresses."""
+"""Helpers that check addresses and derive one address from another."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import ipaddress
 
 
 def mac_of(ip: str) -> str:
-    """The MAC for an IPv4 address, with or without prefix length: "10.0.0.5" → "02:42:0a:00:00:05". (Engines before 28
-    made it so.) Raises ValueError for other addresses."""
+    """The MAC for an IPv4 address, with or without prefix length: "10.0.0.5" → "02:42:0a:00:00:05". Engines before 28
+    use the same scheme. Raises ValueError for other addresses."""
     packed = ipaddress.IPv4Address(ip.partition("/")[0]).packed
     return ":".join(f"{byte:02x}" for byte in b"\x02\x42" + packed)
 
@@ -36,8 +36,8 @@ def is_address(text: str) -> bool:
 
 
 def reserved_range(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
-    """The last four addresses of a cluster network: engines give them to containers that come without one, so managers
-    must not assign them. In subnets of fewer than eight addresses it is the whole."""
+    """The last four addresses of a cluster network. Engines give them to containers that have no address, so managers
+    must not assign them. A subnet with fewer than 16 addresses is reserved entirely."""
     if subnet.prefixlen > 28:
         return subnet
     return ipaddress.IPv4Network((int(subnet.broadcast_address) - 3, 30))

@@ -1,4 +1,4 @@
-"""How structs become JSON in the shape of the Engine API, and back.
+"""Converts structs to and from JSON in the Engine API's format.
 
 A field with a plain default is left out while it has that default, like Go's `omitempty`. A field made with
 `always(...)` is always there. Clients compare the result literally.
@@ -41,7 +41,7 @@ _HIDDEN = frozenset((
 
 
 def discreet(obj: msgspec.Struct) -> str:
-    """The `repr` of a struct that may hold keys, tokens or secrets, without these: it may end up in a log."""
+    """The `repr` of a struct with its keys, tokens and secrets hidden, because it may end up in a log."""
     shown = []
     for field in obj.__struct_fields__:
         value = getattr(obj, field)
@@ -69,7 +69,7 @@ def strip_nulls(value: Any) -> Any:
     """The JSON value without nulls, which Go reads as zero values. Raises BadRequest for integers beyond int64."""
     if isinstance(value, dict):
         return {
-            key: item if isinstance(item, str) else strip_nulls(item)  # most are, and a call for each costs
+            key: item if isinstance(item, str) else strip_nulls(item)  # most are strings: skip the call
             for key, item in value.items()
             if item is not None
         }
@@ -85,8 +85,8 @@ Clean = Callable[[Any], Any]
 
 @functools.cache
 def _clean_for(kind: Any) -> Clean:
-    """What removes nulls from a JSON value of this type, and gives field names the API's own spelling. Go reads names
-    without regard to case, and clients rely on it: docker-py writes {"Mode": {"replicated": ...}}."""
+    """A function that removes nulls from a JSON value of this type and normalizes the case of field names. Go matches
+    names case-insensitively, and clients rely on that: docker-py writes {"Mode": {"replicated": ...}}."""
     if get_origin(kind) in (Union, UnionType):
         return next((clean for part in get_args(kind) if (clean := _clean_for(part)) is not strip_nulls), strip_nulls)
     if get_origin(kind) in (list, dict):
@@ -118,7 +118,7 @@ def _clean_struct(kind: type[msgspec.Struct], value: Any) -> Any:
         spelled = sorted(value, key=fields.__contains__)
         value = {names[key.lower()]: value[key] for key in spelled if value[key] is not None and key.lower() in names}
     return {
-        key: item if isinstance(item, str) else fields[key](item)  # most are, and a call for each costs
+        key: item if isinstance(item, str) else fields[key](item)  # most are strings: skip the call
         for key, item in value.items()
         if item is not None
     }
@@ -128,7 +128,7 @@ TOO_DEEP = "invalid JSON: it is nested too deeply"
 
 
 def read_json(body: bytes | str) -> Any:
-    """Any JSON document of a client. Raises BadRequest."""
+    """Parse a client's JSON without a schema. Raises BadRequest."""
     try:
         return msgspec.json.decode(body)
     except msgspec.DecodeError as error:

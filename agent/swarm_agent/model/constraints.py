@@ -23,7 +23,7 @@ ENGINE_LABEL = "engine.labels."
 
 
 class ConstraintError(ValueError):
-    """The expression is no constraint. The text is Swarm's, to be passed on to the user."""
+    """The expression is not a valid constraint. The message is Swarm's and is shown to the user."""
 
 
 class Operator(enum.Enum):
@@ -46,7 +46,7 @@ def parse(expressions: Iterable[str]) -> tuple[Constraint, ...]:
 
 
 def parsed(expressions: Iterable[str]) -> tuple[Constraint, ...] | None:
-    """Like `parse`, remembered; None if one is malformed (no node satisfies such a list)."""
+    """Like `parse`, but cached. Returns None if a constraint is malformed; no node satisfies such a list."""
     return _parsed(tuple(expressions))
 
 
@@ -83,7 +83,7 @@ def node_satisfies(expressions: Iterable[str], node: Node) -> bool:
 
 
 def actual(expression: str, node: Node) -> str:
-    """What the node has for a constraint's key, for people."""
+    """The node's value for a constraint's key, formatted for display."""
     constraint = _parse_one(expression)
     if constraint.key.lower() == "node.ip":
         return node.status.addr or "not known"

@@ -30,7 +30,7 @@ _FIELDS: tuple[tuple[str, int, int, dict[str, int]], ...] = (
     ("month", 1, 12, _MONTHS),
     ("day of week", 0, 7, _DAYS),
 )
-_YEARS = 8  # 29 February comes at least so often (1896, 1904; 2096, 2104)
+_YEARS = 8  # the longest gap between two 29 Februaries (1896, 1904; 2096, 2104)
 _MINUTE = 60 * SECOND
 
 
@@ -48,7 +48,7 @@ class Schedule:
 
     @classmethod
     def parse(cls, text: str) -> Schedule:
-        """Raises ValueError, saying which field is wrong, also for a schedule that never comes (31 February)."""
+        """Parse an expression. Raises ValueError if a field is invalid or the date never occurs (31 February)."""
         words = _MACROS.get(text.strip().lower(), text).split()
         if len(words) != len(_FIELDS):
             raise ValueError(
@@ -59,13 +59,13 @@ class Schedule:
         either = not words[2].startswith("*") and not words[4].startswith("*")
         weekdays = frozenset(day % 7 for day in sets[4])
         found = cls(text, sets[0], sets[1], sets[2], sets[3], weekdays, either)
-        # From 1970 on: nine years hold every day of every month and weekday.
+        # A search of nine years from 1970 covers every day of the year and every weekday.
         if found.next_after(0) is None:
             raise ValueError(f"{text!r} never matches: no such day in any of these months")
         return found
 
     def next_after(self, now: int) -> int | None:
-        """The first minute after `now` (not the one that begins at it), None if none comes."""
+        """The first due minute strictly after `now`, or None if there is none."""
         start = datetime.datetime.fromtimestamp(now // _MINUTE * 60, datetime.UTC) + datetime.timedelta(minutes=1)
         day = start.date()
         last = datetime.date(day.year + _YEARS + 1, 1, 1)
@@ -87,7 +87,7 @@ class Schedule:
         last = self.next_after(start)
         if last is None or last > now:
             return None
-        low, high = last, now  # a binary search for the end of the last minute before which one is still to come
+        low, high = last, now  # binary search for the last due minute
         while high - low >= _MINUTE:
             middle = (low + high) // 2
             due = self.next_after(middle)

@@ -1,7 +1,7 @@
-"""Networks with IPv6: every IPv6 address follows from the IPv4 address that it stands beside.
+"""Dual-stack networks: every IPv6 address is derived from an IPv4 address.
 
-An address has the same number in both subnets of the network: 10.9.0.5 of 10.9.0.0/24 stands beside fd00:9::5 of
-fd00:9::/64. So only IPv4 addresses have to be allocated, stored and gossiped.
+An address has the same offset in both subnets of the network: 10.9.0.5 of 10.9.0.0/24 maps to fd00:9::5 of fd00:9::/64.
+So only IPv4 addresses have to be allocated, stored and gossiped.
 """
 
 from __future__ import annotations
@@ -24,28 +24,28 @@ class DualStack:
     subnet6: str
 
     def beside(self, ip: str) -> str:
-        """The IPv6 address beside an IPv4 address, with or without prefix length; "" for one of another network."""
+        """The IPv6 address for an IPv4 address (with or without prefix length); "" if that is outside the subnet."""
         return _beside(ip.partition("/")[0], self.subnet, self.subnet6)
 
     def with_prefix(self, ip: str) -> str:
-        """The same as objects hold it: "fd00:9::5/64"."""
+        """Like `beside`, but with the prefix length, as stored in objects: "fd00:9::5/64"."""
         address = self.beside(ip)
         return f"{address}/{self.subnet6.partition('/')[2]}" if address else ""
 
     def back(self, ip6: str) -> str:
-        """The IPv4 address that an IPv6 address stands beside; "" when it stands beside none."""
+        """The IPv4 address that an IPv6 address is derived from; "" if there is none."""
         whole, whole6 = _subnets(self.subnet, self.subnet6)
         number = int(ipaddress.IPv6Address(ip6.partition("/")[0])) - int(whole6.network_address)
         return str(whole[number]) if 0 <= number < whole.num_addresses else ""
 
 
 def ipv4_config(configs: Iterable[IPAMConfig]) -> IPAMConfig | None:
-    """The IPv4 subnet among a network's."""
+    """The network's IPv4 subnet configuration, if any."""
     return next((config for config in configs if ":" not in config.subnet), None)
 
 
 def ipv6_config(configs: Iterable[IPAMConfig]) -> IPAMConfig | None:
-    """The IPv6 subnet among a network's."""
+    """The network's IPv6 subnet configuration, if any."""
     return next((config for config in configs if ":" in config.subnet), None)
 
 
@@ -58,7 +58,7 @@ def dual_stack(network: Network) -> DualStack | None:
 
 
 def fault(subnet: str, subnet6: str) -> str:
-    """Why these two subnets cannot stand beside each other, or ""."""
+    """The reason why these two subnets cannot be paired, or "" if they can."""
     whole, whole6 = _subnets(subnet, subnet6)
     if whole6.num_addresses < whole.num_addresses:
         return f"it must have room for as many addresses as {subnet}, so at most /{128 - (32 - whole.prefixlen)}"
@@ -66,7 +66,7 @@ def fault(subnet: str, subnet6: str) -> str:
 
 
 def own_subnet6(network_id: str) -> str:
-    """A unique local subnet (RFC 4193) for a network whose user named none. 56 bits follow from the network's id."""
+    """The default IPv6 subnet of a network: a unique local /64 (RFC 4193) with 56 bits hashed from its id."""
     digest = hashlib.blake2s(network_id.encode(), digest_size=7).digest()
     return str(ipaddress.IPv6Network((b"\xfd" + digest + bytes(8), 64)))
 

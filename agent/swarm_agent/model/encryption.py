@@ -1,4 +1,4 @@
-"""Encrypted networks: how a network asks for it, and how a node tells that its kernel can do it."""
+"""Encrypted networks: how a network requests encryption, and how a node reports that its kernel supports it."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from .objects import Network, Node, NodeDescription, PluginDescription
 
-OPTION = "encrypted"  # of a network's driver; its value says nothing, as in Swarm
+OPTION = "encrypted"  # a network driver option; its value is ignored, as in Swarm
 WIREGUARD = PluginDescription(type="Network", name="wireguard")
-"""Among a node's plugins: its kernel has WireGuard. `docker node inspect` shows it."""
+"""Listed among a node's plugins if its kernel has WireGuard. `docker node inspect` shows it."""
 
 
 def is_encrypted(network: Network) -> bool:
-    """Whether what the network carries must be encrypted between hosts."""
+    """Whether the network's traffic must be encrypted between hosts."""
     driver = network.spec.driver_configuration
     return driver is not None and OPTION in driver.options
 
@@ -23,9 +23,8 @@ def can_encrypt(node: Node) -> bool:
 
 
 def described(description: NodeDescription, lacking: str) -> NodeDescription:
-    """The description, with WireGuard among the plugins unless it is `lacking`. While an engine does not answer, its
-    plugins are not known, and the list stays empty.
-    """
+    """Add WireGuard to the description's plugins, unless `lacking` is set. An empty plugin list stays empty: it means
+    that the engine did not respond."""
     engine = description.engine
     if lacking or not engine.plugins:
         return description

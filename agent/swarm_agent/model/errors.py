@@ -56,13 +56,13 @@ class Unimplemented(_RpcError):
 
 
 class PermissionDenied(_RpcError):
-    """Refused whatever the state: reserved labels."""
+    """The request is refused regardless of the cluster's state, for example for a reserved label."""
 
     code, status = "PermissionDenied", 403
 
 
 class UnknownError(_RpcError):
-    """What Swarm raises without a gRPC code of its own, such as a constraint that cannot be parsed (500)."""
+    """An error for which Swarm has no specific gRPC code, such as a constraint that cannot be parsed (500)."""
 
 
 class OutOfSequence(_RpcError):
@@ -73,7 +73,7 @@ class OutOfSequence(_RpcError):
 
 
 class NoLeader(_RpcError):
-    """No manager leads now, so state can be neither read nor written."""
+    """The cluster has no leader, so its state can be neither read nor written."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -83,19 +83,19 @@ class NoLeader(_RpcError):
 
 
 class BadRequest(ClusterError):
-    """A request that the front door itself refuses (no gRPC prefix): malformed JSON, versions, filters."""
+    """A request that the API layer itself refuses (no gRPC prefix): malformed JSON, versions, filters."""
 
     status = 400
 
 
 class Unauthorized(ClusterError):
-    """The unlock key is not the cluster's."""
+    """The unlock key is wrong."""
 
     status = 401
 
 
 class Forbidden(ClusterError):
-    """The request is understood and refused whatever the state."""
+    """The request is valid, but refused regardless of the cluster's state."""
 
     status = 403
 
@@ -107,7 +107,7 @@ class Conflict(ClusterError):
 
 
 class Unavailable(ClusterError):
-    """This node cannot answer now: outside a cluster, a worker, locked, or without a link to the managers."""
+    """This node cannot serve the request: it is not in a cluster, is a worker, is locked, or reaches no manager."""
 
     status = 503
 
@@ -144,12 +144,12 @@ NOT_LOCKED = "swarm is not locked"
 
 
 def reason_of(error: BaseException) -> str:
-    """The text of an error, for people. Time limits have none of their own."""
+    """An error's message for display, with a fallback for errors that have none, such as timeouts."""
     return str(error) or ("no answer in time" if isinstance(error, TimeoutError) else type(error).__name__)
 
 
 def message_of(body: bytes) -> str:
-    """The text of a refusal, `{"message": …}`; of anything else the beginning as it is."""
+    """The message of an error response, `{"message": …}`. For any other body, its first 500 characters."""
     try:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):

@@ -1,4 +1,4 @@
-"""What `swarmctl explain` is told (management API: GET /swarm-agent/v1/explain/TERM). Texts are for people."""
+"""Messages for `swarmctl explain` (GET /swarm-agent/v1/explain/TERM) and rebalancing. Texts are for display."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from .base import Object, always
 
 
 class NodeVerdict(Object, frozen=True):
-    """Whether a node could take one more task, and everything that speaks against it."""
+    """Whether a node could take one more task, with every reason why it cannot."""
 
     node_id: str = ""
     hostname: str = ""
@@ -14,7 +14,7 @@ class NodeVerdict(Object, frozen=True):
 
 
 class HistoryStep(Object, frozen=True):
-    """A task in the story of its slot, and why it was made."""
+    """One task in the history of its slot, and why it was created."""
 
     task_id: str = ""
     service_id: str = ""
@@ -30,8 +30,8 @@ class HistoryStep(Object, frozen=True):
 
 
 class Explanation(Object, frozen=True):
-    """`facts` are sentences, the most important first. `nodes`: for a task that waits for a node. `story`: newest
-    first."""
+    """The explanation of one object. `facts`: sentences, most important first. `nodes`: set for a task that waits for a
+    node. `story`: newest first."""
 
     kind: str = ""
     id: str = ""
@@ -49,7 +49,7 @@ class RebalanceRequest(Object, frozen=True):
 
 
 class PlannedMove(Object, frozen=True):
-    """One move of the look ahead. Nodes by host name."""
+    """One move of the rebalance plan. `source` and `target` are hostnames."""
 
     service: str = ""
     task_id: str = ""
@@ -65,7 +65,7 @@ class LeftAlone(Object, frozen=True):
 
 
 class RebalanceAnswer(Object, frozen=True):
-    """What will be moved, one task of a service after the other, and what will not."""
+    """The planned moves, and the services that are skipped. A service's tasks move one at a time."""
 
     moves: list[PlannedMove] = always(list)
     left_alone: list[LeftAlone] = always(list)

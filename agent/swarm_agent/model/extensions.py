@@ -1,13 +1,13 @@
 """Options of a service for which Swarm's API has no field: labels under our own prefixes.
 
-    swarm.task.*    how its containers are made (devices, privileged, shm_size, runtime, gpus)
+    swarm.task.*    how its containers are created (devices, privileged, shm_size, runtime, gpus)
     swarm.job.*     when a job runs (cron, missed, overlap)
-    swarm.update.*  how its updates go (place_within)
-    swarm.publish.* where its published ports answer (addresses, nodes)
+    swarm.update.*  how it is updated (place_within)
+    swarm.publish.* where its published ports are open (addresses, nodes)
     swarm.rebalance whether it may be moved for balance ("off")
 
 `check` refuses unknown labels and malformed values when a service is declared. Code that acts on a stored service uses
-the functions at the end of this file. They take defaults for malformed values, so that no control loop stops.
+the functions at the end of this file. They fall back to defaults for malformed values, so that no control loop stops.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ PUBLISH_NODES = "swarm.publish.nodes"
 REBALANCE = "swarm.rebalance"
 
 PREFIXES = ("swarm.task.", "swarm.job.", "swarm.update.", "swarm.publish.")
-"""All labels under these are ours. (`swarm.` alone is not: other tools use it, swarm-cronjob for one.)"""
+"""All labels with these prefixes are ours. `swarm.` alone is not: other tools, such as swarm-cronjob, use it."""
 
 PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
-"""How long an update waits for a node for one of its tasks. Long enough for machines that are ordered on demand."""
+"""How long an update waits for a node to place a task on. Long enough to provision a machine on demand."""
 
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
@@ -56,7 +56,7 @@ _RUNTIME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """A device of the host in the container; `permissions` out of r(ead), w(rite), m(knod)."""
+    """A host device mapped into the container. `permissions` combines r(ead), w(rite) and m(knod)."""
 
     host: str
     container: str
@@ -65,7 +65,7 @@ class Device:
 
 @dataclass(frozen=True, slots=True)
 class Gpus:
-    """GPUs that the container asks of its runtime: `count` of them, -1 for all, or those with these ids."""
+    """The GPUs that the container requests from its runtime: `count` (-1 for all), or specific `ids`."""
 
     count: int = 0
     ids: tuple[str, ...] = ()
@@ -73,7 +73,7 @@ class Gpus:
 
 @dataclass(frozen=True, slots=True)
 class TaskOptions:
-    """How containers are made beyond the ContainerSpec. `shm_size` is bytes, 0 the engine's default."""
+    """Container options that ContainerSpec lacks. `shm_size` is in bytes; 0 means the engine's default."""
 
     devices: tuple[Device, ...] = ()
     privileged: bool = False
@@ -93,7 +93,7 @@ def read_bool(text: str) -> bool:
 
 
 def read_size(text: str) -> int:
-    """Bytes of "64m", "1g", "65536"."""
+    """Parse a size such as "64m", "1g" or "65536" into bytes."""
     found = _SIZE.fullmatch(text.strip())
     if found is None:
         raise ValueError(f"{text!r} is not a size; write bytes or e.g. 64m, 1g")
@@ -104,7 +104,7 @@ def read_size(text: str) -> int:
 
 
 def read_duration(text: str) -> int:
-    """Nanoseconds of "90s", "1h30m"; "off" and "0" are 0."""
+    """Parse a duration such as "90s" or "1h30m" into nanoseconds. "off" and "0" give 0."""
     word = text.strip().lower()
     if word in ("0", "off"):
         return 0
@@ -115,7 +115,7 @@ def read_duration(text: str) -> int:
 
 
 def read_devices(text: str) -> tuple[Device, ...]:
-    """Devices as of `docker run --device`: HOST[:CONTAINER[:PERMISSIONS]], several separated by commas."""
+    """Parse comma-separated devices in the format of `docker run --device`: HOST[:CONTAINER[:PERMISSIONS]]."""
     return tuple(_device(part.strip()) for part in text.split(",") if part.strip())
 
 
@@ -132,7 +132,7 @@ def _device(text: str) -> Device:
 
 
 def read_gpus(text: str) -> Gpus:
-    """GPUs as of `docker run --gpus`: "all", a number, or "device=ID,ID"."""
+    """Parse the format of `docker run --gpus`: "all", a number, or "device=ID,ID"."""
     word = text.strip()
     if word == "all":
         return Gpus(count=-1)
@@ -151,7 +151,7 @@ def read_runtime(text: str) -> str:
 
 
 def read_addresses(text: str) -> tuple[str, ...]:
-    """Addresses and networks of hosts, "10.0.0.5, 192.168.7.0/24", as networks in order."""
+    """Parse host addresses and subnets, such as "10.0.0.5, 192.168.7.0/24", into sorted subnets."""
     found = set()
     for part in text.split(","):
         try:
@@ -164,7 +164,7 @@ def read_addresses(text: str) -> tuple[str, ...]:
 
 
 def read_nodes(text: str) -> tuple[str, ...]:
-    """Conditions on nodes in the words of placement constraints, "node.labels.edge==true, node.role!=manager"."""
+    """Parse node conditions in placement constraint syntax: "node.labels.edge==true, node.role!=manager"."""
     found = set()
     for part in text.split(","):
         test = _NODE_TEST.fullmatch(part.strip())
@@ -200,7 +200,7 @@ _READERS: dict[str, Callable[[str], Any]] = {
 
 
 def check(labels: Mapping[str, str], *, job: bool) -> None:
-    """Raise ValueError when the labels say something of ours that cannot be done."""
+    """Raise ValueError if one of our labels is unknown, malformed, or does not apply to this service."""
     for name, text in labels.items():
         reader = _READERS.get(name)
         if reader is None:
@@ -218,7 +218,7 @@ def check(labels: Mapping[str, str], *, job: bool) -> None:
             raise ValueError(f"label {name}: {error}") from None
 
 
-# --- what a stored service says --------------------------------------------------------------------------------------
+# --- options of a stored service -------------------------------------------------------------------------------------
 
 
 def _read(labels: Mapping[str, str], name: str, default: T) -> T:
@@ -235,7 +235,7 @@ _NO_OPTIONS = TaskOptions()
 
 
 def task_options(labels: Mapping[str, str]) -> TaskOptions:
-    """How the service's containers are to be made."""
+    """The extra options for the service's containers."""
     if not any(name.startswith("swarm.task.") for name in labels):
         return _NO_OPTIONS
     return TaskOptions(
@@ -248,25 +248,25 @@ def task_options(labels: Mapping[str, str]) -> TaskOptions:
 
 
 def place_within(labels: Mapping[str, str]) -> int:
-    """Nanoseconds that an update waits for a node for one of its tasks; 0: for ever, as Swarm does."""
+    """Nanoseconds that an update waits for a node to place a task on. 0 means forever, as in Swarm."""
     return _read(labels, PLACE_WITHIN, PLACE_WITHIN_DEFAULT)
 
 
 def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:
-    """The hosts' addresses (as networks) on which the service's published ports answer; empty: on all."""
+    """The host addresses (as subnets) on which the service's published ports are open. Empty means all."""
     return _read(labels, PUBLISH_ADDRESSES, ())
 
 
 def publish_nodes(labels: Mapping[str, str]) -> tuple[str, ...]:
-    """The conditions that a host must meet, all of them, for the service's published ports to answer there."""
+    """The constraints that a host must all meet to open the service's published ports."""
     return _read(labels, PUBLISH_NODES, ())
 
 
 def may_rebalance(labels: Mapping[str, str]) -> bool:
-    """The service has nothing against being moved for balance."""
+    """Whether rebalancing may move the service's tasks."""
     return labels.get(REBALANCE) != "off"
 
 
 def schedule(labels: Mapping[str, str]) -> Schedule | None:
-    """When a job is to run, None for one that runs as soon as it is declared."""
+    """The job's schedule, or None for a job that runs as soon as it is declared."""
     return _read(labels, CRON, None)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 SHARING = "swarm.images"
-"""The cluster's label. "off": no host gives images to others."""
+"""The cluster label that controls image sharing. "off" disables it."""
 
 
 class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -21,7 +21,7 @@ class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ImageTicket(msgspec.Struct, frozen=True, array_like=True):
-    """The leader lets this node have this image (id) until then (seconds since the epoch)."""
+    """The leader's permission for a node to download an image (by id) until `expires` (seconds since the epoch)."""
 
     node_id: str
     image: str
@@ -30,7 +30,7 @@ class ImageTicket(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ImageSource(msgspec.Struct, frozen=True, array_like=True):
-    """A host that has the image or gets it right now."""
+    """A host that has the image or is downloading it."""
 
     node_id: str
     hostname: str
@@ -38,16 +38,16 @@ class ImageSource(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ImageOffer(msgspec.Struct, frozen=True):
-    """Where an image is. `exact`: the request named it by its id, so no registry is needed to know what it is."""
+    """The hosts that have an image. `exact`: the request gave the image's id, so no registry has to resolve it."""
 
     ticket: ImageTicket | None = None  # None: no host has it
     exact: bool = False
     sources: list[ImageSource] = []  # the best first
-    reason: str = ""  # why there is no ticket, for people
+    reason: str = ""  # why there is no ticket, for display
 
 
 class LayerRequest(msgspec.Struct, frozen=True):
-    """What a host asks another one. Without a digest: the image's contents. Else the layer, from `offset` on."""
+    """A request to another host: for a layer from `offset` on, or for the image's contents if `digest` is empty."""
 
     ticket: ImageTicket
     digest: str = ""
@@ -55,7 +55,7 @@ class LayerRequest(msgspec.Struct, frozen=True):
 
 
 class LayerAnswer(msgspec.Struct, frozen=True):
-    """Comes before `size` bytes. `error`: why there are none."""
+    """The response header, followed by `size` bytes. If the request failed, `error` says why."""
 
     size: int = 0
     error: str = ""

@@ -1,4 +1,4 @@
-"""What members ask managers over HTTP, beside the session: the bodies of requests and answers (node/server/)."""
+"""Request and response bodies of the HTTP calls that nodes make to managers outside the session (node/server/)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CertificateAnswer(msgspec.Struct, frozen=True):
-    """What a new member gets: who it is, and its certificate (PEM)."""
+    """The response to a new member: its identity and its certificate (PEM)."""
 
     node_id: str
     cluster_id: str
@@ -49,7 +49,7 @@ class AttachRequest(msgspec.Struct, frozen=True):
     """Body of POST /v1/attach."""
 
     task_id: str  # a new id, chosen by the node
-    network: str  # id, name or beginning of the id
+    network: str  # id, name or id prefix
     address: str = ""  # the IPv4 address that the container wants, if any
 
 
@@ -67,5 +67,5 @@ class BindRequest(msgspec.Struct, frozen=True):
 
 
 def is_attachment(task: Task) -> bool:
-    """Whether the task is a plain container's place on a network."""
+    """Whether the task represents a plain container's attachment to a cluster network."""
     return task.spec.runtime == RUNTIME

@@ -36,7 +36,7 @@ class Version(Object, frozen=True):
 
 
 class Stored(Object, frozen=True):
-    """What every stored object has. Times are RFC 3339 with nanoseconds, UTC."""
+    """The fields common to all stored objects. Times are RFC 3339 with nanoseconds, UTC."""
 
     KIND: ClassVar[str] = ""
 
@@ -53,8 +53,8 @@ class Declared(Stored, frozen=True):
     spec_index: int = msgspec.field(default=0, name="_SpecIndex")
 
     def version_read(self, index: int) -> Version:
-        """The version with which to write this object for a client that read it at `index`: the current one unless the
-        spec has changed since. So a manager's write in between does not refuse the client's update."""
+        """The version to use for an update by a client that read this object at `index`: the current one, unless the
+        spec has changed since. So a manager's write in between does not make the client's update fail."""
         return self.version if 0 < self.spec_index <= index <= self.version.index else Version(index=index)
 
 
@@ -74,13 +74,13 @@ class Network(Stored, frozen=True):
 
     @property
     def is_overlay(self) -> bool:
-        """Whether the cluster makes it, across hosts. Others (host, bridge, macvlan) are each engine's own, by name."""
+        """Whether the network spans hosts. Others (host, bridge, macvlan) are local to each engine, found by name."""
         driver = self.spec.driver_configuration
         return ((driver.name if driver else "") or self.driver_state.name) in ("", "overlay")
 
 
 class NetworkAttachment(Object, frozen=True):
-    """A task's place on a network. `addresses` are CIDR, "10.0.1.3/24"."""
+    """A task's attachment to a network. `addresses` are CIDR, "10.0.1.3/24"."""
 
     network: Network = always(Network)
     addresses: list[str] = []
@@ -121,16 +121,16 @@ class Service(Declared, frozen=True):
     endpoint: Endpoint = always(Endpoint)
     update_status: UpdateStatus | None = None
     job_status: JobStatus | None = None
-    # Changes with the spec only. Tasks remember the one that they were made from.
-    # (A default value, not a factory: only that is left out of the API's JSON.)
+    # Changes only when the spec changes. Each task records the version that it was created from.
+    # (A default value, not a factory, because only plain defaults are omitted from the API's JSON.)
     spec_version: Version = msgspec.field(default=Version(), name="_SpecVersion")
     previous_spec_version: Version | None = msgspec.field(default=None, name="_PreviousSpecVersion")
     # X-Registry-Auth as the client sent it, passed on to the nodes that pull.
     registry_auth: str = msgspec.field(default="", name="_RegistryAuth")
-    # Of a job with a schedule (extensions.CRON): how far the schedule was followed, and the iteration that may run.
+    # For a scheduled job (extensions.CRON): the time the schedule is processed up to, and the iteration that may run.
     scheduled_to: str = msgspec.field(default="", name="_ScheduledTo")
     released: int = msgspec.field(default=-1, name="_Released")
-    # When a user asked to move it for balance (RFC 3339); empty when that is done.
+    # When a user requested a rebalance (RFC 3339); empty once it is done.
     rebalance: str = msgspec.field(default="", name="_Rebalance")
 
 
@@ -145,7 +145,7 @@ class PortStatus(Object, frozen=True):
 
 
 class TaskStatus(Object, frozen=True):
-    """What was observed of a task. `err` is for people and is shown by `docker service ps`."""
+    """A task's observed status. `err` is the text that `docker service ps` shows."""
 
     timestamp: str = ""
     state: TaskState = always(lambda: TaskState.NEW)
@@ -170,7 +170,7 @@ class Task(Stored, frozen=True):
     networks_attachments: list[NetworkAttachment] = []
     generic_resources: list[GenericResource] = []
     job_iteration: Version | None = None
-    volumes: None = always(lambda: None)  # cluster volumes, which there are none of; engines from 23 on show them
+    volumes: None = always(lambda: None)  # cluster volumes are not supported; engines 23+ emit this field
     # Internal: the service as it was when the task was made.
     spec_version: Version | None = msgspec.field(default=None, name="_SpecVersion")
     service_name: str = msgspec.field(default="", name="_ServiceName")
@@ -179,11 +179,11 @@ class Task(Stored, frozen=True):
     registry_auth: str = msgspec.field(default="", name="_RegistryAuth")
     # The restart delay's end (RFC 3339): the task may not run before it. Stored, so that the next leader knows it.
     restart_after: str = msgspec.field(default="", name="_RestartAfter")
-    # Why the task was made (tasks.Cause); for people and for counting.
+    # Why the task was created (tasks.Cause); for display and counting.
     cause: str = msgspec.field(default="", name="_Cause")
     # UpdateStatus.started_at of the update whose worker made this task; empty for tasks made for another reason.
     update: str = msgspec.field(default="", name="_Update")
-    # Of a plain container's place on a network: the IPv4 address that its user wants it to have.
+    # For a plain container's attachment: the IPv4 address that the user requested.
     wanted_address: str = msgspec.field(default="", name="_WantedAddress")
     # The cluster's default log driver when the task was made, used when the spec names none.
     log_driver: Driver | None = msgspec.field(default=None, name="_LogDriver")
@@ -251,7 +251,7 @@ class Node(Declared, frozen=True):
     attachments: dict[str, str] = msgspec.field(default_factory=dict, name="_Attachments")
     raft_id: int = msgspec.field(default=0, name="_RaftID")  # while it is a manager
     agent: str = msgspec.field(default="", name="_Agent")  # which build of the agent it runs
-    # Until when its certificate is valid, as the leader saw it last, and when it replaced another (RFC 3339).
+    # Its certificate's expiry as the leader last saw it, and the time of the last renewal (RFC 3339).
     certified_until: str = msgspec.field(default="", name="_CertifiedUntil")
     renewed_at: str = msgspec.field(default="", name="_RenewedAt")
 
@@ -300,16 +300,16 @@ class Cluster(Stored, frozen=True):
     join_tokens: JoinTokens | None = None
     ca_cert: str = msgspec.field(default="", name="_CACert")
     ca_key: str = msgspec.field(default="", name="_CAKey")
-    # While the root is being changed: the next one, and its certificate as the present one signs it.
+    # During a root rotation: the next root, and its certificate cross-signed by the current root.
     next_ca_cert: str = msgspec.field(default="", name="_NextCACert")
     next_ca_key: str = msgspec.field(default="", name="_NextCAKey")
     cross_signed: str = msgspec.field(default="", name="_CrossSigned")
     gossip_keys: list[str] = msgspec.field(default_factory=list, name="_GossipKeys")
-    gossip_step: int = msgspec.field(default=0, name="_GossipStep")  # of a change of keys, see node/gossip_keys.py
+    gossip_step: int = msgspec.field(default=0, name="_GossipStep")  # key rotation step, see node/gossip_keys.py
     gossip_changed_at: str = msgspec.field(default="", name="_GossipChangedAt")
-    # A node was removed that has the present gossip keys: they are to be changed at once.
+    # A removed node knows the current gossip keys, so they must be rotated immediately.
     gossip_exposed: bool = msgspec.field(default=False, name="_GossipExposed")
-    # Signs the rows that nodes gossip (pki/row_signatures.py). `rows_signed`: nodes believe signed ones alone.
+    # Signs the rows that nodes gossip (pki/row_signatures.py). `rows_signed`: nodes accept only signed rows.
     row_key: str = msgspec.field(default="", name="_RowKey")
     rows_signed: bool = msgspec.field(default=False, name="_RowsSigned")
     unlock_key: str = msgspec.field(default="", name="_UnlockKey")
@@ -320,7 +320,7 @@ class Cluster(Stored, frozen=True):
 
     @property
     def wanted_root(self) -> tuple[str, str]:
-        """Certificate and key that node certificates are signed with now. The key is empty when others have it."""
+        """The root certificate and key that now sign node certificates. The key is empty with an external CA."""
         return (self.next_ca_cert, self.next_ca_key) if self.next_ca_cert else (self.ca_cert, self.ca_key)
 
     @property

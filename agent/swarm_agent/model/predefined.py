@@ -1,4 +1,4 @@
-"""The networks that every engine has by itself: `bridge`, `host` and `none`.
+"""The networks built into every engine: `bridge`, `host` and `none`.
 
 Services may name them. The cluster does not store them; their id is their name.
 """
@@ -9,7 +9,7 @@ from .objects import Network, NetworkDriverState
 from .specs import Driver, NetworkSpec
 
 LABEL = "com.docker.swarm.predefined"
-"""Swarm's mark on its copies of these networks; users cannot set it."""
+"""The label that Swarm puts on its copies of these networks. Users cannot set it."""
 
 
 def _network(name: str, driver: str) -> Network:

@@ -1,4 +1,4 @@
-"""What clients send to change this node's membership: POST /swarm/init, /swarm/join, /swarm/unlock."""
+"""Client request bodies: POST /swarm/init, /swarm/join, /swarm/unlock, /networks/create, snapshot and restore."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from .specs import SwarmSpec
 
 
 class InitRequest(Object, frozen=True):
-    """POST /swarm/init. Addresses are HOST, HOST:PORT, INTERFACE or INTERFACE:PORT; empty ones are to be found out.
+    """POST /swarm/init. Addresses are HOST, HOST:PORT, INTERFACE or INTERFACE:PORT; empty ones are detected.
 
-    `spec` holds what the client gave: zero values mean Swarm's defaults (manager/control/cluster.py: `initial_spec`).
+    `spec` holds what the client gave: zero values mean Swarm's defaults (manager/control/cluster.py: `complete_spec`).
     """
 
     listen_addr: str = always(str)
@@ -77,7 +77,7 @@ class IPAMRequest(Object, frozen=True):
 
 
 class NetworkCreateRequest(Object, frozen=True):
-    """POST /networks/create, in the words of the network API (they differ from those of swarm.NetworkSpec)."""
+    """POST /networks/create. The field names of the network API differ from those of swarm.NetworkSpec."""
 
     name: str = always(str)
     driver: str = always(str)

@@ -1,7 +1,7 @@
-"""Rows that nodes gossip. The data plane follows from them and the cluster's networks.
+"""Rows that nodes gossip. The data plane is derived from them and the cluster's networks.
 
-Table "endpoint" (key: task id): where a task is reached. Table "peer" (key: network id): this host's place on a cluster
-network. Only the owner writes its rows; those of a dead owner are hidden.
+Table "endpoint" (key: task id): where a task is reached. Table "peer" (key: network id): this host's attachment to a
+cluster network. Only the owner writes its rows; those of a dead owner are hidden.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ class PortRow(msgspec.Struct, frozen=True, array_like=True):
     published: int  # 0: not published
     mode: str  # ingress or host
     name: str = ""
-    addresses: tuple[str, ...] = ()  # networks of hosts' addresses on which the port answers; none: on all
-    nodes: tuple[str, ...] = ()  # constraints on hosts on which the port answers; none: on all
+    addresses: tuple[str, ...] = ()  # subnets of the host addresses on which the port is open; empty: all
+    nodes: tuple[str, ...] = ()  # constraints for the hosts on which the port is open; empty: all
 
 
 class AddressRow(msgspec.Struct, frozen=True, array_like=True):
@@ -38,22 +38,22 @@ class EndpointRow(msgspec.Struct, frozen=True, array_like=True):
     container_id: str
     addresses: tuple[AddressRow, ...] = ()
     ports: tuple[PortRow, ...] = ()
-    # Whether VIPs and published ports may choose the task. Without that it is still reachable on its networks.
+    # Whether VIPs and published ports may route to the task. An inactive task is still reachable on its networks.
     active: bool = True
-    hostname: str = ""  # the container's, for its name
-    # The address towards the default route, from which UDP servers answer; published ports lead there. Empty: the
+    hostname: str = ""  # the container's hostname, for DNS
+    # The address on the default route's network. UDP servers reply from it, so published ports lead there. Empty: the
     # address on the ingress network.
     answers_from: str = ""
-    signature: bytes = b""  # of the leader; see pki.row_signatures
+    signature: bytes = b""  # the leader's signature; see pki.row_signatures
 
 
 class PeerRow(msgspec.Struct, frozen=True, array_like=True):
     network_id: str
     gateway: str  # this host's own address on the network
-    mac: str  # of its bridge
+    mac: str  # the MAC of the host's bridge
     key: str = ""  # the host's public WireGuard key, base64; empty where its kernel has no WireGuard
     underlay: str = ""  # the host's address on the data path
-    source: str = ""  # the address that its packets may have instead, behind NAT
+    source: str = ""  # the source address that its packets may have behind NAT
     signature: bytes = b""
 
 

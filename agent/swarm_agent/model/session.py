@@ -1,7 +1,7 @@
 """Messages of a node's session with a manager (WebSocket /v1/session on the management plane, msgpack).
 
-A node sends `Hello` and gets `Welcome`, one complete `Assignments`, then changes. It sends heartbeats and the states
-of its tasks. Each message carries the new state of a thing, so sending it twice is harmless.
+A node sends `Hello` and gets `Welcome`, one complete `Assignments`, then changes. It sends heartbeats and the states of
+its tasks. Each message carries complete new states, so sending it twice is harmless.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .rows import PeerRow
 
 T = TypeVar("T")
 
-MAX_MESSAGE = 64 * 1024 * 1024  # bytes; a complete assignment of a busy node, with room
+MAX_MESSAGE = 64 * 1024 * 1024  # bytes; fits the complete assignment of a busy node, with a margin
 
 
 class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
@@ -27,7 +27,7 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit
 
 class DataPath(msgspec.Struct, frozen=True, array_like=True):
     """How other hosts reach this one's overlay networks: its IPv4 address, and its public WireGuard key (base64), ""
-    while it has none. `source`: the address that its packets may have instead, behind NAT."""
+    while it has none. `source`: the source address that its packets may have behind NAT."""
 
     address: str
     key: str = ""
@@ -35,8 +35,8 @@ class DataPath(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Hello(_Message, frozen=True, tag="hello"):
-    """First message: what this node is. `advertise` is its address for gossip (no port). Agents before 0.4 say nothing
-    of their data path. `agent`: which build of the agent it runs."""
+    """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its agent build.
+    Agents before 0.4 send no data path."""
 
     description: NodeDescription
     advertise: str
@@ -72,7 +72,7 @@ class ManagerPeer(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Welcome(_Message, frozen=True, tag="welcome"):
-    """What a node must know of the cluster; sent again in full when any of it changes."""
+    """The cluster information that a node needs. It is sent again in full when any part changes."""
 
     node: Node
     cluster_id: str
@@ -83,16 +83,16 @@ class Welcome(_Message, frozen=True, tag="welcome"):
     root_ca: str  # PEM bundle to trust
     data_path_port: int  # VXLAN UDP port
     networks: list[Network]  # cluster networks that this node must have: ingress, and those of its tasks
-    issuer: str = ""  # base64 of the DER public key that certificates are signed with now; others are to be renewed
-    peers: list[PeerRow] = []  # what this node is to gossip of its places on networks
+    issuer: str = ""  # base64 DER public key of the current issuer; certificates from other issuers must be renewed
+    peers: list[PeerRow] = []  # the peer rows that this node must gossip
     membership: bytes = b""  # the leader's signature on this node's id and its address for gossip
-    row_key: str = ""  # public key of the signatures that rows of other nodes must have; "": they need none
+    row_key: str = ""  # public key that verifies other nodes' rows; "": rows need no signature
 
 
 class Assignments(_Message, frozen=True, tag="assignments"):
-    """What the node must run. `complete` replaces all it knew; otherwise the lists are changes.
+    """The tasks that the node must run. With `complete`, the lists replace its state; otherwise they are changes.
 
-    A task is sent as long as the node may have something of it; it leaves (`gone_tasks`) when the store drops it.
+    A task stays assigned while the node may hold its resources. It appears in `gone_tasks` when the store drops it.
     """
 
     complete: bool = False
@@ -102,10 +102,10 @@ class Assignments(_Message, frozen=True, tag="assignments"):
     gone_secrets: list[str] = []
     configs: list[Config] = []
     gone_configs: list[str] = []
-    signatures: dict[str, bytes] = {}  # by task: of the row that this node gossips about it (pki.row_signatures)
+    signatures: dict[str, bytes] = {}  # task id → signature of its endpoint row (pki.row_signatures)
 
     def bring_up_to_date(self, known: dict[str, T], news: Mapping[str, T]) -> None:
-        """Change what a part of the node knows by task id. `news` is what it finds in this message."""
+        """Apply this message to `known`, a dict by task id. `news` holds the entries derived from this message."""
         if self.complete:
             known.clear()
         for task_id in self.gone_tasks:
@@ -114,15 +114,15 @@ class Assignments(_Message, frozen=True, tag="assignments"):
 
 
 class OpenStream(_Message, frozen=True, tag="open-stream"):
-    """Open a byte stream from this node's engine to the manager that asks: GET /v1/stream/ID there. `agent`: from its
-    agent's socket instead. (Agents before 0.5 give their engine, which knows no path of ours.)"""
+    """Open a byte stream from this node's engine to the requesting manager (GET /v1/stream/ID). With `agent`, use the
+    agent's socket instead. Agents before 0.5 ignore that and connect their engine, which lacks our paths."""
 
     id: str
     agent: bool = False
 
 
 class GetImage(_Message, frozen=True, tag="get-image"):
-    """Get this image, which no task needs yet, from another host."""
+    """Download this image from another host before any task needs it."""
 
     reference: str
 

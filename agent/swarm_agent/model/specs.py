@@ -274,7 +274,7 @@ class GlobalJob(Object, frozen=True):
 
 
 class ServiceMode(Object, frozen=True):
-    """Exactly one of the four is set; the front door makes an absent mode `Replicated(replicas=1)`."""
+    """Exactly one of the four is set; the API turns a missing mode into `Replicated(replicas=1)`."""
 
     replicated: Replicated | None = None
     global_: Global | None = msgspec.field(default=None, name="Global")
@@ -346,7 +346,7 @@ class IPAMConfig(Object, frozen=True):
     subnet: str = ""
     range: str = ""
     gateway: str = ""
-    auxiliary_addresses: dict[str, str] = {}  # name → address that is kept free; beyond Swarm, which drops them
+    auxiliary_addresses: dict[str, str] = {}  # name → reserved address; an extension, Swarm drops these
 
 
 class IPAMOptions(Object, frozen=True):

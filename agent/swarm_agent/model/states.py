@@ -1,4 +1,4 @@
-"""Task states in order. Observed state and desired state only ever rise."""
+"""The ordered task states. A task's observed and desired states only move forward."""
 
 from __future__ import annotations
 

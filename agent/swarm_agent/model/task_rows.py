@@ -1,5 +1,5 @@
-"""The part of an endpoint row that follows from the task. The leader signs it (pki.row_signatures), so the task's host
-must compute the same."""
+"""The part of an endpoint row that is derived from the task. The leader signs it (pki.row_signatures), so the task's
+host must compute the same value."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from .specs import NetworkAttachmentConfig
 
 
 def wishes(task: Task, network: Network) -> list[NetworkAttachmentConfig]:
-    """What the task's spec says of its place on a network, which it may name by id or by name."""
+    """The attachment configs in the task's spec that refer to this network, by id or by name."""
     return [config for config in task.spec.networks if config.target in (network.id, network.spec.name)]
 
 
 def row_of_task(task: Task) -> EndpointRow:
-    """Names, addresses, VIPs and the ports published on all hosts. MACs are those that the engine is asked for."""
+    """A task's row: names, addresses, VIPs and ingress ports. The MACs are those requested from the engine."""
     endpoint = task.endpoint
     shared = endpoint.virtual_ips if endpoint is not None else []
     vips = {one.network_id: ip_of(one.addr) for one in shared if ":" not in one.addr}
@@ -30,7 +30,7 @@ def row_of_task(task: Task) -> EndpointRow:
         )
         for attachment in task.networks_attachments
         for address in attachment.addresses
-        if ":" not in address  # addresses of IPv6 follow from those of IPv4 (dualstack.py)
+        if ":" not in address  # IPv6 addresses are derived from IPv4 addresses (dualstack.py)
     ]
     bound, nodes = publish_addresses(task.service_labels), publish_nodes(task.service_labels)
     ports = [

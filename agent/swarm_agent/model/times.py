@@ -15,7 +15,7 @@ def rfc3339(ns: int) -> str:
     return f"{_to_seconds(seconds)}.{rest:09d}Z"
 
 
-@functools.lru_cache(maxsize=16)  # a manager writes thousands of times within one second
+@functools.lru_cache(maxsize=16)  # a manager formats thousands of timestamps per second
 def _to_seconds(seconds: int) -> str:
     return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%dT%H:%M:%S}"
 
@@ -32,11 +32,11 @@ def parse_rfc3339(text: str) -> int:
 
 
 def seconds_between(start: str, end: str) -> float:
-    """From one RFC 3339 time in UTC to another, with microseconds; 0 when clocks say that `end` was first."""
+    """Seconds from `start` to `end` (RFC 3339, UTC), with microsecond precision; 0 if `end` is earlier."""
     between = datetime.datetime.fromisoformat(end) - datetime.datetime.fromisoformat(start)
     return max(0.0, between.total_seconds())
 
 
 def now() -> str:
-    """The present wall-clock time as RFC 3339. For drivers; cores get times as arguments."""
+    """The current wall-clock time as RFC 3339. For drivers only; pure code takes the time as an argument."""
     return rfc3339(time.time_ns())

@@ -1,6 +1,6 @@
 """The data plane of a host: overlay networks, service VIPs and the ingress mesh. See docs/design/networking.md.
 
-`plan/` computes what this host should hold. `kernel/` and `engine.py` read what is there and change it. `reconciler.py`
+`plan/` computes the desired state. `kernel/` and `engine.py` read and change the actual state. `reconciler.py`
 drives both.
 """
 

@@ -1,4 +1,4 @@
-"""What this host's kernel can do: which balancer it uses, and whether it can have networks with IPv6. Blocking."""
+"""Probes the kernel to choose the balancer and to detect IPv6 support. Blocking."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ COMMIT
 
 
 def choose(wanted: str) -> tuple[Balancer, str]:
-    """The balancer and the reason for it. Raises LookupError when the kernel lacks what was asked for."""
+    """The balancer and the reason for choosing it. Raises LookupError if `wanted` is unknown or unavailable."""
     if wanted not in CHOICES:
         raise LookupError(f"balancer {wanted!r} is unknown; use one of {', '.join(CHOICES)}")
     if wanted == "iptables":
@@ -43,7 +43,7 @@ def choose(wanted: str) -> tuple[Balancer, str]:
 
 
 def lacking_for_ipv6() -> Lacking:
-    """What this host lacks for networks with IPv6."""
+    """The IPv6 features that this host lacks."""
     if not Path("/proc/sys/net/ipv6/conf/all/forwarding").exists():
         reason = "this host's kernel runs without IPv6 (ipv6.disable=1, or built without)"
         return Lacking(reason, reason, reason)

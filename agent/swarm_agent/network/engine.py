@@ -1,7 +1,7 @@
-"""The engine has a labelled bridge network for each cluster network, made and removed by its own API.
+"""Maintains one labelled bridge network in the engine for each cluster network, through the engine's API.
 
-The bridge network has the cluster network's name, so that `docker inspect` of a task shows what the user wrote. Where
-another network of the engine has that name, it is called by the cluster network's id.
+The bridge network has the cluster network's name, so that `docker inspect` of a task shows what the user wrote. If
+another engine network already has that name, the cluster network's id is used instead.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from .plan.diff import in_turn, network_operations
 from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork, KernelState
 
-TIMEOUT = 10.0  # seconds; making a network takes a tenth of one
-LIST_TIMEOUT = 1.0  # asked often, and must not hold up the kernel's part
-PAUSE = 3.0  # seconds that an engine which did not answer is left alone
+TIMEOUT = 10.0  # seconds; creating a network takes about 0.1 s
+LIST_TIMEOUT = 1.0  # short, because listing is frequent and must not delay kernel updates
+PAUSE = 3.0  # seconds to wait before calling an unresponsive engine again
 _BRIDGE_NAME = "com.docker.network.bridge.name"
 _MTU = "com.docker.network.driver.mtu"
 
@@ -38,7 +38,7 @@ class EngineNetworks:
         return await self._engine.get(list[dict[str, Any]], "/networks", timeout=LIST_TIMEOUT)
 
     async def list(self) -> dict[str, EngineNetwork]:
-        """Our networks as the engine has them, by network id."""
+        """Our networks in the engine, by network id."""
         found = {}
         for entry in await self._all():
             network_id = (entry.get("Labels") or {}).get(NETWORK_LABEL)
@@ -48,7 +48,7 @@ class EngineNetworks:
         return found
 
     async def create(self, network: EngineNetwork) -> EngineNetwork:
-        """Make the network; returns it with the name that it got."""
+        """Create the network. Returns it with its actual name."""
         names = {entry["Name"] for entry in await self._all()}
         name = network.name if network.name not in names else network.network_id
         made = await self._engine.ask("POST", "/networks/create", body=creation_request(network, name), timeout=TIMEOUT)
@@ -56,9 +56,8 @@ class EngineNetworks:
         return replace(network, name=name)
 
     async def remove(self, network: EngineNetwork, force: bool) -> None:
-        """Remove the network. With `force` containers that are on it are taken off; without, it is left while there
-        are any (EngineRefusal). Gone already is fine.
-        """
+        """Remove the network if it exists. If containers are connected, `force` disconnects them; without `force`, the
+        network stays and the call raises EngineRefusal."""
         engine_id = self._ids.get(network.network_id)
         if engine_id is None:
             return
@@ -78,24 +77,24 @@ class EngineNetworks:
 
 
 class BridgeNetworks:
-    """Brings the engine's networks to the plan. `networks`: those that it has, by network id."""
+    """Reconciles the engine's networks with the plan. `networks` holds the existing ones, by network id."""
 
     def __init__(self, engine: EngineNetworks, clock: Callable[[], float]) -> None:
         self.networks: dict[str, EngineNetwork] = {}
         self._engine = engine
         self._clock = clock
         self._postponed: dict[str, float] = {}  # see diff.in_turn
-        self.rests = 0.0  # until then an engine that did not answer is left alone
+        self.rests = 0.0  # do not call an unresponsive engine before this time
 
     async def create(self, wanted: KernelState, *, look: bool) -> tuple[list[str], list[op.NetworkOperation]]:
-        """Make missing networks; returns failures, and the removals that are due after the kernel's turn."""
+        """Create missing networks. Returns the failures, and the removals to run after the kernel is updated."""
         try:
             if self._clock() < self.rests:
                 raise EngineGone("the engine did not answer a moment ago")
             if look:
                 self.networks = await self._engine.list()
         except EngineError as error:
-            # The kernel forwards without an engine; go on with the networks known so far.
+            # The kernel forwards packets without the engine, so continue with the known networks.
             self._rest()
             return [str(error)], []
         creations, removals = network_operations(KernelState(networks=self.networks), wanted)
@@ -122,7 +121,7 @@ class BridgeNetworks:
         return failures
 
     def _rest(self) -> None:
-        """Do not ask for a while, because a hung engine costs a time-out at every attempt."""
+        """Pause calls to the engine, because each call to a hung engine waits for the timeout."""
         if self._clock() >= self.rests:
             self.rests = self._clock() + PAUSE
 
@@ -146,7 +145,7 @@ def creation_request(network: EngineNetwork, name: str) -> dict[str, Any]:
 
 
 def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
-    """A network as GET /networks lists it."""
+    """Parse one entry of GET /networks."""
     configs = (entry.get("IPAM") or {}).get("Config") or []
     own: Mapping[str, str] = next((config for config in configs if ":" not in config.get("Subnet", "")), {})
     own6: Mapping[str, str] = next((config for config in configs if ":" in config.get("Subnet", "")), {})

@@ -1,11 +1,11 @@
-"""Keeps this host's data plane as the cluster's tables want it.
+"""Reconciles this host's data plane with the cluster's tables.
 
-One task does all the work in rounds: plan, make engine networks, change kernel and iptables. All updates that come
-during a round make one next round. Between rounds it checks every second whether others changed anything of ours, such
-as flushed rules or deleted links, and restores it.
+One task does all the work in rounds: plan, create engine networks, update the kernel and iptables. Updates that arrive
+during a round are merged into the next round. Between rounds the task checks every second for external changes, such as
+flushed rules or deleted links, and repairs them.
 
-A round does all that it can, and is repeated soon if a part failed. A generation of tables counts as applied when its
-round had no failure in the kernel or iptables, so a node acknowledges rows only when packets really follow them.
+A round continues after a failure and is retried soon. A generation of tables counts as applied when its round had no
+failure in the kernel or iptables. A node therefore acknowledges rows only when they are in effect.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ from .saved_tables import TableMemory
 
 log = logging.getLogger("swarm.network")
 
-CHECK_PERIOD = 1.0  # seconds between cheap checks whether anything was changed by others
-BUSY_PERIODS = 5  # so many of these may pass without a check while new tables come without pause
+CHECK_PERIOD = 1.0  # seconds between cheap checks for external changes
+BUSY_PERIODS = 5  # check periods that may pass without a check while new tables keep arriving
 RETRY_FIRST = 0.1  # seconds until a failed round is tried again; doubles up to CHECK_PERIOD
-REMOVE_TIMEOUT = 20.0  # seconds that leaving waits until all is gone
+REMOVE_TIMEOUT = 20.0  # seconds that a leaving node waits for the cleanup
 ATTACH_TIMEOUT = 20.0  # seconds that a task waits for its network
 
 
@@ -62,14 +62,14 @@ class NetworkManager:
         on_applied: Callable[[int], None] | None = None,
         memory: Path | None = None,
     ) -> None:
-        """`on_applied(generation)` is called in the event loop each time a newer generation is in the kernel.
+        """`on_applied(generation)` is called in the event loop each time a newer generation is applied.
 
         `balancer`: "ipvs", "iptables", or "auto": IPVS where the kernel has it (choice.py).
         `memory`: a file below /run for the tables (saved_tables.py). The host's WireGuard key is kept beside it.
         """
         self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat)
         self._wanted_balancer = balancer
-        self._balancer: Balancer = IptablesBalancer()  # until the kernel was asked
+        self._balancer: Balancer = IptablesBalancer()  # placeholder until `start` probes the kernel
         self._reason = ""
         self._on_applied = on_applied
         self._key_file = memory.with_suffix(".key") if memory is not None else None
@@ -80,34 +80,34 @@ class NetworkManager:
 
         self._tables = NetworkTables()
         self._generation = 0
-        self.applied_generation = 0  # the newest one (from `update`) that is wholly in the kernel
+        self.applied_generation = 0  # the newest generation (from `update`) that is fully applied
         self._wake = asyncio.Event()
         self._checked = time.monotonic()
         self._round_done = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
 
-        # Of the last round:
+        # State from the last round:
         self._draining = Draining()
         self._cache = PlanCache()
         self._rows: list[OwnedRow] = []
         self._planned = KernelState()
         self._attachable: dict[str, str] = {}  # network id → engine's name for it
-        self.failures: tuple[str, ...] = ()  # what did not work
+        self.failures: tuple[str, ...] = ()
         self._problems: tuple[str, ...] = ()
-        self.counters: Counter[str] = Counter()  # rounds, operations, repairs (rounds that undid changes of others)
+        self.counters: Counter[str] = Counter()  # rounds, operations, repairs (rounds that undid external changes)
 
     @property
     def has_ipv6_vips(self) -> bool:
-        """Whether VIPs of IPv6 are balanced here."""
+        """Whether this host balances IPv6 VIPs."""
         return not self._facts.lacking.vips
 
     @property
     def public_key(self) -> str:
-        """The WireGuard key with which other hosts send packets of encrypted networks to this one; "" without."""
+        """This host's public WireGuard key for encrypted networks, or "" if it has none."""
         return self._facts.key
 
     async def report(self) -> MeshReport:
-        """What is balanced on this host, as of the last round."""
+        """The ports and VIPs that this host balances, as of the last round."""
         state = self._planned
         connections = await asyncio.to_thread(ipvs.connections, state.services) if state.services else {}
         return MeshReport(
@@ -126,7 +126,7 @@ class NetworkManager:
         )
 
     async def start(self) -> None:
-        """Begin to apply. Raises LookupError without a link for the underlay address or the wanted balancer."""
+        """Start reconciling. Raises LookupError if the underlay address has no link or the balancer is unavailable."""
         behind_nat = self._facts.behind_nat
         mtu = await asyncio.to_thread(netlink.underlay_mtu, self._facts.underlay, behind_nat=behind_nat)
         self._facts = replace(self._facts, mtu=mtu, lacking=await asyncio.to_thread(lacking_for_ipv6))
@@ -144,14 +144,14 @@ class NetworkManager:
         self._task = asyncio.create_task(self._run(), name="network")
 
     async def stop(self) -> None:
-        """Stop looking after the data plane; what is in the kernel stays and works on."""
+        """Stop reconciling. The kernel state stays and keeps forwarding traffic."""
         await end(self._task)
         self._task = None
         self._kernel.close()
         await self._engine.close()
 
     def update(self, tables: NetworkTables) -> int:
-        """New tables; returns their generation at once. `on_applied` tells when it is in the kernel."""
+        """Set new tables and return their generation at once. `on_applied` reports when they are applied."""
         self._tables = tables
         self._generation += 1
         self._wake.set()
@@ -162,7 +162,7 @@ class NetworkManager:
         return await self._wait_until(lambda: self.applied_generation >= generation, timeout)
 
     async def attach(self, network_id: str, timeout: float = ATTACH_TIMEOUT) -> str:
-        """The name of the engine network to connect a task to, once this host has it. Raises NetworkUnavailable."""
+        """Wait until a task can use the network; return its name in the engine. Raises NetworkUnavailable."""
         found = await self._wait_until(
             lambda: self._engine_name(network_id) is not None or self._impossible(network_id), timeout
         )
@@ -171,7 +171,7 @@ class NetworkManager:
         return self._engine_name(network_id) or network_id
 
     async def remove_all(self) -> None:
-        """Take everything of ours off this host (it leaves the cluster); containers must be gone or are cut off."""
+        """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected."""
         self._bridges.rests = 0.0
         generation = self.update(NetworkTables())
         self._memory.remove()
@@ -197,7 +197,7 @@ class NetworkManager:
     # --- rounds ------------------------------------------------------------------------------------------------------
 
     async def _run(self) -> None:
-        await self._wake.wait()  # without tables there is no telling what belongs here
+        await self._wake.wait()  # the desired state is unknown until the first tables arrive
         retry = RETRY_FIRST
         while True:
             try:
@@ -213,7 +213,7 @@ class NetworkManager:
                 await self._rest()
 
     async def _rest(self) -> None:
-        """Return when there is something to do: new tables, a time that is over, something changed by others."""
+        """Wait until new tables arrive, a deadline passes or an external change is detected."""
         if time.monotonic() - self._checked > BUSY_PERIODS * CHECK_PERIOD and await self._disturbed():
             return
         due = min(self._draining.next_wake(), self._memory.due)
@@ -222,15 +222,15 @@ class NetworkManager:
                 return
 
     async def _disturbed(self) -> bool:
-        """Whether others may have changed something. Then the next round looks at everything."""
+        """Whether an external change may have happened. If so, the next round reads the full state."""
         self._checked = time.monotonic()
-        # The engine need not be asked: a network of its own that somebody removes takes its bridge with it.
+        # No need to query the engine: removing an engine network also removes its bridge.
         if not await asyncio.to_thread(self._kernel.undisturbed):
             self._kernel.known = None
         return self._kernel.known is None
 
     async def _round(self) -> tuple[str, ...]:
-        """Plan and apply once; returns what failed."""
+        """Plan and apply once. Returns the failures."""
         self._wake.clear()
         generation, tables = self._generation, self._memory.completed(self._tables)
         looking = self._kernel.known is None
@@ -242,13 +242,13 @@ class NetworkManager:
 
         before = dict(self._bridges.networks)
         engine_failures, removals = await self._bridges.create(wanted, look=looking)
-        if self._bridges.networks != before:  # a network comes with its bridge
+        if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
         operations, kernel_failures = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
         stale = stale_connections(self._rows, rows, duals_of(tables.networks), self._facts.node_id)
         stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
         engine_failures += await self._bridges.change(removals)
-        if removals:  # a bridge of ours may be left where the engine's own had been deleted by others
+        if removals:  # a bridge that we recreated after an external deletion may remain
             self._kernel.known = None
             more, left = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
             operations, kernel_failures = [*operations, *more], [*kernel_failures, *left]
@@ -305,7 +305,7 @@ class NetworkManager:
         return f"network {name} is not usable on this host after {timeout:.0f} s: {reason}"
 
     def _impossible(self, network_id: str) -> bool:
-        """Whether the network must be encrypted, which this host cannot do."""
+        """Whether the network requires encryption and this host does not support it."""
         return not self._facts.key and any(
             item.id == network_id and is_encrypted(item) for item in self._tables.networks
         )

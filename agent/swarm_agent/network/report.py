@@ -1,6 +1,6 @@
-"""What is balanced on this host and why, for `swarmctl mesh`: each published port and VIP with its tasks (pure).
+"""Builds the report for `swarmctl mesh`: each published port and VIP on this host, with its tasks (pure).
 
-It is made from the rows of the last round, so it says what the kernel was told.
+The report uses the rows of the last round, so it shows what was sent to the kernel.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ OwnedRow = tuple[str, EndpointRow]
 
 
 class Backend(msgspec.Struct, frozen=True):
-    """A task behind a port or VIP, and the row that says so."""
+    """A task behind a published port or VIP, as described by its endpoint row."""
 
     task_id: str
     service: str
     slot: int
     node_id: str
-    host: str  # its underlay address; "" when it is not known (any more)
-    address: str  # "10.0.0.5:80", or without a port behind a VIP
-    state: str  # active: gets new connections; draining: keeps those that it has, or is not ready yet
-    here: bool  # on this host: reached through its bridge, else through a tunnel
-    connections: int | None = None  # with IPVS: those that it knows
+    host: str  # the node's underlay address; "" if unknown
+    address: str  # "10.0.0.5:80"; no port for the backend of a VIP
+    state: str  # active: gets new connections; draining: keeps existing ones, or is not ready yet
+    here: bool  # True: local, reached through the bridge; False: reached through a tunnel
+    connections: int | None = None  # connections that IPVS tracks; None without IPVS
 
 
 class Frontend(msgspec.Struct, frozen=True):
-    """An address and port of this host, or a VIP."""
+    """A published port of this host, or a VIP."""
 
     kind: str  # port or vip
     name: str  # "8080/tcp", "8080/tcp on 10.9.0.5/32" or "10.0.1.4"
-    network: str  # of the VIP; of the ingress network for ports
-    programmed: str  # where it is in the kernel: a chain of nat, or a packet mark of IPVS
+    network: str  # the VIP's network, or the ingress network for ports
+    programmed: str  # location in the kernel: a nat chain or an IPVS packet mark
     backends: list[Backend]
 
 
@@ -50,13 +50,13 @@ class MeshReport(msgspec.Struct, frozen=True):
     underlay: str
     mtu: int
     balancer: str
-    reason: str  # why this balancer
-    rules: int  # of iptables, ours
-    services: int  # of IPVS, ours
+    reason: str  # why this balancer was chosen
+    rules: int  # number of our iptables rules
+    services: int  # number of our IPVS services
     destinations: int
     frontends: list[Frontend]
     hosts: dict[str, str]  # node id → underlay address, of all hosts that packets are sent to
-    failures: list[str]  # what did not work in the last round
+    failures: list[str]  # failures of the last round
     problems: list[str]  # what could not be planned
 
 
@@ -67,7 +67,7 @@ def frontends(
     state: KernelState,
     connections: Mapping[Destination, int],
 ) -> list[Frontend]:
-    """Ports first, by number; then VIPs, by network."""
+    """All frontends: ports sorted by number, then VIPs sorted by network."""
     names = {network.id: network.spec.name or network.id for network in tables.networks}
     duals = duals_of(tables.networks)
     ingress = next((network.id for network in tables.networks if network.spec.ingress), "")

@@ -1,8 +1,8 @@
-"""The tables of the data plane, kept over a restart of the agent, so that the restart disturbs no traffic.
+"""Saves the data plane's tables, so that an agent restart does not disrupt traffic.
 
-A fresh agent hears of the other hosts one by one. For at most `SETTLE` seconds it takes the rows of hosts that it has
-not heard yet from the file. Otherwise the first plan would remove every remote endpoint, and the next ones bring them
-back. The file must not outlive the kernel, so it belongs below /run.
+A restarted agent receives the other hosts' rows one host at a time. For up to `SETTLE` seconds it uses saved rows for
+the missing hosts. Otherwise the first plan would remove every remote endpoint, and later plans would add them back. The
+file must not survive a reboot, so it belongs under /run.
 """
 
 from __future__ import annotations
@@ -20,31 +20,31 @@ from .plan.tables import NetworkTables
 
 log = logging.getLogger("swarm.network")
 
-SETTLE = 10.0  # seconds after the start in which remembered rows stand in for hosts that were not heard yet
+SETTLE = 10.0  # seconds after startup during which saved rows fill in for missing hosts
 
 
 class TableMemory:
-    """The file, and what an earlier agent left in it. Without a path nothing is remembered."""
+    """Manages the file and the tables that the previous agent saved in it. Without a path, nothing is saved."""
 
     def __init__(self, path: Path | None, clock: Callable[[], float]) -> None:
         self._path = path
         self._clock = clock
         self._old: NetworkTables | None = None
         self._saved: NetworkTables | None = None
-        self._settled = 0.0  # when old rows end to count
+        self._settled = 0.0  # when the saved rows expire
 
     @property
     def due(self) -> float:
-        """When a new plan is due because old rows end to count."""
+        """When the saved rows expire, which requires a new plan."""
         return self._settled if self._old is not None else float("inf")
 
     def load(self) -> None:
-        """Blocking."""
+        """Read the saved tables. Blocking."""
         if self._path is not None:
             self._old, self._settled = load(self._path), self._clock() + SETTLE
 
     def completed(self, tables: NetworkTables) -> NetworkTables:
-        """The tables, with the old rows of hosts that were not heard yet."""
+        """The tables, plus the saved rows of hosts whose rows have not arrived yet."""
         if self._old is None:
             return tables
         if self._clock() >= self._settled or is_settled(tables, self._old):
@@ -53,7 +53,7 @@ class TableMemory:
         return with_memory(tables, self._old)
 
     def save(self, tables: NetworkTables) -> None:
-        """Blocking."""
+        """Write the tables to the file if they changed. Blocking."""
         if self._path is None or tables is self._saved or not tables.networks:
             return
         try:
@@ -63,14 +63,14 @@ class TableMemory:
             log.warning("cannot save network tables to %s: %s", self._path, error)
 
     def remove(self) -> None:
-        """Delete the file, and forget what was in it."""
+        """Delete the file and discard the saved rows."""
         self._old = None
         if self._path is not None:
             self._path.unlink(missing_ok=True)
 
 
 def with_memory(tables: NetworkTables, remembered: NetworkTables) -> NetworkTables:
-    """The tables, completed from memory for hosts without any row in them."""
+    """The tables, plus the saved rows of hosts that have no rows in them."""
     heard = {owner for owner, _ in tables.endpoints} | {owner for owner, _ in tables.peers}
     known = {row.task_id for _, row in tables.endpoints}
     return replace(
@@ -87,13 +87,13 @@ def with_memory(tables: NetworkTables, remembered: NetworkTables) -> NetworkTabl
 
 
 def is_settled(tables: NetworkTables, remembered: NetworkTables) -> bool:
-    """Whether every remembered host was heard, so that memory adds nothing any more."""
+    """Whether rows have arrived from every saved host, so that the saved rows are no longer needed."""
     heard = {owner for owner, _ in tables.endpoints} | {owner for owner, _ in tables.peers}
     return heard.issuperset(owner for owner, _ in (*remembered.endpoints, *remembered.peers))
 
 
 def load(path: Path) -> NetworkTables | None:
-    """What was saved, or None when there is nothing that can be read."""
+    """The saved tables, or None if the file is missing or unreadable."""
     try:
         return msgspec.msgpack.decode(path.read_bytes(), type=NetworkTables)
     except FileNotFoundError:
@@ -104,5 +104,5 @@ def load(path: Path) -> NetworkTables | None:
 
 
 def save(path: Path, tables: NetworkTables) -> None:
-    """Replace the file. Only root reads it, because it says what runs where."""
+    """Replace the file. Only root can read it, because it shows which tasks run where."""
     write_private(path, msgspec.msgpack.encode(tables))

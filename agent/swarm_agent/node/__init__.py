@@ -1,1 +1,1 @@
-"""One host's life in a cluster: outside, joining, member, manager; and the wires between the parts of the agent."""
+"""A host's lifecycle in a cluster (join, member, manager, leave), and the wiring of the agent's parts."""

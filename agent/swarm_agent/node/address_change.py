@@ -1,15 +1,15 @@
-"""The addresses by which this host is known, and what happens when they change.
+"""Chooses this host's addresses and handles address changes.
 
 A host may get another address when it starts or while it runs (DHCP, a move to another rack). Its node continues under
-the new one, without leaving and joining:
+the new one, without leaving and rejoining:
 
-- When the advertised address is no longer its own, it takes the one from which it reaches the other managers. A manager
-  without others takes the host's only address.
-- Its parts start again with the new address. Containers run on.
-- A manager introduces itself to its raft peers, which believe it until the log has the new address (raft_transport.py).
-  Gossip carries the address under a higher incarnation, and the tunnels between hosts follow.
-- A manager asks the leader to write the address into raft's membership. Node objects and the managers that every node
-  knows follow from that.
+- When the host loses its advertised address, it uses the source address of its route to the other managers. A sole
+  manager uses the host's only address.
+- The agent's parts restart with the new address. Containers keep running.
+- A manager sends its address to its raft peers, which use it until the log has the new one (raft_transport.py). Gossip
+  spreads the address with a higher incarnation, and the tunnels between hosts are updated.
+- A manager asks the leader to write the address into raft's membership. Node objects and every node's list of managers
+  are updated from there.
 
 A majority of the managers must still find each other, so not all of them can move at once.
 
@@ -38,16 +38,16 @@ from .state import SavedState, new_raft_id
 
 log = logging.getLogger(__name__)
 
-CHECK_INTERVAL = 2.0  # seconds between looks at the host's addresses
-CONFIRMATIONS = 3  # looks in a row that must agree: an interface that is being set up has no address for a moment
+CHECK_INTERVAL = 2.0  # seconds between checks of the host's addresses
+CONFIRMATIONS = 3  # consecutive checks that must agree: an interface briefly has no address while it is set up
 
 
 async def resolve(
     request: InitRequest | JoinRequest | RestoreRequest, engine: Engine, default_port: int, *, remote: str = ""
 ) -> Resolved:
-    """Choose addresses by Swarm's rules from what this host has. Raises BadRequest with Swarm's texts.
+    """Choose addresses by Swarm's rules from this host's interfaces. Raises BadRequest with Swarm's messages.
 
-    A host that joins through the manager at `remote` advertises by default the address from which it reaches it.
+    By default, a joining host advertises the source address of its route to the manager at `remote`.
     """
     advertise = request.advertise_addr or (await asyncio.to_thread(source_address, remote) if remote else "")
     interfaces = await asyncio.to_thread(addresses.interfaces)
@@ -56,7 +56,7 @@ async def resolve(
 
 
 def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers: list[ManagerPeer]) -> SavedState:
-    """What a new member of a cluster remembers of itself."""
+    """The saved state of a new member."""
     return SavedState(
         node_id=node_id,
         cluster_id=cluster_id,
@@ -69,14 +69,14 @@ def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers
 
 
 def first_manager(where: Resolved, node_id: str, cluster_id: str) -> SavedState:
-    """What the only manager of a cluster remembers."""
+    """The saved state of a cluster's only manager."""
     return state_at(where, node_id, cluster_id, "manager", [ManagerPeer(node_id, where.advertise_addr)])
 
 
 async def readdressed(state: SavedState, request: InitRequest, engine: Engine, default_port: int) -> SavedState:
-    """The state of a cluster's only manager, at the addresses that a request names. The others stay. Raises BadRequest.
+    """The state of a sole manager with the request's addresses; other addresses are unchanged. Raises BadRequest.
 
-    Docker's CLI always names a listen address, so its default counts as none.
+    Docker's CLI always sends a listen address, so the default value counts as unset.
     """
     default = addresses.join_host_port(addresses.DEFAULT_LISTEN, default_port)
     listen = request.listen_addr if request.listen_addr != default else ""
@@ -95,7 +95,7 @@ async def readdressed(state: SavedState, request: InitRequest, engine: Engine, d
 
 
 def moved(state: SavedState, address: str) -> SavedState:
-    """The same member at another address. Data path and listener move along if they were at the old one. Pure."""
+    """The state with a new advertise address. Data path and listen address follow if they were the old one. Pure."""
     old = state.advertise
     fresh = replace(
         state,
@@ -111,7 +111,7 @@ def moved(state: SavedState, address: str) -> SavedState:
 
 
 async def next_address(present: Callable[[], SavedState | None], engine: Engine) -> str:
-    """Wait until the address that this host advertises is lost for good. Returns the one to use instead."""
+    """Wait until this host has lost its advertised address for several checks. Returns the replacement."""
     last, times = "", 0
     while times < CONFIRMATIONS:
         await asyncio.sleep(CHECK_INTERVAL)
@@ -123,7 +123,7 @@ async def next_address(present: Callable[[], SavedState | None], engine: Engine)
 
 
 async def new_address(state: SavedState, engine: Engine) -> str:
-    """The address to use instead of the advertised one, if this host has lost that; "" when there is no other."""
+    """The replacement for a lost advertise address; "" if it is not lost or there is no replacement."""
     if not state.advertise_own or is_here(state.advertise):
         return ""
     others = [peer.addr for peer in state.managers if peer.node_id != state.node_id and peer.addr]
@@ -141,7 +141,7 @@ async def new_address(state: SavedState, engine: Engine) -> str:
 
 
 def is_here(address: str) -> bool:
-    """Whether an address is this host's own: then the kernel lets a socket bind it."""
+    """Whether an address belongs to this host, tested by binding a socket to it."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
         try:
@@ -152,7 +152,7 @@ def is_here(address: str) -> bool:
 
 
 def source_address(remote: str) -> str:
-    """The address of this host from which packets to the remote (host:port) leave; "" when there is no route."""
+    """The local source address of packets to `remote` (host:port); "" when there is no route."""
     host, port = addresses.split_host_port(remote)
     try:
         family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]

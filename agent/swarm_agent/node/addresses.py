@@ -1,4 +1,4 @@
-"""Which address a node advertises, listens on and sends data from: Swarm's rules and texts (moby listen_addr.go).
+"""Chooses a node's advertise, listen and data path addresses with Swarm's rules and messages (moby listen_addr.go).
 
 A host with one usable address needs no choice. With several, the user must say which one. `resolve` is pure;
 `interfaces` reads the kernel's interfaces.
@@ -40,7 +40,7 @@ class Interface:
 
 
 class Resolved(msgspec.Struct, frozen=True):
-    """Where this node listens, what it tells others, and where data goes."""
+    """A node's listen, advertise and data path addresses."""
 
     listen: str
     listen_port: int
@@ -62,7 +62,7 @@ def resolve(
     engine_subnets: Sequence[Subnet] = (),
     default_port: int = 2377,
 ) -> Resolved:
-    """Apply Swarm's rules. Raises BadRequest with Swarm's texts.
+    """Apply Swarm's rules. Raises BadRequest with Swarm's messages.
 
     `engine_subnets` are those of the engine's own networks: their addresses are never candidates.
     """
@@ -144,7 +144,7 @@ def _interface_address(interface: Interface) -> Address:
 
 
 def _split(text: str, default_port: int, bad: str) -> tuple[str, int]:
-    """host or host:port. A bare IPv6 address has no port."""
+    """Split host or host:port. A bare IPv6 address has no port."""
     if text.count(":") != 1 and not text.startswith("["):
         return text, default_port
     try:
@@ -154,7 +154,7 @@ def _split(text: str, default_port: int, bad: str) -> tuple[str, int]:
 
 
 def split_host_port(text: str) -> tuple[str, int]:
-    """ "10.0.0.1:2377" or "[fd00::1]:2377". Raises ValueError on anything else."""
+    """Split "10.0.0.1:2377" or "[fd00::1]:2377". Raises ValueError on anything else."""
     host, colon, port = text.rpartition(":")
     if not colon or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536 or not host:
         raise ValueError(f"{text!r} is not HOST:PORT")
@@ -162,7 +162,7 @@ def split_host_port(text: str) -> tuple[str, int]:
 
 
 def with_port(text: str, default_port: int) -> str:
-    """HOST:PORT of a manager that the user names with or without a port."""
+    """Normalize a manager's address to HOST:PORT, adding the default port if it is missing."""
     try:
         return join_host_port(*split_host_port(text))
     except ValueError:

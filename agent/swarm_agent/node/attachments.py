@@ -1,9 +1,9 @@
 """Plain containers on cluster networks: `docker run --network NET`, `docker network connect`.
 
-As in Swarm, such a place is a task with the runtime "attachment" and no service. It holds the address, keeps the
-network from being removed and makes the managers bring the network to this host. The managers keep all state. This part
-compares the tasks with the engine whenever a container changes. It gossips the row of a running container, so that
-others reach it by address and name, and releases the task when the container is gone or off the network."""
+As in Swarm, an attachment is a task with the runtime "attachment" and no service. It holds the address, blocks removal
+of the network and makes the managers bring the network to this host. The managers keep all state. This module
+reconciles the tasks with the engine whenever a container changes. It gossips the row of a running container, so that
+others reach it by address and name. It releases the task when the container is removed or disconnected."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ RETRY = 1.0
 
 @dataclass(frozen=True, slots=True)
 class AttachmentPlace:
-    """A place on a network for one container of this host."""
+    """The network attachment of one container on this host."""
 
     task_id: str
     engine_network: str
@@ -50,7 +50,7 @@ class AttachmentPlace:
 
 
 class Attachments:
-    """`ask(path, body)` asks the leader. `report` tells it what became of tasks."""
+    """Reconciles this host's attachments. `ask(path, body)` posts to the leader; `report` sends it task states."""
 
     def __init__(
         self,
@@ -66,9 +66,9 @@ class Attachments:
         self._rng = secrets.SystemRandom()
         self._tasks: dict[str, Task] = {}
         self._rows: dict[str, EndpointRow] = {}
-        self._being_made: set[str] = set()  # requested places, until the leader sends them with a container
+        self._being_made: set[str] = set()  # requested attachments, until the leader sends their container id
         self._wake = asyncio.Event()
-        self.steady = asyncio.Lock()  # held while containers are looked at; see NetworkAttachments
+        self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
         self._running: list[asyncio.Task[None]] = []
 
     @property
@@ -83,14 +83,14 @@ class Attachments:
         ]
 
     async def stop(self, *, leave: bool = False) -> None:
-        """Stop; with `leave`, containers ask no DNS of the cluster any more."""
+        """Stop. With `leave`, containers stop using the cluster's DNS."""
         await end(*self._running)
         self._running = []
         if leave:
             await self.release_names()
 
     async def release_names(self) -> None:
-        """Let all containers of this host ask the engine's resolver again. Best effort."""
+        """Restore the engine's resolver in all containers of this host. Best effort."""
         try:
             listed = await self._engine.list_containers([])
         except EngineError as error:
@@ -103,7 +103,7 @@ class Attachments:
                     await container_names.ask(container, [])
 
     def assign(self, message: Assignments) -> Assignments:
-        """Take the attachments out of the message; the rest is the worker's."""
+        """Extract the attachment tasks from the message. Returns the rest, for the worker."""
         own = [task for task in message.tasks if is_attachment(task)]
         message.bring_up_to_date(self._tasks, {task.id: task for task in own})
         self._being_made -= {task.id for task in own if _container_id(task)}
@@ -121,12 +121,12 @@ class Attachments:
     # --- for the front door ------------------------------------------------------------------------------------------
 
     async def attach(self, network: str, address: str = "") -> AttachmentPlace:
-        """A place for a future container on the network (id, name or beginning of id), at an IPv4 address if one is
-        given. `bind` or `release` it.
+        """Reserve an attachment for a future container on the network (id, name or id prefix), at the IPv4 `address` if
+        given. The caller must `bind` or `release` it.
 
         Raises ClusterError: 404 for an unknown network, 403 when it is not attachable, 500 when it has no free address.
         """
-        task_id = new_id(self._rng)  # known before the task can come with the assignments
+        task_id = new_id(self._rng)  # chosen here, because the assignment may arrive before the answer
         self._being_made.add(task_id)
         try:
             answer = await self._ask(ATTACH, msgspec.json.encode(AttachRequest(task_id, network, address)))
@@ -145,12 +145,12 @@ class Attachments:
             raise
 
     async def bind(self, task_id: str, container_id: str) -> None:
-        """The place is this container's. Raises ClusterError."""
+        """Bind the attachment to the container. Raises ClusterError."""
         await self._ask(BIND, msgspec.json.encode(BindRequest(task_id, container_id)))
         await self.changed(container_id)
 
     async def release(self, task_id: str) -> None:
-        """Give a place back. After a failure, the next comparison repeats it."""
+        """Release an attachment. After a failure, the next reconciliation retries."""
         self._being_made.discard(task_id)
         try:
             await self._ask(DETACH, msgspec.json.encode(BindRequest(task_id, "")))
@@ -160,7 +160,7 @@ class Attachments:
     # --- keeping up --------------------------------------------------------------------------------------------------
 
     async def _watch(self) -> None:
-        """Compare again after every event of a container or network."""
+        """Wake the reconcile loop after each container or network event."""
         while True:
             with contextlib.suppress(EngineError):
                 async for event in self._engine.events([], "network"):
@@ -215,7 +215,7 @@ class Attachments:
                 await self._silence(task.id)
 
     async def _container(self, task: Task) -> Container | None:
-        """The task's container, while there is one."""
+        """The task's container; None if it does not exist."""
         container_id = _container_id(task)
         if not container_id:
             return None  # the request ended before there was a container
@@ -248,12 +248,12 @@ def _container_id(task: Task) -> str:
 
 
 def row_of(task: Task, container: Container) -> EndpointRow:
-    """What this host gossips about the container. Its name and aliases belong to no service."""
+    """The container's gossip row. Its name and aliases belong to no service."""
     attachment = task.networks_attachments[0]
     ip = ip_of(attachment.addresses[0])
     places = [place for place in container.places if ip in place.addresses]
     aliases = {alias for place in places for alias in place.aliases or ()}
-    # Engines from 28 on choose a random MAC for a container that is connected while it runs, and anew at each start.
+    # Engines from 28 on choose a random MAC for a container that is connected while it runs, and again at each start.
     mac = next((place.mac_address for place in places if place.mac_address), "") or mac_of(ip)
     name = container.name.removeprefix("/")
     return EndpointRow(

@@ -1,8 +1,8 @@
-"""Keeps a manager's keys on disk under the cluster's unlock key.
+"""Keeps a manager's keys encrypted on disk with the cluster's unlock key.
 
-The unlock key is in the cluster object, so every manager learns of a new one through the log. `Autolock` puts the keys
-under the new lock, and then makes a new raft key, because the old one was on disk under another lock, or none. It also
-replaces a raft key after KEY_LIFE. After a start, it finishes what a crash interrupted.
+The unlock key is in the cluster object, so every manager learns of a new one through the log. `Autolock` encrypts the
+keys with it. It then rotates the raft key, because the old one was stored under another unlock key or in clear. It also
+rotates the raft key after KEY_LIFE, and finishes a rotation that a crash interrupted.
 """
 
 from __future__ import annotations
@@ -26,13 +26,12 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-CHECK_INTERVAL = 3600.0  # seconds between looks at the key's age
+CHECK_INTERVAL = 3600.0  # seconds between checks of the raft key's age
 RETRY = 5.0  # seconds
 
 
 class Autolock(SingleLoop):
-    """Runs on every manager. Calls `relocked()` after a change of the lock, because the TLS key should be new then
-    too."""
+    """Runs on every manager. Calls `relocked()` when a new unlock key applies, so that the TLS key is renewed too."""
 
     NAME = "autolock"
     KINDS = (Cluster,)

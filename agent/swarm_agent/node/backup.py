@@ -1,6 +1,6 @@
-"""Saving a running cluster's state to a file, and founding a cluster again from such a file.
+"""Saves a running cluster's state to a file, and restores a cluster from such a file.
 
-A snapshot holds every write that was acknowledged before. A restored cluster keeps its id, root, tokens, services,
+A snapshot holds every write acknowledged before it was taken. A restored cluster keeps its id, root, tokens, services,
 secrets and node objects. Its raft group is new, with the restoring host as the only member, as after
 --force-new-cluster. The host takes over the node object with its host name, if there is one, so labels survive the loss
 of all machines.
@@ -47,13 +47,13 @@ MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a word of fou
 
 
 async def save(manager: ManagerRole, secret: bytes) -> AsyncGenerator[bytes, None]:
-    """The file's pieces. Raises BadRequest for a weak secret, a ClusterError without quorum, before the first piece."""
+    """The backup file in chunks. Raises BadRequest (weak secret) or ClusterError (no quorum) before the first chunk."""
     check_secret(secret)
     view = await manager.store.read()
     clusters = view.all(Cluster)
     if not clusters:
         raise FailedPrecondition("there is no cluster to save yet")
-    # Without an await in between, so that the state belongs to this entry.
+    # No await between these calls, so that the snapshot matches the applied index.
     status, parts = manager.raft.status(), manager.store.snapshot()
     head = archive.ArchiveHead(
         created=times.now(),
@@ -72,7 +72,7 @@ async def _threaded(pieces: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
 
 
 def check_secret(secret: bytes) -> None:
-    """Raises BadRequest for a secret that would protect nothing."""
+    """Raises BadRequest if the secret is too short."""
     if len(secret) < MIN_SECRET:
         raise BadRequest(f"the passphrase or key must have at least {MIN_SECRET} bytes")
 
@@ -104,7 +104,7 @@ def load(path: Path, secret: bytes) -> Backup:
 def lay_down(
     folder: StateFolder, keys: list[bytes], head: ArchiveHead, parts: Iterable[bytes], state: SavedState
 ) -> None:
-    """Put the state where raft starts from: a snapshot, with this host as the only member. Blocks."""
+    """Write the state as raft's initial snapshot, with this host as the only member. Blocks."""
     only = RaftMembership((RaftMember(state.raft_id, state.advertise_addr),))
     files = OsFiles(folder.raft)
     try:
@@ -117,7 +117,7 @@ def lay_down(
 
 
 def identity_for(view: View, hostname: str, fresh: str) -> str:
-    """The node id that a restoring host takes: the one of the only node with its name, or a fresh one."""
+    """The node id of a restoring host: that of the only node with its host name, or else `fresh`."""
     namesakes = [node for node in view.all(Node) if node.description.hostname == hostname]
     return namesakes[0].id if len(namesakes) == 1 else fresh
 

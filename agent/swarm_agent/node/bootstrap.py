@@ -1,6 +1,6 @@
-"""What a cluster begins with: settings from the init request, the first manager's identity, the first objects.
+"""Builds a new cluster: settings from the init request, the first manager's identity, the first objects.
 
-A forced new cluster keeps its objects and changes only what the request names (`take_over`).
+A forced new cluster keeps its objects and changes only the settings in the request (`take_over`).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ AVAILABILITIES = ("active", "pause", "drain")
 
 @dataclass(frozen=True, slots=True)
 class ClusterSettings:
-    """What an init request asks for, with Swarm's defaults for what it leaves out."""
+    """The settings of an init request, completed with Swarm's defaults."""
 
     spec: SwarmSpec
     pools: list[str]
@@ -54,7 +54,7 @@ class ClusterSettings:
 
 
 def settings_of(request: InitRequest) -> ClusterSettings:
-    """Raises BadRequest and InvalidArgument, with Swarm's texts."""
+    """Validate an init request. Raises BadRequest or InvalidArgument with Swarm's messages."""
     pools, size = check_pools(request.default_addr_pool, request.subnet_size)
     port = check_data_path_port(request.data_path_port)
     availability = check_availability(request.availability)
@@ -117,11 +117,11 @@ def check_availability(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NewCluster:
-    """What a host needs to become the only manager of a cluster, which is new or comes from a backup."""
+    """What a host needs to become the only manager of a cluster, either new or restored from a backup."""
 
     state: SavedState
     certificate: NodeCertificate
-    lock: bytes | None  # of the manager's keys on disk
+    lock: bytes | None  # the unlock key that encrypts the manager's keys on disk
     change: Callable[[Tx], None]  # the first transaction
     lay_down: Callable[[StateFolder, NodeKeys], None] | None = None  # puts the cluster's state on disk. Blocks
 
@@ -129,8 +129,8 @@ class NewCluster:
 def begin(
     settings: ClusterSettings, where: Resolved, hostname: str, now: datetime.datetime, rng: random.Random
 ) -> NewCluster:
-    """Make ids, keys and objects of a new cluster; takes some milliseconds. Raises InvalidArgument when the request
-    brings a root that cannot be used."""
+    """Create the ids, keys and objects of a new cluster; takes some milliseconds. Raises InvalidArgument when the
+    request supplies an unusable root CA."""
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
     if not root.key:
         raise InvalidArgument("a cluster is founded with a CA certificate and its key, not with one alone")
@@ -175,7 +175,7 @@ def found(
 
 
 def sole_manager(tx: Tx, node_id: str) -> None:
-    """Make every other manager a worker that is no raft member."""
+    """Demote all other managers to workers and clear their raft ids."""
     for node in tx.all(Node):
         if node.id != node_id and (node.spec.role == "manager" or node.raft_id or node.manager_status is not None):
             spec = replace(node.spec, role="worker")
@@ -183,7 +183,7 @@ def sole_manager(tx: Tx, node_id: str) -> None:
 
 
 def take_over(tx: Tx, request: InitRequest, node_id: str, rng: random.Random) -> None:
-    """Change the settings of a forced new cluster that the request names. Raises ClusterError."""
+    """Apply the request's settings to a forced new cluster. Raises ClusterError."""
     cluster, settings = cluster_control.get_cluster(tx), settings_of(request)
     port = cluster.data_path_port or DEFAULT_DATA_PATH_PORT
     if request.data_path_port not in (0, port):

@@ -1,11 +1,11 @@
-"""This node's certificate while the agent runs: on disk, in TLS contexts, renewed in time or when the role changed.
+"""Holds this node's certificate on disk and in TLS contexts. It is renewed before expiry and on a role change.
 
 Renewal happens at a random moment between 50 % and 80 % of the certificate's life, so that the hosts of a new cluster
-do not renew together. During a root rotation the leader says which key signs now, and nodes with a certificate by
-another key ask for a new one.
+do not renew together. During a root rotation the leader announces the current signing key, and nodes whose certificate
+has another issuer request a new one.
 
-New connections get the new certificate; running ones go on. A TLS context cannot forget a root, so each certificate has
-its own contexts. The listener of the management plane changes its context at the start of each connection.
+New connections get the new certificate; open ones are not affected. A TLS context cannot drop a root, so each
+certificate has its own contexts. The management listener picks the current context for each connection.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def renewal_time(certificate: str, rng: random.Random) -> datetime.datetime:
 
 
 class _InUse:
-    """A certificate, and what is made from it when it is first needed."""
+    """A certificate and the values derived from it, computed on first use."""
 
     def __init__(self, certificate: NodeCertificate) -> None:
         self.certificate = certificate
@@ -66,12 +66,12 @@ class _InUse:
 
 
 class CertificateHolder:
-    """The present certificate and the keys on disk."""
+    """The current certificate and the keys on disk."""
 
     def __init__(self, certificate: NodeCertificate, keys: NodeKeys) -> None:
         self._in_use = _InUse(certificate)
         self.keys = keys
-        self._changing = asyncio.Lock()  # what is written must be what is in use when it is written
+        self._changing = asyncio.Lock()  # keeps the files consistent with the certificate in use
 
     @property
     def present(self) -> NodeCertificate:
@@ -79,12 +79,12 @@ class CertificateHolder:
 
     @property
     def identity(self) -> Identity:
-        """Node id, role and cluster as the certificate says."""
+        """Node id, role and cluster from the certificate."""
         return authority.identity_of_pem(self.present.cert)
 
     @property
     def expired(self) -> bool:
-        """Whether nobody accepts the certificate any more, not even to renew it."""
+        """Whether the certificate has expired. An expired certificate cannot be renewed."""
         return datetime.datetime.now(datetime.UTC) > self._in_use.until
 
     @property
@@ -92,17 +92,17 @@ class CertificateHolder:
         return self._in_use.tls_info
 
     def client_context(self) -> ssl.SSLContext:
-        """For connections to managers, with `server_hostname=MANAGER_NAME`."""
+        """The TLS context for connections to managers, with `server_hostname=MANAGER_NAME`."""
         return self._in_use.client
 
     def server_context(self) -> ssl.SSLContext:
-        """For this node's management plane. It follows renewals."""
+        """The TLS context of this node's management plane. It picks up renewed certificates."""
 
         def swap(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self._in_use.server
 
         listener = tls.server_context(self.present)
-        listener.sni_callback = swap  # also called for clients that name no host
+        listener.sni_callback = swap  # also called for clients that send no SNI
         return listener
 
     async def replace(self, certificate: NodeCertificate) -> None:
@@ -118,7 +118,7 @@ class CertificateHolder:
         log.info("trusting %d root certificates now", len(authority.certificates_in(bundle)))
 
     async def change_lock(self, lock: bytes | None) -> None:
-        """Put this node's keys on disk under another unlock key, or none."""
+        """Encrypt this node's keys on disk with another unlock key; None stores them in clear."""
         async with self._changing:
             await asyncio.to_thread(self.keys.change_lock, lock, self.present)
 

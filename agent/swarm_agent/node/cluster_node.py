@@ -1,4 +1,4 @@
-"""This host's relation to a cluster, and what `docker swarm init`, `join`, `leave` and `unlock` do to it.
+"""This host's cluster state, and how `docker swarm init`, `join`, `leave` and `unlock` change it.
 
 | from | by | to |
 |---|---|---|
@@ -58,7 +58,7 @@ READY_TIMEOUT = 20.0  # seconds to take part in the cluster after init, join, un
 
 
 class LocalState(enum.StrEnum):
-    """As /info's LocalNodeState."""
+    """The values of /info's LocalNodeState."""
 
     INACTIVE = "inactive"
     PENDING = "pending"
@@ -78,7 +78,7 @@ class ClusterNode:
         self._folder = StateFolder(settings.state_dir)
         self._member = partial(Membership, settings, self._folder, engine, api, on_fatal)
         self._membership: Membership | None = None
-        self._locked: SavedState | None = None  # of a manager that waits for its unlock key
+        self._locked: SavedState | None = None  # set while a manager waits for its unlock key
         self._changing = asyncio.Lock()
         self._starting: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[None] | None = None
@@ -91,7 +91,7 @@ class ClusterNode:
 
     @property
     def error(self) -> str:
-        """Why this host's membership does not work, with what to do; empty while it does."""
+        """Why this host's membership is broken, and what to do; empty when it works."""
         if not self._failure and self._membership is not None and self._membership.certificates.expired:
             return errors.CERTIFICATES_EXPIRED
         return self._failure
@@ -126,7 +126,7 @@ class ClusterNode:
         return self._membership.state.managers if self._membership is not None else []
 
     def manager(self) -> ManagerRole:
-        """This host's manager role. Raises Unavailable, in Swarm's words, when none works now."""
+        """This host's manager role. Raises Unavailable with Swarm's message if there is none or it is not ready."""
         if self._locked is not None:
             raise Unavailable(errors.SWARM_LOCKED)
         if self._membership is None:
@@ -138,7 +138,7 @@ class ClusterNode:
         return self._membership.manager
 
     async def ask_leader(self, data: bytes) -> bytes:
-        """Carry out an encoded API request on the leader. Raises ClusterError."""
+        """Execute an encoded API request on the leader. Raises ClusterError."""
         return await self._inside().leader.post("/v1/api", data)
 
     def _inside(self) -> Membership:
@@ -148,7 +148,7 @@ class ClusterNode:
 
     @property
     def attachments(self) -> Attachments | None:
-        """Places on cluster networks for plain containers; None outside a cluster."""
+        """The network attachments of plain containers; None outside a cluster."""
         return self._membership.attachments if self._membership is not None else None
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
@@ -164,7 +164,7 @@ class ClusterNode:
         return await membership.streams.through(manager.leader_addr, node_id, agent=agent)
 
     async def mesh_report(self) -> MeshReport:
-        """What this host balances. Raises Unavailable outside a cluster and before the data plane has started."""
+        """The state of this host's balancer. Raises Unavailable unless the data plane is running."""
         return await self._inside().data_plane.mesh_report()
 
     def samples(self) -> Mapping[str, object]:
@@ -172,8 +172,8 @@ class ClusterNode:
         return self._inside().samples.answer()
 
     async def save_snapshot(self, secret: bytes) -> AsyncGenerator[bytes, None]:
-        """The pieces of a backup file of the cluster (backup.py). Raises ClusterError."""
-        from . import backup  # needs what managers run, which workers do not load
+        """A backup file of the cluster, in chunks (backup.py). Raises ClusterError."""
+        from . import backup  # imported lazily: it loads the manager's code, which workers do not need
 
         return await backup.save(self.manager(), secret)
 
@@ -226,7 +226,7 @@ class ClusterNode:
             return
         await membership.welcomed.wait()
         if membership.manager is not None:
-            with contextlib.suppress(ClusterError):  # the quorum is lost again; requests get that error
+            with contextlib.suppress(ClusterError):  # no quorum; requests will report that error
                 await membership.manager.store.read()
 
     async def unlock(self, text: str) -> None:
@@ -246,14 +246,14 @@ class ClusterNode:
                 raise Unavailable(self._failure)
 
     async def stop(self) -> None:
-        """Stop the agent's parts. Containers go on running."""
+        """Stop the agent's parts. Containers keep running."""
         await end(*self._watching)
         await self._stop_joining()
         if self._membership is not None:
             await self._end(self._membership)
 
     async def _end(self, membership: Membership, *, leave: bool = False) -> None:
-        """Stop a membership. A start in progress ends first, because it would go on starting parts."""
+        """Stop a membership. Cancel a start in progress first, or it would keep starting parts."""
         await end(self._starting)
         await membership.stop(leave=leave)
 
@@ -272,7 +272,7 @@ class ClusterNode:
                         continue
                     if address == await address_change.new_address(membership.state, self._engine):
                         await self._move(membership, address)
-            except Exception:  # go on looking
+            except Exception:  # keep watching
                 log.exception("cannot continue at the new address %s", address)
 
     async def _move(self, membership: Membership, address: str) -> None:
@@ -286,7 +286,7 @@ class ClusterNode:
     # --- founding a cluster ------------------------------------------------------------------------------------------
 
     async def init(self, request: InitRequest) -> str:
-        """Found a cluster with this host as its first manager; returns the node id.
+        """Create a cluster with this host as its first manager; returns the node id.
 
         Raises BadRequest on bad addresses, pools or specs, Unavailable inside a cluster. A failure leaves no trace.
         """
@@ -304,7 +304,7 @@ class ClusterNode:
             return await self._found(new)
 
     async def _force_new_cluster(self, request: InitRequest) -> str:
-        """Make this manager the only one of its cluster, with the state that it has. The way out of a lost quorum."""
+        """Make this manager the only one of its cluster, keeping its state. Recovers from a lost quorum."""
         if self._locked is not None:
             raise Unavailable(errors.SWARM_LOCKED)
         old = self._inside()
@@ -328,8 +328,8 @@ class ClusterNode:
         return state.node_id
 
     async def restore(self, request: RestoreRequest, secret: bytes) -> str:
-        """Found the cluster of a backup again, with this host as its only manager; returns the node id. Raises
-        BadRequest, and Unavailable inside a cluster. A failure leaves no trace."""
+        """Restore a cluster from a backup, with this host as its only manager; returns the node id. Raises BadRequest,
+        and Unavailable inside a cluster. A failure leaves no trace."""
         from . import backup
 
         async with self._changing:
@@ -349,9 +349,9 @@ class ClusterNode:
     # --- join and leave ----------------------------------------------------------------------------------------------
 
     async def join(self, request: JoinRequest) -> None:
-        """Join a cluster with a token. Raises with Swarm's texts; a failure leaves no trace.
+        """Join a cluster with a token. Raises with Swarm's messages; a failure leaves no trace.
 
-        When that takes longer than READY_TIMEOUT, this raises Unavailable, and the attempt goes on in the background.
+        When that takes longer than READY_TIMEOUT, this raises Unavailable, and the attempt continues in the background.
         """
         async with self._changing:
             self._check_outside()
@@ -378,13 +378,13 @@ class ClusterNode:
         await self._enter(membership, membership.join())
 
     def _joined_late(self, joining: asyncio.Task[None]) -> None:
-        """Remember why an attempt failed that no request waits for any more."""
+        """Record the failure of a join whose request has already timed out."""
         error = None if joining.cancelled() else joining.exception()
         if error is not None:
             self._failure = f"this node could not join: {error}; run `docker swarm leave` before you try again"
 
     async def _stop_joining(self) -> bool:
-        """End an attempt to join in the background. Returns True when there was one and nothing is left of it."""
+        """Cancel a background join. Returns True if one was running and is now cancelled."""
         joining, self._joining = self._joining, None
         if joining is None or joining.done():
             return False
@@ -436,7 +436,7 @@ class ClusterNode:
 
 
 def _fail(error: BaseException, state: SavedState) -> NoReturn:
-    """Say why this host could not become a member with that state. Raises ClusterError."""
+    """Raise a ClusterError that explains why this host could not become a member."""
     if isinstance(error, TimeoutError):
         raise Unavailable(errors.NOT_READY_IN_TIME) from error
     if isinstance(error, OSError):

@@ -1,12 +1,12 @@
-"""Which DNS servers this host's containers ask, and whom this host's DNS asks for names outside the cluster.
+"""Sets the DNS servers of this host's containers, and the upstream servers for names outside the cluster.
 
 A task gets its DNS servers when its container is created, and the engine's resolver forwards to them. That is slow, so
 `ask_directly` puts this host's DNS first in the container's /etc/resolv.conf, which is a file on the host.
 
-A plain container may come to a cluster network later, and `docker network connect` cannot add DNS servers. So `settle`
+A plain container may join a cluster network later, and `docker network connect` cannot add DNS servers. So `settle`
 writes this host's DNS into its resolv.conf. This host's DNS then asks the engine's resolver inside the container, so
-the container keeps the names of its other networks and the DNS servers that it was created with. The engine writes the
-file anew at each start of the container, and then it has to be changed again.
+the container keeps the names of its other networks and the DNS servers that it was created with. The engine rewrites
+the file whenever the container starts, so the change must be repeated.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {EN
 
 
 class ContainerNames:
-    """What this host knows of the DNS servers of its containers.
+    """Tracks the DNS servers of this host's containers.
 
     `rows`: the rows of its tasks. `changed()` is called when `others_of` gives new answers.
     """
@@ -45,7 +45,7 @@ class ContainerNames:
         self._rows = rows
         self._changed = changed
         self.own: Mapping[str, str] = {}  # this host's address on each network
-        self.peers: Sequence[tuple[str, PeerRow]] = ()  # the hosts' places on networks
+        self.peers: Sequence[tuple[str, PeerRow]] = ()  # each host's address on each network
         self._inside: dict[str, int] = {}  # see ask_inside
         self._own_dns: dict[str, tuple[str, ...]] = {}  # task id → the DNS servers that its service names
 
@@ -55,9 +55,9 @@ class ContainerNames:
         message.bring_up_to_date(self._own_dns, servers)
 
     def resolvers(self, task: Task) -> list[str]:
-        """The DNS servers of a task: this host's addresses on the task's networks, in order. Then come other hosts on
-        the first network, which answer while this host's agent is away. They are left out when the service names DNS
-        servers of its own, because only this host asks those."""
+        """The DNS servers of a task: this host's addresses on the task's networks, in order. Other hosts on the first
+        network follow; they answer while this host's agent is down. They are omitted when the service has its own DNS
+        servers, because only this host forwards to those."""
         ids = [one.network.id for one in task.networks_attachments if not one.network.spec.ingress]
         ids = [network_id for network_id in ids if network_id in self.own]
         own = [ip_of(self.own[network_id]) for network_id in ids]
@@ -78,8 +78,8 @@ class ContainerNames:
         return next((str(place.ip) for place in own if IPv4Address(address) in place.network), "")
 
     def ask_inside(self, address: str, pid: int) -> None:
-        """Pass names outside the cluster, asked from `address`, to the engine's resolver in the network namespace of
-        process `pid`; 0: to the host's resolvers, as usual."""
+        """Forward queries from `address` for names outside the cluster to the engine's resolver in the network
+        namespace of process `pid`. With `pid` 0, use the host's resolvers again."""
         if self._inside.get(address, 0) != pid:
             self._inside[address] = pid
             if not pid:
@@ -87,7 +87,7 @@ class ContainerNames:
             self._changed()
 
     def others_of(self, address: str) -> CustomResolvers | None:
-        """The DNS servers that a container of this host wants for names outside the cluster."""
+        """The upstream DNS servers of the local container at `address`; None for the host's resolvers."""
         pid = self._inside.get(address)
         if pid:
             return CustomResolvers((ENGINE_RESOLVER,), partial(socket_inside, pid))
@@ -103,15 +103,15 @@ def _own_dns(task: Task) -> tuple[str, ...]:
 
 
 def resolvers(own: Sequence[str], places: Mapping[str, str], node_id: str) -> list[str]:
-    """This host's own addresses, filled up with those of the hosts after it (places: node id → address), so that the
-    hosts share the load."""
+    """This host's own addresses, then those of the next hosts by node id (places: node id → address), so that the hosts
+    share the load."""
     others = sorted(node for node in places if node != node_id)
     after = [node for node in others if node > node_id] + [node for node in others if node < node_id]
     return [*own, *(places[node] for node in after)][: max(len(own), MOST_RESOLVERS)]
 
 
 async def ask_directly(task: Task, container: Container) -> None:
-    """Let a running task ask this host's DNS first. The engine's resolver stays as the second server: it asks other
+    """Make a running task query this host's DNS first. The engine's resolver stays as the second server: it asks other
     hosts while this agent restarts. It is the only one if the container has a network that the task does not name."""
     overlays = [one for one in task.networks_attachments if one.network.is_overlay]
     given = container.host_config.dns
@@ -120,8 +120,8 @@ async def ask_directly(task: Task, container: Container) -> None:
 
 
 async def settle(container: Container, names: ContainerNames) -> None:
-    """Let a running container ask this host's DNS while it is on a cluster network, unless it was created with that
-    DNS. Afterwards it asks the engine's again."""
+    """Point a running container at this host's DNS while it is on a cluster network, unless it was created with that
+    DNS. Restore the engine's resolver when it leaves the network."""
     addresses = {address for place in container.places for address in place.addresses}
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
     was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
@@ -133,7 +133,7 @@ async def settle(container: Container, names: ContainerNames) -> None:
 
 
 async def ask(container: Container, servers: Sequence[str]) -> None:
-    """Write the DNS servers into the container's resolv.conf; none stands for the engine's resolver."""
+    """Write the DNS servers into the container's resolv.conf. An empty list restores the engine's resolver."""
     try:
         await asyncio.to_thread(_rewrite, Path(container.resolv_conf_path), servers)
     except OSError as error:
@@ -152,8 +152,8 @@ def _rewrite(path: Path, servers: Sequence[str]) -> None:
 
 
 def with_servers(text: str, servers: Sequence[str]) -> str:
-    """The resolv.conf with other DNS servers; none stands for the engine's resolver. A file that names neither the
-    engine's resolver nor ours is the user's, and stays as it is."""
+    """The resolv.conf text with these DNS servers; an empty list restores the engine's resolver. A file that names
+    neither the engine's resolver nor the cluster's DNS belongs to the user and is not changed."""
     lines = text.splitlines()
     if MARK not in lines and nameservers(text) != [ENGINE_RESOLVER]:
         return text

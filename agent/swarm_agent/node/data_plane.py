@@ -1,9 +1,9 @@
 """Ties gossip, network, DNS and worker together on one host.
 
-Gossip carries every node's rows: running tasks and places on networks. From all rows, this part computes the tables of
-the kernel's network and of DNS. It acknowledges rows only when the kernel has them, so a node knows when the others are
-ready: a task counts as running after `activate`, and is told to stop after `deactivate`. A host whose agent is slow or
-away still sends packets to the tasks that it knows. So each host is waited for until gossip declares it dead.
+Gossip carries every node's rows: its running tasks and its addresses on networks. This module computes the network and
+DNS tables from them. It acknowledges a row only when the kernel has it, so a node knows when the others are ready. A
+task counts as running after `activate`, and is stopped after `deactivate`. A host with a slow or stopped agent still
+sends packets to the tasks that it knows. So a node waits for each host until gossip declares it dead.
 
 Keys and the VXLAN port come with the first Welcome, so gossip, network and DNS exist only from then on.
 """
@@ -44,10 +44,10 @@ from .trusted_rows import TrustedRows
 log = logging.getLogger(__name__)
 
 ACK_TIMEOUT = 15.0
-"""Seconds to wait until all live hosts have applied a change of ours. Gossip declares a dead host dead sooner. So only
-a live host that cannot change its kernel makes others wait so long."""
+"""Seconds to wait until all live hosts have applied a change from this host. Gossip detects a dead host sooner, so only
+a live host that cannot update its kernel causes the full wait."""
 START_TIMEOUT = 20.0  # seconds that a task waits for the data plane itself
-START_RETRY = 1.0  # seconds between tries to start it
+START_RETRY = 1.0  # seconds between attempts to start it
 
 
 _NOTHING = Welcome(
@@ -58,7 +58,7 @@ _NOTHING = Welcome(
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """What exists from the first Welcome on."""
+    """The components that start with the first Welcome."""
 
     gossip: GossipNode
     network: NetworkManager
@@ -80,18 +80,18 @@ class DataPlane:
         self._starting: asyncio.Task[None] | None = None
         self._told = _NOTHING
         self._trusted = TrustedRows()
-        self.guests: dict[bytes, Guest] = {}  # other protocols on the port of gossip
+        self.guests: dict[bytes, Guest] = {}  # other protocols that share the gossip port
         self._meta = b""
         self._signatures: dict[str, bytes] = {}  # by task
         self._published: dict[str, PeerRow] = {}
         self._rows: dict[str, EndpointRow] = {}
         self.names = ContainerNames(state.node_id, self._rows, self._refresh)
-        # (generation, gossip's token): what may be acknowledged once the kernel has that generation.
+        # (generation, gossip token): each token is acknowledged once the kernel has its generation.
         self._in_flight: deque[tuple[int, object]] = deque()
 
     @property
     def row_key(self) -> str:
-        """Public key of the leader's signatures; "" as long as nodes need none."""
+        """The public key that verifies the leader's signatures; "" while signatures are not required."""
         return self._told.row_key
 
     @property
@@ -114,7 +114,7 @@ class DataPlane:
     # --- start and stop ----------------------------------------------------------------------------------------------
 
     def welcome(self, message: Welcome) -> None:
-        """Take what the leader says about networks, keys and other hosts. The first message starts all parts."""
+        """Apply the networks, keys and gossip seeds from the leader. The first message starts all parts."""
         self._told = message
         self.names.own = message.node.attachments
         seeds = [split_host_port(seed) for seed in message.gossip_seeds]
@@ -141,11 +141,11 @@ class DataPlane:
         if seeds:
             gossip.set_seeds(seeds)
             await gossip.join(seeds)
-        await dns.open()  # not before the others' rows are here, or it would deny names that exist
+        await dns.open()  # only after the other hosts' rows arrive, or it would deny names that exist
 
     async def _bring_up(self) -> tuple[GossipNode, NetworkManager]:
-        """Start gossip and network. A taken port or a missing address may be temporary, and no other Welcome may come,
-        so this retries until it works."""
+        """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
+        and no further Welcome may arrive."""
         port = self._told.data_path_port
         while True:
             gossip = GossipNode(
@@ -163,7 +163,7 @@ class DataPlane:
                 await gossip.start()
                 await network.start()
                 return gossip, network
-            except BaseException as error:  # also when this host leaves meanwhile: nobody else can stop these parts
+            except BaseException as error:  # includes cancellation by a leave: nothing else can stop these parts
                 await gossip.stop()
                 await network.stop()
                 if not isinstance(error, OSError | LookupError):
@@ -184,7 +184,7 @@ class DataPlane:
         )
 
     async def stop(self, *, leave: bool) -> None:
-        """Stop. With `leave`, tell the cluster, and remove everything of ours from this host's kernel."""
+        """Stop all parts. With `leave`, notify the cluster and remove the agent's network state from the kernel."""
         await end(self._starting)
         parts, self.parts = self.parts, None
         self._started.clear()
@@ -199,7 +199,7 @@ class DataPlane:
         await parts.network.stop()
 
     async def remove_leftovers(self) -> None:
-        """Remove from this host's kernel what an earlier process left, without a start. Best effort."""
+        """Remove the kernel state that an earlier process left, without starting the data plane. Best effort."""
         network = self._network_part(self._told.data_path_port)
         try:
             await network.start()
@@ -218,7 +218,7 @@ class DataPlane:
         return encode_meta(self._state.data_path, self._keys(), self._told.membership)
 
     def _use_keys(self, gossip: GossipNode) -> None:
-        """Hold the keys that the leader sent last, and confirm them."""
+        """Install the leader's latest gossip keys, and confirm them in this member's metadata."""
         gossip.set_keys(self._keys())
         meta = self._own_meta()
         if meta != self._meta:
@@ -228,7 +228,7 @@ class DataPlane:
     def all_hold(self, keys: Sequence[bytes], nodes: Container[str]) -> bool:
         """Whether all live hosts of these nodes have confirmed that they hold exactly these keys.
 
-        Removed hosts do not count, although they may still speak under the old key: they would keep themselves in.
+        Removed hosts do not count, although they may still gossip with the old key: they could block the rotation.
         """
         if self.parts is None:
             return False
@@ -242,21 +242,21 @@ class DataPlane:
         return is_member(self._told.row_key, fact.id, fact.host, decode_meta(fact.meta)[2])
 
     def liveness(self, node_id: str) -> bool | None:
-        """Gossip's verdict on a node: alive, dead, or not known."""
+        """Whether gossip considers a node alive; None if gossip does not know the node."""
         if node_id == self._state.node_id:
             return True
         member = self.parts.gossip.member(node_id) if self.parts is not None else None
         return None if member is None else member.state.live
 
     def address_of(self, node_id: str) -> str:
-        """Where gossip last heard of a node, "" when it has not."""
+        """A node's last address in gossip; "" if gossip does not know the node."""
         member = self.parts.gossip.member(node_id) if self.parts is not None else None
         return "" if member is None else member.host
 
     # --- for the worker ----------------------------------------------------------------------------------------------
 
     async def mesh_report(self) -> MeshReport:
-        """What this host balances. Raises Unavailable before the data plane has started."""
+        """The state of this host's balancer. Raises Unavailable before the data plane has started."""
         if self.parts is None:
             raise Unavailable("the data plane of this host has not started yet; see the agent's log")
         return await self.parts.network.report()
@@ -288,7 +288,7 @@ class DataPlane:
             await self._publish(self._signed(row))
 
     async def deactivate(self, task_id: str) -> None:
-        """Take new traffic from a task. Returns when every live host has applied that, or after ACK_TIMEOUT."""
+        """Stop new traffic to a task. Returns when every live host has applied that, or after ACK_TIMEOUT."""
         row = self._rows.get(task_id)
         if row is not None and row.active:
             await self._publish(msgspec.structs.replace(row, active=False))
@@ -316,7 +316,7 @@ class DataPlane:
     # --- tables ------------------------------------------------------------------------------------------------------
 
     def _refresh(self) -> None:
-        """Compute the tables from what is known now, and apply them."""
+        """Compute the tables from the current rows and members, and apply them."""
         if self.parts is None:
             return
         gossip, network = self.parts.gossip, self.parts.network
@@ -325,7 +325,7 @@ class DataPlane:
         peers = self.names.peers = self._trusted.peers(gossip, own, key)
         live = {member.id: member for member in gossip.members() if member.state.live}
         hosts = {owner: peer.underlay for owner, peer in peers if peer.underlay and owner in live}
-        if not key:  # agents before 0.4 tell their address with their membership alone
+        if not key:  # agents before 0.4 announce their address only in the member metadata
             hosts = {id_: decode_meta(member.meta)[0] or member.host for id_, member in live.items()} | hosts
         rows = self._trusted.endpoints(gossip, own, key)
         tables = NetworkTables(

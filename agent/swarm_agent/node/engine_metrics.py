@@ -1,7 +1,7 @@
 """The engine's own metrics, for the agent's scrape.
 
-Every engine since 17.04 serves them on a unix socket, also without the setting `metrics-addr`: it is there for plugins
-that collect metrics (moby: daemon/metrics_unix.go).
+Every engine since 17.04 serves them on a unix socket, also without the setting `metrics-addr`: the socket exists for
+metrics plugins (moby: daemon/metrics_unix.go).
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from swarm_agent.engine import EngineError, EngineHttp
 SOCKET = Path("/run/docker/metrics.sock")
 TIMEOUT = 0.5  # seconds; a busy engine answers in a few milliseconds
 PREFIX = "engine_daemon_"
-"""The rest is about Go, the process, and the engine's own Swarm, which is off."""
+"""The other metrics describe Go, the process, and the engine's own Swarm, which is off."""
 
 
 async def read(socket: Path = SOCKET) -> str:
-    """Lines in Prometheus' text format; none when the engine does not answer in time."""
+    """The metrics in Prometheus' text format; empty when the engine does not answer in time."""
     async with EngineHttp(str(socket)) as engine:
         try:
             text = (await engine.ask("GET", "/metrics", timeout=TIMEOUT)).decode(errors="replace")

@@ -2,10 +2,10 @@
 
 Pitfalls:
 * A WebSocket has no half-close, so an empty message marks the end of one direction. Closing it ends both.
-* An engine may answer and close before it has read the whole request. What it no longer takes is dropped while the
-  answer is still on its way.
-* A stream may be silent for days (`logs --follow`). TCP keepalive notices a dead host. WebSocket pings would not do:
-  they queue behind data that the other end is slow to take.
+* An engine may answer and close before it has read the whole request. The rest of the request is dropped while the
+  answer is still delivered.
+* A stream may be silent for days (`logs --follow`). TCP keepalive detects a dead host. WebSocket pings would not work:
+  they queue behind data that the other end reads slowly.
 """
 
 from __future__ import annotations
@@ -39,20 +39,20 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 CHUNK = 64 * 1024
-MAX_CHUNK = 1024 * 1024  # of what the other end may send in one message
-OPEN_TIMEOUT = 5.0  # seconds until the node's end must be there
+MAX_CHUNK = 1024 * 1024  # bytes that the other end may send in one message
+OPEN_TIMEOUT = 5.0  # seconds for the node to open its end of a stream
 CONNECT_TIMEOUT = 3.0
 ASK_TIMEOUT = 5.0  # seconds for one of many engines to answer
 DEAD_AFTER = 10  # seconds without an answer from the other host's kernel
 
 
 def unavailable(node_id: str) -> Unavailable:
-    """Swarm's words for a node whose logs cannot be had."""
+    """Swarm's error for a node whose logs are unavailable."""
     return Unavailable(f"node {node_id} is not available")
 
 
 class EngineStreams:
-    """A member's end: opens streams to other nodes' engines (managers), and its own engine's when asked (all)."""
+    """Opens streams to other nodes' engines (on managers), and serves streams to the local engine (on all nodes)."""
 
     def __init__(self, engine_socket: Path, agent_socket: Path, context: Callable[[], ssl.SSLContext]) -> None:
         self._engine_socket, self._agent_socket = str(engine_socket), str(agent_socket)
@@ -67,7 +67,7 @@ class EngineStreams:
             self._http = None
 
     def wanted(self, message: OpenStream, leader: str) -> None:
-        """The leader (host:port) asks for a stream to this node's engine."""
+        """Serve a request from the leader (host:port) for a stream to this node's engine."""
         spawn(self._running, self._answer(message, leader), "stream")
 
     async def own(self, *, agent: bool = False) -> socket.socket:
@@ -75,7 +75,7 @@ class EngineStreams:
         return await connect(self._agent_socket if agent else self._engine_socket)
 
     async def through(self, leader: str, node_id: str, *, agent: bool = False) -> socket.socket:
-        """A connection to a node's engine by way of the leader (host:port). Raises Unavailable."""
+        """A connection to a node's engine through the leader (host:port). Raises Unavailable."""
         path = f"/v1/engine/{node_id}{'?agent' if agent else ''}"
         remote = await self._dial(leader, path) if leader else None
         if remote is None:
@@ -117,7 +117,7 @@ async def ask_engines(
     connect: Callable[[str], Awaitable[socket.socket]],
     ask: Callable[[EngineHttp], Awaitable[T]],
 ) -> dict[str, T | str]:
-    """What the engine of each node answers, or why it does not. `connect(node_id)` makes the connections."""
+    """Query each node's engine; returns its answer or an error text. `connect(node_id)` opens the connections."""
 
     async def one(node_id: str) -> T | str:
         async with EngineHttp(f"node {node_id}", partial(connect, node_id)) as engine:
@@ -141,10 +141,10 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 
 
 async def pump(remote: WebSocket, sock: socket.socket) -> None:
-    """Carry bytes both ways until both directions have ended or either side is gone. Then close both."""
+    """Copy bytes both ways until both directions have ended or either side is gone. Then close both."""
     sock.setblocking(False)
     _watch_the_other_host(remote)
-    deaf = asyncio.Event()  # the remote's direction has ended, or the socket takes no more
+    deaf = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more data
     tasks = [asyncio.create_task(_out(remote, sock, deaf)), asyncio.create_task(_in(remote, sock, deaf))]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -180,7 +180,7 @@ async def _in(remote: WebSocket, sock: socket.socket, deaf: asyncio.Event) -> No
                 continue
             sock.shutdown(socket.SHUT_WR)
         except OSError:
-            pass  # it takes no more; its answer may still be on the way to the remote
+            pass  # the socket accepts no more data; its answer may still be on the way to the remote
         deaf.set()
 
 
@@ -188,7 +188,7 @@ async def _receive(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> byte
     try:
         return await loop.sock_recv(sock, CHUNK)
     except ConnectionError:
-        return b""  # closed with something unread; all that it had sent was received before
+        return b""  # the peer closed with unread data; everything it sent has been received
 
 
 def _watch_the_other_host(remote: WebSocket) -> None:

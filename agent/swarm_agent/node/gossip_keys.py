@@ -1,4 +1,4 @@
-"""Changes the key that encrypts gossip every 12 hours, so that every host can read every message meanwhile.
+"""Rotates the gossip encryption key every 12 hours, in steps that keep every message readable for every host.
 
 | step | keys | next step |
 |---|---|---|
@@ -7,10 +7,10 @@
 | 2 | [new, old] | when every live host encrypts with the new one |
 | 0 | [new] | |
 
-The keys are in the cluster object and reach hosts with Welcome. Each host gossips a name for its list of keys, so the
-leader knows which host has which. It does not wait for hosts that gossip takes for dead: they get the present keys with
-their next session. It waits for others no longer than STEP_TIMEOUT, since a removed node could pose as another host to
-keep its key in use. Step and time are stored too, so another leader continues.
+The keys are in the cluster object and reach hosts with Welcome. Each host gossips a hash of its key list, so the leader
+knows which keys it has. The leader does not wait for dead hosts: they get the current keys with their next session. It
+waits at most STEP_TIMEOUT for the others, since a removed node could pose as another host to keep its key in use. Step
+and time are stored too, so a new leader can continue.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ from swarm_agent.store.tx import Tx
 log = logging.getLogger(__name__)
 
 PERIOD = 12 * 3600 * times.SECOND
-CHECK_INTERVAL = 5.0  # seconds between looks; a change takes two of them
-STEP_TIMEOUT = 60.0  # seconds that a step waits for hosts that have not said that they hold the keys
+CHECK_INTERVAL = 5.0  # seconds between checks; a rotation takes two of them
+STEP_TIMEOUT = 60.0  # seconds that a step waits for hosts to confirm the keys
 KEY_SIZE = 32
 
 
@@ -46,13 +46,13 @@ def name_of(keys: Sequence[bytes]) -> str:
 
 
 def encode_meta(data_path: str, keys: Sequence[bytes], membership: bytes = b"") -> bytes:
-    """What a host gossips of itself: its data path address, a name for its keys, the leader's signature on its
+    """Encode a host's gossip metadata: its data path address, the name of its keys, and the leader's signature on its
     membership."""
     return f"{data_path} {name_of(keys)} {base64.b64encode(membership).decode()}".encode()
 
 
 def decode_meta(meta: bytes) -> tuple[str, str, bytes]:
-    """Data path address, name of the keys, signature. Missing ones are empty."""
+    """Decode the metadata into (data path address, name of the keys, signature). Missing fields are empty."""
     data_path, name, signature, *_ = [*meta.decode("ascii", "replace").split(" "), "", "", ""]
     try:
         return data_path, name, base64.b64decode(signature)
@@ -71,7 +71,7 @@ def raw(cluster: Cluster) -> list[bytes]:
 
 
 def is_due(cluster: Cluster, now: int, settled: Callable[[Sequence[bytes]], bool]) -> bool:
-    """Whether the next step may be taken. Pure, but for what `settled` looks at; times in nanoseconds."""
+    """Whether the next step may be taken. Pure except for `settled`; times are in nanoseconds."""
     if not cluster.gossip_keys or not settled(raw(cluster)):
         return False
     if cluster.gossip_step or cluster.gossip_exposed:
@@ -91,7 +91,7 @@ def next_step(cluster: Cluster, fresh: str, now: int) -> Cluster:
 
 
 class GossipKeys(SingleLoop):
-    """The loop on the leader. `settled(keys)` says whether every live host holds exactly these keys."""
+    """Rotates the key, on the leader. `settled(keys)` says whether every live host holds exactly these keys."""
 
     NAME = "gossip-keys"
 

@@ -1,7 +1,7 @@
-"""What a host says of itself to people and to Prometheus: members, reasons, metrics. Only reads.
+"""Read-only diagnostics of a host for operators and Prometheus: members, explanations and metrics.
 
-`explain` takes a node's id or name, a task's id, or the beginning of an id. A manager also knows where each task should
-be; a worker knows only what was gossiped.
+`explain` takes a node's id or name, a task's id, or an id prefix. A manager also knows where each task should be; a
+worker knows only what was gossiped.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ MAX_MATCHES = 8
 
 
 class Introspection:
-    """`membership`: this host's present one, if any; `state`: as /info's LocalNodeState."""
+    """`membership()` returns the current membership, if any. `state()` returns /info's LocalNodeState."""
 
     def __init__(self, membership: Callable[[], Membership | None], state: Callable[[], str]) -> None:
         self._membership = membership
@@ -32,11 +32,11 @@ class Introspection:
         self.lag = LoopLag()
 
     def members(self) -> GossipView:
-        """Raises Unavailable outside a cluster."""
+        """The cluster as this host's gossip sees it. Raises Unavailable outside a cluster."""
         return inspect.view(self._gossip().core)
 
     def explain(self, term: str) -> list[str]:
-        """Sentences about a node or a task. Raises NotFound, Unavailable."""
+        """Explain the state of a node or task, as lines of text. Raises NotFound, Unavailable."""
         gossip = self._gossip()
         view = self._view()
         nodes = self._nodes_like(gossip, view, term)
@@ -51,7 +51,7 @@ class Introspection:
         return [line for id in tasks for line in explain_task(gossip, view, id)]
 
     async def metrics(self) -> str:
-        """Prometheus' text format. Parts that do not exist have no metrics, and neither has an engine that hangs."""
+        """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""
         of_engine = await engine_metrics.read()
         return render(self._families()) + of_engine
 
@@ -68,7 +68,7 @@ class Introspection:
 
     @staticmethod
     def _nodes_like(gossip: GossipNode, view: View | None, term: str) -> list[str]:
-        """Ids of nodes with that name, id, or beginning of an id."""
+        """Ids of nodes with that name, id, or id prefix."""
         ids = {member.id for member in gossip.members()}
         names = {node.id: node.description.hostname for node in view.all(Node)} if view is not None else {}
         if term in ids or term in names:

@@ -1,7 +1,7 @@
-"""Joining: from a token and a manager's address to a certificate. The client of /v1/root and /v1/certificate.
+"""Gets a certificate for a joining node from a token and a manager's address. Calls /v1/root and /v1/certificate.
 
-The token's digest proves the root, and the root proves the manager. Only then does the client show the token's secret.
-This module writes nothing, so a failed join leaves no trace.
+The token's digest verifies the root, and the root verifies the manager. Only then is the token's secret sent. This
+module writes nothing, so a failed join leaves no trace.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from .state import SavedState
 
 CONNECT_TIMEOUT = 10.0  # seconds; a firewall that drops packets must not keep the user waiting for minutes
 LEADER_TIMEOUT = 60.0  # seconds for the managers to elect a leader: one that has just joined may be slow
-RETRY = 1.0  # seconds between questions to a manager that does not answer
+RETRY = 1.0  # seconds between requests to a manager that does not answer
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Admission:
-    """A new member's papers."""
+    """The identity and certificate of a new member."""
 
     node_id: str
     cluster_id: str
@@ -42,13 +42,12 @@ class Admission:
     certificate: NodeCertificate
 
     def state_at(self, where: Resolved) -> SavedState:
-        """What the new member remembers of itself."""
+        """The saved state of the new member."""
         return state_at(where, self.node_id, self.cluster_id, self.role, [ManagerPeer("", self.manager)])
 
 
 async def request_admission(remote: str, token: str, availability: str, hostname: str) -> Admission:
-    """Join the cluster of `token` through the manager at `remote` (host:port). Retries without end while nothing
-    answers.
+    """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
 
     Raises Unavailable when the connection is refused or breaks, BadRequest when the manager's root is not the token's,
     RemoteError when the manager refuses, or when the managers have no leader for LEADER_TIMEOUT seconds.
@@ -84,8 +83,8 @@ async def _fetch_root(remote: str, token: JoinToken) -> str:
 
 
 async def _ask_for_root(remote: str) -> tuple[int, bytes]:
-    """Retries while the manager is silent. It may be starting then, so a refused connection after that is retried
-    too."""
+    """Fetch the root, retrying while the manager does not answer. It may be starting, so a refused connection after
+    that is retried too."""
     was_silent = False
     while True:
         try:

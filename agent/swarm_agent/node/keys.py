@@ -1,11 +1,11 @@
 """The keys that a node keeps on disk: its TLS key and, on managers, the keys of its raft log.
 
-With autolock, both are encrypted with the cluster's unlock key (pki/locking.py). To change the lock takes three writes:
+With autolock, both are encrypted with the cluster's unlock key (pki/locking.py). Changing the lock takes three writes:
 the TLS key under both locks, the raft keys under the new one, the TLS key under the new one. After a crash in between,
 either the old or the new unlock key opens all files.
 
-RaftNode.rotate_keys replaces a raft key: it puts the new key before the old one here, encrypts all data anew, and then
-removes the old key. A start that finds two keys continues that.
+To rotate a raft key, `Autolock` stores the new key before the old one, re-encrypts all data with RaftNode.rotate_keys,
+and removes the old key. If a start finds two keys, the rotation resumes.
 
 The methods of NodeKeys block. Several threads may call them.
 """
@@ -26,7 +26,7 @@ from swarm_agent.pki.files import NodeCertificate, write_private
 from .state import StateFolder
 
 KEY_SIZE = 32
-KEY_LIFE = 7 * 24 * 3600 * times.SECOND  # far below the 2³² records for which a key is good
+KEY_LIFE = 7 * 24 * 3600 * times.SECOND  # far below the 2³² records that one key can safely encrypt
 
 
 class RaftKeys(msgspec.Struct, frozen=True):
@@ -76,7 +76,7 @@ class NodeKeys:
             return keys
 
     def begin_turning(self) -> RaftKeys:
-        """Put a new raft key before the present one. Returns both, also after an interrupted turn."""
+        """Put a new raft key before the current one. Returns both, also after an interrupted rotation."""
         with self._busy:
             keys = self._read()
             assert keys is not None, "raft runs without keys"
@@ -86,7 +86,7 @@ class NodeKeys:
             return keys
 
     def end_turning(self, keys: RaftKeys, lock: str) -> None:
-        """Remove all keys but the first. `lock`: the lock's name when the turn began."""
+        """Remove all keys but the first. `lock`: the lock's name when the rotation began."""
         with self._busy:
             self._write(RaftKeys(keys.keys[:1], times.now(), lock), self.lock)
 
@@ -106,8 +106,8 @@ def lock_name(lock: bytes | None) -> str:
 
 
 def turn_is_due(keys: RaftKeys, lock: bytes | None, now: int) -> bool:
-    """Whether the raft log needs a new key: a turn was interrupted, the key is old, or the lock is newer. Pure; `now`
-    in nanoseconds."""
+    """Whether the raft key must rotate: a rotation was interrupted, the key is old, or the lock is newer. Pure; `now`
+    is in nanoseconds."""
     if len(keys.keys) > 1 or not keys.since or now - times.parse_rfc3339(keys.since) >= KEY_LIFE:
         return True
     return lock is not None and keys.lock != lock_name(lock)
@@ -120,7 +120,7 @@ def is_locked(folder: StateFolder) -> bool:
 
 
 def opens(folder: StateFolder, lock: bytes) -> bool:
-    """Whether the lock is the one of this host's keys."""
+    """Whether this unlock key decrypts this host's keys."""
     try:
         with contextlib.suppress(FileNotFoundError):
             locking.unwrap(folder.raft_key.read_bytes(), lock)

@@ -15,7 +15,7 @@ from swarm_agent.pki.files import NodeCertificate
 from .certificates import CertificateHolder
 from .management_client import ask_leader
 
-LEADER_TIMEOUT = 10.0  # seconds to look for a leader: several elections
+LEADER_TIMEOUT = 10.0  # seconds to find a leader: enough for several elections
 
 
 class LeaderClient:
@@ -34,7 +34,7 @@ class LeaderClient:
         return answer
 
     async def renew(self) -> NodeCertificate:
-        """A certificate for a new key, with this node's present role."""
+        """Request a certificate for a new key, with this node's current role."""
         key = await asyncio.to_thread(authority.new_key)
         request = RenewalRequest(csr=authority.new_signing_request(key))
         answer = msgspec.json.decode(await self.post("/v1/renew", msgspec.json.encode(request)), type=CertificateAnswer)

@@ -1,4 +1,4 @@
-"""Requests to the management plane of managers: one call, and calls that the leader has to answer."""
+"""HTTP client of the management plane: single requests, and requests that must reach the leader."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from swarm_agent.pki import tls
 REQUEST_TIMEOUT = 20.0  # seconds, Swarm's limit for a control request
 LEADER_CONNECT_TIMEOUT = 1.0  # seconds; managers are near, and a dead one must not hold up the search
 RETRY = 0.1  # seconds between rounds over all managers
-NOT_LEADING = (421, 500, 503)  # answers of a manager that cannot say what the leader would
+NOT_LEADING = (421, 500, 503)  # statuses after which another manager is tried
 _SILENCE = (errno.EHOSTUNREACH, errno.ETIMEDOUT)
 
 
 class RemoteError(ClusterError):
-    """A manager's refusal, passed on with its text and status."""
+    """An error response from a manager, with its message and status."""
 
     def __init__(self, status: int, message: str) -> None:
         self.status = status
@@ -30,7 +30,7 @@ class RemoteError(ClusterError):
 
 
 class Unreachable(Unavailable):
-    """No connection could be made, so nothing has been asked: trying another manager is safe."""
+    """The connection failed before the request was sent, so it is safe to try another manager."""
 
 
 class Silent(Unreachable):
@@ -47,11 +47,11 @@ async def ask_leader(
 ) -> tuple[str, bytes]:
     """POST to the leader; returns its address and the answer's body. Waits up to `patience` seconds for a leader.
 
-    `managers()`: the addresses (host:port) to ask, the likeliest leader first. One that does not lead names the leader.
-    `reach(address)`: where to connect instead.
+    `managers()`: the addresses (host:port) to ask, the likeliest leader first. A follower redirects to the leader.
+    `reach(address)`: maps an address to the one to connect to.
 
     Raises RemoteError when the leader refuses, NoLeader or the last failure when there is no leader, Unavailable when
-    the connection breaks. Then the leader may have carried out the request."""
+    the connection breaks. In the last case, the leader may have executed the request."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + patience
     while True:
@@ -68,7 +68,7 @@ async def ask_leader(
                     "POST", reach(address), path, context(), body, connect_timeout=LEADER_CONNECT_TIMEOUT
                 )
             except Unreachable as error:
-                # The answer of a manager says more than a failed connection.
+                # A manager's error is more informative than a failed connection.
                 if not isinstance(failure, RemoteError):
                     failure = error
                 continue
@@ -95,7 +95,7 @@ async def call(
     *,
     connect_timeout: float,
 ) -> tuple[int, bytes]:
-    """One request to a manager: status and body. Raises Unreachable or Unavailable, in gRPC's words."""
+    """Send one request to a manager; returns status and body. Raises Unreachable or Unavailable with gRPC's text."""
     url, name = f"https://{remote}{path}", tls.MANAGER_NAME if context.check_hostname else None
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT, sock_connect=connect_timeout)
     try:

@@ -1,6 +1,6 @@
 """What a manager runs beside its worker: raft, store, management plane and, while it leads, the control loops.
 
-One task starts and stops the control loops as raft says, so two sets of them never run at the same time.
+One task starts and stops the control loops as leadership changes, so two sets never run at the same time.
 """
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ HAND_OVER_TIMEOUT = 3.0  # seconds that an orderly stop waits for a successor
 
 
 def raft_settings(spec: RaftConfig) -> RaftSettings:
-    """What the cluster's spec sets of raft (API: Spec.Raft). Its heartbeats can only be rarer than by default: Swarm's
-    own default is one each tick, and its ticks are ten times as long. An election time-out too short for them is
-    raised."""
+    """The raft settings from the cluster's spec (API: Spec.Raft). Heartbeats are never more frequent than the default:
+    Swarm's default is one per tick, but its ticks are ten times as long. The election timeout is raised to at least
+    three heartbeats."""
     defaults = RaftSettings()
     heartbeat = max(spec.heartbeat_tick, defaults.heartbeat_ticks)
     return RaftSettings(
@@ -67,9 +67,9 @@ def raft_settings(spec: RaftConfig) -> RaftSettings:
 
 
 def leave_warning(reachable: int, unreachable: int) -> str:
-    """Swarm's words for a manager that leaves without --force a cluster of so many managers, itself included; of one
-    that does not know how many there are (0), as it does not work.
-    """
+    """Swarm's warning for a manager that leaves without --force.
+
+    The counts include this manager. Both are 0 if it is not ready and does not know them."""
     text = "You are attempting to leave the swarm on a node that is participating as a manager. "
     if not reachable + unreachable:
         text += "Doing so may lose the consensus of your cluster. "
@@ -91,8 +91,8 @@ def leave_warning(reachable: int, unreachable: int) -> str:
 class ManagerRole:
     """One manager's parts. `start` returns when the store can be read on this node.
 
-    `liveness(node)`: gossip's verdict on a node. `keys_settled(keys, nodes)`: whether the live ones of these nodes hold
-    exactly these gossip keys. `relocked()` is called when the lock of this node's keys has changed.
+    `liveness(node)`: whether gossip considers a node alive. `keys_settled(keys, nodes)`: whether all live nodes among
+    these hold exactly these gossip keys. `relocked()` is called when a new unlock key encrypts this node's keys.
     """
 
     def __init__(
@@ -123,11 +123,11 @@ class ManagerRole:
         )
         self._raft: RaftNode | None = None
         self._leader: Leader | None = None
-        self._leadership = asyncio.Event()  # set when there may be a reason to begin or to stop leading
+        self._leadership = asyncio.Event()  # set when this manager may have to start or stop leading
         self.api = api
         self._server = ManagementServer(self)
         self.streams, self.images = self._server.streams, self._server.images
-        self._started = AsyncExitStack()  # what `stop` stops, the last first
+        self._started = AsyncExitStack()  # `stop` unwinds this in reverse order
 
     @property
     def raft(self) -> RaftNode:
@@ -140,7 +140,7 @@ class ManagerRole:
 
     @property
     def dispatcher(self) -> Dispatcher | None:
-        """The leader's; None on other managers."""
+        """The dispatcher; None unless this manager leads."""
         return self._leader.dispatcher if self._leader is not None else None
 
     @property
@@ -168,9 +168,9 @@ class ManagerRole:
         ]
 
     async def start(self, *, bootstrap: bool) -> None:
-        """Open the log and serve the management plane. Raises OSError when the port is taken.
+        """Open the log and serve the management plane. Raises OSError when the port is in use.
 
-        `bootstrap`: this becomes the only member of the cluster whose state is on its disk, or of a new one.
+        `bootstrap`: become the only member of the cluster stored on disk, or of a new cluster.
         """
         gc.set_threshold(*GC_THRESHOLDS)
         keys = (await asyncio.to_thread(self._certificates.keys.raft_keys)).raw
@@ -201,15 +201,15 @@ class ManagerRole:
         await self._server.start(self._state.listen, self._state.listen_port, self._certificates.server_context())
 
     async def stop(self) -> None:
-        """Stop all parts, each before those that it uses. A leader first lets another manager lead."""
+        """Stop all parts in reverse dependency order. A leader first transfers leadership."""
         await self._started.aclose()
 
     def external_context(self, root: str) -> ssl.SSLContext:
-        """For connections to an external certificate authority under that root."""
+        """The TLS context for connections to an external CA with that root."""
         return tls.external_context(self._certificates.present, root)
 
     async def reaches_external(self, root: str, urls: Sequence[str]) -> bool:
-        """Whether one of these certificate authorities answers and is under that root."""
+        """Whether one of these external CAs is reachable and has a certificate issued by that root."""
         return await reaches(urls, self.external_context(root))
 
     @property
@@ -224,7 +224,7 @@ class ManagerRole:
 
     @property
     def has_moved(self) -> bool:
-        """True while the members know this manager under another address than it has."""
+        """True while raft's membership has an outdated address for this manager."""
         member = self.raft.membership.get(self._state.raft_id)
         return member is not None and member.address != self._state.advertise_addr
 
@@ -239,7 +239,7 @@ class ManagerRole:
         return node is None or not node.raft_id or can_remove(node.raft_id, self.raft.status())
 
     def leave_warning(self) -> str:
-        """Swarm's words for a manager that leaves without --force."""
+        """Swarm's warning for a manager that leaves without --force."""
         if not self.ready:
             return leave_warning(0, 0)
         known = [node.manager_status for node in self.store.view().all(Node) if node.manager_status is not None]
@@ -296,7 +296,7 @@ class ManagerRole:
             log.info("this manager no longer leads")
 
     async def _retire(self, raft: RaftNode, following: asyncio.Task[None]) -> None:
-        """Stop leading for good. The others need not wait for an election when they get a successor at once."""
+        """Stop leading at shutdown. Transfer leadership first, so that the others need not wait for an election."""
         if raft.is_leader and len(raft.membership.voters) > 1:
             try:
                 async with asyncio.timeout(HAND_OVER_TIMEOUT):
@@ -310,7 +310,7 @@ class ManagerRole:
 async def _told(
     subscribe: Callable[[Callable[[T], None]], Callable[[], None]], wanted: Callable[[T], bool], timeout: float
 ) -> None:
-    """Return when raft has told something that is wanted. Raises TimeoutError."""
+    """Wait until the subscription delivers a value that satisfies `wanted`. Raises TimeoutError."""
     heard = asyncio.Event()
     unsubscribe = subscribe(lambda told: heard.set() if wanted(told) else None)
     try:

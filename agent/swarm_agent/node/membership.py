@@ -1,8 +1,8 @@
 """A host that is in a cluster: all parts of a member, started and stopped in order.
 
-Order of start: manager role (the store must be there before sessions come), worker (adopts running containers),
-session. Gossip and network start with the first Welcome. A worker that reaches no manager still does everything that it
-was told before.
+Order of start: manager role (the store must exist before sessions arrive), worker (adopts running containers), session.
+Gossip and network start with the first Welcome. A worker that reaches no manager keeps running the tasks that it
+already has.
 """
 
 from __future__ import annotations
@@ -50,9 +50,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-ENGINE_RETRY = 0.5  # seconds between looks for an engine that is not there yet
+ENGINE_RETRY = 0.5  # seconds between attempts to reach the engine at start
 DAY = 24 * 3600.0  # seconds
-DESCRIBE_INTERVAL = 20.0  # seconds between looks at the engine's resources, labels and plugins; Swarm's period
+DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
 
 class Membership:
@@ -110,7 +110,7 @@ class Membership:
         return self.role.manager
 
     def leader_by_raft(self) -> str:
-        """host:port of the leader as this manager's raft knows it; "" when it knows none, and on workers."""
+        """host:port of the leader according to the local raft member; "" when unknown, and on workers."""
         return self.manager.leader_addr if self.manager is not None else ""
 
     def _likely_leaders(self) -> list[str]:
@@ -121,7 +121,7 @@ class Membership:
     # --- start and stop ----------------------------------------------------------------------------------------------
 
     async def resume(self) -> None:
-        """Continue what an earlier process of the agent did."""
+        """Resume the membership of an earlier agent process."""
         await self.role.resume_manager()
         await self.start()
 
@@ -133,8 +133,8 @@ class Membership:
         await self.start()
 
     async def lead_alone(self, change: Callable[[Tx], None], timeout: float) -> ManagerRole:
-        """Start as the only manager of a new cluster, or of the one whose state is on this host's disk, and write that
-        to the store with `change`. Raises TimeoutError."""
+        """Start as the only manager of a new cluster, or of the cluster stored on disk. Runs `change` as the first
+        transaction. Raises TimeoutError."""
         await self.role.start_manager(bootstrap=True)
         manager = self.manager
         assert manager is not None
@@ -172,14 +172,14 @@ class Membership:
         ]
 
     async def remove_leftovers(self) -> None:
-        """Remove from this host what an earlier process ran for the cluster. Works without a valid certificate."""
+        """Remove the tasks, DNS settings and networks of an earlier process. Works without a valid certificate."""
         await self.worker.start()
         await self.worker.remove_all()
         await self.attachments.release_names()
         await self.data_plane.remove_leftovers()
 
     async def stop(self, *, leave: bool = False) -> None:
-        """Stop all parts. With `leave`, tasks are removed from this host too; otherwise containers go on running."""
+        """Stop all parts. With `leave`, tasks are removed from this host too; otherwise containers keep running."""
         await end(*self._running)
         await self.session.stop()
         await self.streams.stop()
@@ -216,12 +216,12 @@ class Membership:
     # --- description -------------------------------------------------------------------------------------------------
 
     async def _describe(self) -> NodeDescription:
-        """What this node is: its engine's resources, what its kernel can do, and the root it trusts."""
+        """Describe this node: its engine's resources, its kernel's capabilities, and the root that it trusts."""
         lacking = "NAT" if self.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
         return replace(described(await self.worker.describe(), lacking), tls_info=self.certificates.tls_info)
 
     def certificate_changed(self) -> None:
-        """Tell the leader which root signed this node's certificate now."""
+        """Report the certificate's current issuer and trust root to the leader."""
         self.description = replace(self.description, tls_info=self.certificates.tls_info)
         self.session.description_changed()
 

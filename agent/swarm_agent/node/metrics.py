@@ -25,7 +25,7 @@ from swarm_agent.worker.worker import Worker
 
 GOSSIP_GAUGES = ("health", "rows", "owners", "repairs", "pulls_running")
 QUEUES = ("membership", "own", "relayed")
-LAG_PERIOD = 0.5  # seconds between looks
+LAG_PERIOD = 0.5  # seconds between measurements
 LAG_BOUNDS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0)  # seconds
 COUNTED = ("service", "network", "secret", "config")
 NODE_STATES = ("unknown", "down", "ready", "disconnected")
@@ -51,7 +51,7 @@ def counter(name: str, help: str, value: float) -> Family:
 
 
 def gauges(name: str, help: str, label: str, values: Mapping[str, float]) -> Family:
-    """One value for each value of the label."""
+    """A gauge with one sample per label value."""
     return Family(name, "gauge", help, [("", {label: key}, value) for key, value in sorted(values.items())])
 
 
@@ -60,7 +60,7 @@ def counters(name: str, help: str, label: str, values: Mapping[str, float]) -> F
 
 
 def histogram(name: str, help: str, values: Histogram) -> Family:
-    """Its bounds are in the unit that the name ends with."""
+    """A histogram. The bucket bounds use the unit that ends the metric's name."""
     bounds = (*(_number(bound) for bound in values.bounds), "+Inf")
     counts = list(values.up_to())
     samples: list[tuple[str, dict[str, str], float]] = [
@@ -90,7 +90,7 @@ def _number(value: float) -> str:
 
 
 class LoopLag:
-    """How late the event loop runs: a histogram that shows a starved host, and callbacks that block."""
+    """A histogram of event loop delays. It reveals a starved host and blocking callbacks."""
 
     def __init__(self) -> None:
         self.delays = Histogram(LAG_BOUNDS)
@@ -105,7 +105,7 @@ class LoopLag:
             self.note(max(0.0, loop.time() - due))
 
     def note(self, late: float) -> None:
-        """Count a delay, in seconds."""
+        """Record a delay, in seconds."""
         self.delays.note(late)
         self.worst = max(self.worst, late)
 
@@ -130,7 +130,7 @@ def process() -> list[Family]:
 
 
 def gossip(stats: Mapping[str, int]) -> list[Family]:
-    """From GossipNode.stats(): what is a state there becomes a label here."""
+    """Metrics from GossipNode.stats(). States and reasons in its keys become labels."""
     members = {state.name.lower(): stats.get(f"members_{state.name.lower()}", 0) for state in State}
     queues = {name: stats.get(f"queue_{name}", 0) for name in QUEUES}
     refused = {name.removeprefix("refused_"): n for name, n in stats.items() if name.startswith("refused_")}
@@ -144,7 +144,7 @@ def gossip(stats: Mapping[str, int]) -> list[Family]:
     for name in GOSSIP_GAUGES:
         families.append(gauge(f"swarm_gossip_{name}", _GOSSIP_HELP[name], stats.get(name, 0)))
     shown = {"members_", "refused_", "streams_"}
-    always = dict.fromkeys(_GOSSIP_HELP, 0)  # a counter that is not there yet cannot be alarmed on
+    always = dict.fromkeys(_GOSSIP_HELP, 0)  # export zeros: alerts cannot use a missing counter
     for name, value in sorted({**always, **stats}.items()):
         if name in GOSSIP_GAUGES or name.removeprefix("queue_") in QUEUES or any(name.startswith(p) for p in shown):
             continue
@@ -209,7 +209,7 @@ def raft(status: Status) -> list[Family]:
 
 
 def store(part: Store) -> list[Family]:
-    """Its state on this manager, and how long callers waited for it here."""
+    """The store's state on this manager, and its latencies."""
     return [
         gauge("swarm_store_index", "Log index of the store.", part.index),
         gauge("swarm_store_queue", "Writes that wait for their turn.", part.queued),
@@ -220,7 +220,7 @@ def store(part: Store) -> list[Family]:
 
 
 def node(cluster_id: str, node_id: str, manages: bool) -> list[Family]:
-    """Which node of which cluster this host is."""
+    """This host's node id, cluster id and role."""
     return [
         Family("swarm_node_info", "gauge", "Ids.", [("", {"swarm_id": cluster_id, "node_id": node_id}, 1)]),
         gauge("swarm_node_manager", "1 on managers.", manages),
@@ -228,7 +228,7 @@ def node(cluster_id: str, node_id: str, manages: bool) -> list[Family]:
 
 
 def cluster(objects: Mapping[str, int], counts: Counts, leads: bool) -> list[Family]:
-    """What is in the cluster. All managers know it; only the leader sees what happens to tasks."""
+    """Cluster-wide metrics. All managers count objects; only the leader counts task starts and failures."""
     nodes = {state: counts.nodes[state] for state in NODE_STATES}
     tasks = {str(state): counts.tasks[state] for state in TaskState}
     return [

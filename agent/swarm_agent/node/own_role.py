@@ -1,8 +1,8 @@
-"""Follows the role that the leader gives this node: its certificate, its manager role and its place in raft.
+"""Applies the role that the leader assigns to this node: its certificate, manager role and raft membership.
 
 A promoted node gets a manager's certificate, starts its manager role and joins raft. A demoted node waits until the
-leader has taken it out of raft. Then it stops the manager role and gets a worker's certificate. A manager that has a
-new address tells the leader.
+leader has removed it from raft. Then it stops the manager role and gets a worker's certificate. A manager that has a
+new address reports it to the leader.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-CHECK_INTERVAL = 3600.0  # seconds at most between looks at the certificate's age
+CHECK_INTERVAL = 3600.0  # longest time between checks of the certificate's age, in seconds
 RETRY = 1.0  # seconds
 REMOVAL_DOUBT = 1.5  # seconds that a manager's node object may lag behind raft
 LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
 
 
 class OwnRole:
-    """`manager` is None on workers."""
+    """Keeps this node in the role that the leader assigns. `manager` is None on workers."""
 
     def __init__(
         self, member: Membership, folder: StateFolder, api: ApiHandler, on_fatal: Callable[[BaseException], None]
@@ -57,7 +57,7 @@ class OwnRole:
         self._ending: set[asyncio.Task[None]] = set()
 
     def _manager_role(self) -> ManagerRole:
-        # Loaded only here: what managers run takes some MiB of memory, which workers do not need.
+        # Imported lazily: the manager's code takes some MiB of memory, and workers do not need it.
         from .manager_role import ManagerRole
 
         return ManagerRole(
@@ -82,7 +82,7 @@ class OwnRole:
     async def resume_manager(self) -> None:
         """Start the manager role of an earlier process, if any.
 
-        A manager whose log is gone comes back as a new member. Under its old raft id it would vote as if it had never
+        A manager that has lost its log rejoins as a new member. Under its old raft id it would vote as if it had never
         acknowledged anything, and the cluster could lose writes.
         """
         if self.manager is not None and not await asyncio.to_thread(lambda: self._folder.has_log):
@@ -97,8 +97,8 @@ class OwnRole:
         self._joined_raft = True
 
     async def leave_raft(self) -> None:
-        """Have the leader remove this manager from raft, so that the others need a smaller quorum. Best effort: it may
-        be the only manager, or the last that works."""
+        """Ask the leader to remove this manager from raft, so that the others need a smaller quorum. Best effort: this
+        may be the only manager, or the last working one."""
         manager = self.manager
         if manager is None or not manager.ready or len(manager.managers()) < 2:
             return
@@ -151,7 +151,7 @@ class OwnRole:
         await asyncio.gather(*self._ending, return_exceptions=True)
 
     def welcome(self, message: Welcome) -> None:
-        """Follow what the leader says from now on."""
+        """Record the leader's latest Welcome and wake the `follow` loop."""
         self._told = message
         self._wake.set()
 
@@ -178,7 +178,7 @@ class OwnRole:
             renew_at = renewal_time(certificates.present.cert, rng)
 
     async def _settle_certificate(self, *, due: bool) -> None:
-        """Trust the roots that the leader names, and have a young certificate by the right one."""
+        """Trust the leader's root bundle. Renew the certificate if it is due, requested or from another issuer."""
         certificates, told = self._member.certificates, self._told
         if told is not None and told.root_ca and told.root_ca != certificates.present.root:
             await certificates.trust(told.root_ca)
@@ -212,8 +212,8 @@ class OwnRole:
                 await self._renew()
 
     def _was_removed(self, node: Node) -> bool:
-        """Whether raft removed this manager: it was demoted, and promoted again before it noticed. It has to join as a
-        new member then. The node object may lag behind a successful join, so the doubt has to last."""
+        """Whether raft removed this manager: it was demoted, and promoted again before it noticed. It must then join as
+        a new member. The node object may lag behind a join, so the mismatch must last for REMOVAL_DOUBT."""
         if not self._joined_raft or node.raft_id == self._member.state.raft_id:
             self._doubt_since = None
             return False

@@ -1,7 +1,7 @@
 """Raft messages between managers: one WebSocket to each peer, on the management plane.
 
-`send` never waits. It queues messages and drops what does not fit, since raft repeats what matters. A connection is
-opened when there is something to send, and again with a back-off when it breaks.
+`send` never waits. It queues messages and drops them when the queue is full, since raft retransmits. A connection is
+opened when there is something to send, and reopened with a back-off when it breaks.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from swarm_agent.pki.tls import MANAGER_NAME
 log = logging.getLogger(__name__)
 
 MAX_QUEUED = 16 * 1024 * 1024  # bytes waiting for one peer: a few entries of the largest size
-FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0  # seconds; a returning peer must be heard within an election timeout
+FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0  # seconds; must reconnect to a returning peer within an election timeout
 CONNECT_TIMEOUT = 2.0  # seconds
-PING_INTERVAL = 2.0  # seconds; notices a peer that died without closing its connection
-MAX_MESSAGE = 8 * 1024 * 1024  # bytes of one raft message: entries of one append, or a snapshot's chunk, with room
+PING_INTERVAL = 2.0  # seconds; detects a peer that died without closing its connection
+MAX_MESSAGE = 8 * 1024 * 1024  # bytes per raft message: one append or snapshot chunk, plus headroom
 
 
 class PeerTransport:
     """Carries messages to the other managers. `address_of(member)` is the peer's host:port, "" when unknown.
 
-    A connecting member gives its own id and address, because the others' log may not have the address of a member that
+    A connecting member sends its own id and address, because the others' log may not have the address of a member that
     joins or has moved.
     """
 
@@ -38,14 +38,14 @@ class PeerTransport:
         self, own_id: int, own_address: str, address_of: Callable[[int], str], context: Callable[[], ssl.SSLContext]
     ) -> None:
         self._introduction = {"member": f"{own_id:x}", "address": own_address}
-        self._heard: dict[int, tuple[str, str]] = {}  # member → (the address that it gave, the log's address then)
+        self._heard: dict[int, tuple[str, str]] = {}  # member → (address it sent, address in the log at that time)
         self._address_of = address_of
         self._context = context
         self._peers: dict[int, _Peer] = {}
         self._http: aiohttp.ClientSession | None = None
 
     def send(self, member: int, data: bytes) -> None:
-        """Queue a message; drops it when the peer is unknown or too much is waiting for it."""
+        """Queue a message; drops it when the peer is unknown or its queue is full."""
         peer = self._peers.get(member)
         if peer is None:
             peer = self._peers[member] = _Peer(self, member)
@@ -64,7 +64,7 @@ class PeerTransport:
             await self._http.close()
 
     def introduced(self, member: int, address: str) -> None:
-        """Use the address that a connecting peer gave, until the log has another one. Otherwise a member that has moved
+        """Use the address that a connecting peer sent, until the log has another one. Otherwise a member that has moved
         could not help to elect the leader that writes its new address into the log."""
         if address:
             self._heard[member] = (address, self._address_of(member))
@@ -129,14 +129,14 @@ class _Peer:
                 if problem != self._problem:
                     log.info("no connection to raft peer %x: %s", self._member, problem)
                 self._problem = problem
-            self._queue.clear()  # stale by the time that the peer is back
+            self._queue.clear()  # these messages will be stale when the peer is back
             self._queued = 0
             self._wake.clear()
             await asyncio.sleep(backoff)
             backoff = min(2 * backoff, LAST_BACKOFF)
 
     async def _pump(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        """Send until the connection breaks. Only reading notices that."""
+        """Send until the connection breaks. Only a read detects that."""
         sender = asyncio.create_task(self._send_all(socket))
         try:
             async for _ in socket:

@@ -1,4 +1,4 @@
-"""Keeps raft's members as the nodes' specs say, and shows in the node objects who leads and who is reachable.
+"""Reconciles raft's members with the node specs, and records leader and reachability in the node objects.
 
 Runs on the leader. A promoted node joins raft itself (own_role.py). This loop removes members whose node was demoted or
 removed. A demoted leader first hands over to another manager, which removes it. A leader whose node is drained hands
@@ -22,7 +22,7 @@ from swarm_agent.store.tx import Tx
 
 log = logging.getLogger(__name__)
 
-PERIOD = 1.0  # seconds between looks at who is reachable
+PERIOD = 1.0  # seconds between reachability checks
 REACHABLE, UNREACHABLE = "reachable", "unreachable"
 DRAIN = "drain"
 
@@ -32,7 +32,7 @@ class RolePlan:
     """What one pass does: at most one change of the members, and new node objects."""
 
     remove: int = 0  # raft id of the member to remove; 0: none
-    successor: int = 0  # raft id of the next leader; 0: this one goes on
+    successor: int = 0  # raft id of the next leader; 0: no change
     nodes: tuple[Node, ...] = ()
 
 
@@ -58,8 +58,8 @@ def _shall_manage(node: Node | None) -> bool:
 
 
 def _successor(nodes: Mapping[int, Node], status: Status, *, must_go: bool) -> int:
-    """Who should lead instead of this member, because it must go or its node is drained. The one with the longest log
-    takes over soonest."""
+    """The next leader if this one must leave or its node is drained, else 0. Prefers the member with the longest log,
+    which takes over soonest."""
     others = [member for member in status.members if member.voter and member.active and member.id != status.id]
     staying = [member for member in others if _shall_manage(nodes.get(member.id))]
     undrained = [member for member in staying if nodes[member.id].spec.availability != DRAIN]
@@ -70,20 +70,20 @@ def _successor(nodes: Mapping[int, Node], status: Status, *, must_go: bool) -> i
 
 
 def _quorum_without(member: MemberStatus, status: Status) -> bool:
-    """Whether the others that answer are a majority of the others."""
+    """Whether a majority of the remaining voters is reachable without this member."""
     others = [other for other in status.members if other.voter and other.id != member.id]
     alive = sum(other.active or other.id == status.id for other in others)
     return bool(others) and alive > len(others) // 2
 
 
 def can_remove(raft_id: int, status: Status) -> bool:
-    """Whether the group keeps a majority that answers without this member, from the leader's view."""
+    """Whether the group keeps a reachable majority without this member, from the leader's view."""
     member = next((member for member in status.members if member.id == raft_id), None)
     return member is None or not member.voter or _quorum_without(member, status)
 
 
 def _described(node: Node, members: dict[int, MemberStatus], status: Status) -> Node:
-    """The node as its object should be. It has a manager status exactly while it is a voting member."""
+    """The node with its current manager status. Only voting members have one."""
     member = members.get(node.raft_id) if node.raft_id else None
     if member is None:
         return replace(node, manager_status=None, raft_id=0)
@@ -132,7 +132,7 @@ class RoleManager(SingleLoop):
 
 
 def _describe(tx: Tx, status: Status) -> None:
-    """Compute the nodes again from what the transaction sees: a node may have joined as another member meanwhile."""
+    """Recompute the nodes inside the transaction: a node may have rejoined with another raft id meanwhile."""
     members = {member.id: member for member in status.members}
     for node in tx.all(Node):
         fresh = _described(node, members, status)

@@ -1,11 +1,11 @@
 """A node's session with the leader, which it keeps alive as long as the node is a member.
 
-The client connects to the managers that it knows, follows them to the leader and says Hello. Then it passes on what
-comes (Welcome, Assignments), and sends heartbeats and task states. When a session breaks, it tries again, with a
-back-off from 100 ms to 2 s. It sends the latest state of each task again in a new session, so none is lost.
+The client connects to the known managers, follows their redirect to the leader and sends Hello. Then it forwards
+incoming messages (Welcome, Assignments), and sends heartbeats and task states. When a session breaks, it reconnects
+with a back-off from 100 ms to 2 s. A new session resends the latest state of each task, so none is lost.
 
-When the leader's host loses its power, the connection shows it late. So with each heartbeat the client looks at what
-gossip and, on managers, raft know, and gives the session up when the leader is dead or another one leads.
+If the leader's host loses power, the connection fails only after a delay. So at each heartbeat the client checks gossip
+and, on managers, raft. It closes the session if the leader is dead or has changed.
 """
 
 from __future__ import annotations
@@ -49,22 +49,22 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 FIRST_BACKOFF = 0.1  # seconds
-LAST_BACKOFF = 2.0  # a manager that comes back gives its nodes a few seconds before it takes them for dead
+LAST_BACKOFF = 2.0  # a restarted manager gives its nodes only a few seconds before it marks them down
 CONNECT_TIMEOUT = 5.0
-# A manager that froze with its connections open is noticed by WebSocket pings: silent for 3 s + 1.5 s.
+# WebSocket pings detect a frozen manager with open connections after 3 s + 1.5 s of silence.
 PING_INTERVAL = 3.0
-CLOSE_TIMEOUT = 0.5  # seconds that a manager, which may be dead, has to answer a good-bye
+CLOSE_TIMEOUT = 0.5  # seconds to wait for the close handshake; the manager may be dead
 
 
 def build() -> str:
-    """The hash of the installed agent, from its folder (module swarm_agent); empty for one that runs elsewhere."""
+    """The installed agent's hash, from its folder name (module swarm_agent); empty if it runs from elsewhere."""
     name = Path(sys.prefix).name
     return name.removeprefix("swarm-agent-")[:12] if name.startswith("swarm-agent-") else ""
 
 
 class SessionClient:
-    """Runs the session of a node. It reads the node's address, managers and description there, and passes on messages
-    from the leader."""
+    """Runs a node's session. It reads the address, managers and description from `node`, and passes the leader's
+    messages to it."""
 
     def __init__(self, node: Membership, rng: random.Random) -> None:
         self._node = node
@@ -74,9 +74,9 @@ class SessionClient:
         self._new_description = False
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._preferred = ""  # where a manager said that the leader is
+        self._preferred = ""  # the leader's address from the last redirect
         self._interval = 1.0
-        self.connected = asyncio.Event()  # from the first Welcome of a session to its end
+        self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self._last_error = ""
 
     def start(self) -> None:
@@ -142,8 +142,8 @@ class SessionClient:
         return node_id is not None and self._node.data_plane.liveness(node_id) is False
 
     def _watch(self, address: str) -> Callable[[], str]:
-        """A function that says why to give up the session that begins now with this manager; "" as long as it is good.
-        Only news count: the manager may know better than what gossip and raft say at the beginning."""
+        """Return a check that gives a reason to close the new session with this manager, or "" while it is healthy.
+        Only changes count: at the start, the manager may be more up to date than gossip and raft."""
         was_dead, led = self._is_dead(address), self._node.leader_by_raft()
 
         def doubt() -> str:
@@ -155,7 +155,7 @@ class SessionClient:
         return doubt
 
     async def _attempt(self, address: str) -> bool:
-        """One session; True when it was established and has ended."""
+        """Run one session. Returns True when it was established and has ended."""
         timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT)
         async with aiohttp.ClientSession(timeout=timeout) as http:
             try:

@@ -1,4 +1,4 @@
-"""What an operator can set on a host: `/etc/swarm-agent/agent.toml`. Everything has a default; few need changing."""
+"""The host's settings in `/etc/swarm-agent/agent.toml`. Every setting has a default; few need changing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ DEFAULT_FILE = Path("/etc/swarm-agent/agent.toml")
 
 
 class SettingsError(Exception):
-    """The settings file cannot be used; the text says which line of it and why."""
+    """The settings file is invalid. The message says where and why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,11 +25,11 @@ class Settings:
     state_dir: Path = Path("/var/lib/swarm-agent")  # certificates, log, snapshots: survives restarts
     run_dir: Path = Path("/run/swarm-agent")  # secrets and configs of tasks: a tmpfs
     gossip_port: int = 7946  # udp and tcp, must be the same on all hosts
-    management_port: int = 2377  # tcp, managers; used when no other port is asked for
+    management_port: int = 2377  # tcp, managers; used unless the request names another port
     dns_port: int = 7953  # udp and tcp on 127.0.0.1: names for the host itself; 0: off
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, as 127.0.0.1:9323; empty: only on the front door's socket
-    balancer: str = "auto"  # of VIPs and published ports: "ipvs", "iptables", or "auto": IPVS where the kernel has it
-    unused_image_days: int = 7  # after which images that came from other hosts are removed
+    balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
+    unused_image_days: int = 7  # days until unused images from other hosts are removed
     log_level: str = "info"
 
 

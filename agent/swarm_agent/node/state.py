@@ -1,4 +1,4 @@
-"""What a node remembers over restarts: its cluster, its identity, and where it last saw the managers."""
+"""A node's persistent state: its cluster, its identity, and the managers' last known addresses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 class StateError(Exception):
-    """The state on disk cannot be read; the text says which file and what to do."""
+    """The state on disk cannot be read; the message says which file and what to do."""
 
 
 class SavedState(Resolved, frozen=True, kw_only=True):
@@ -25,7 +25,7 @@ class SavedState(Resolved, frozen=True, kw_only=True):
 
     node_id: str
     cluster_id: str
-    role: str  # manager or worker, the last one
+    role: str  # the last known role: manager or worker
     managers: list[ManagerPeer]
     raft_id: int = 0
     # Whether the advertised address was this host's own when it was chosen. If not (NAT), it never changes.
@@ -73,7 +73,7 @@ class StateFolder:
 
     @property
     def has_log(self) -> bool:
-        """Whether there is anything of a raft log."""
+        """Whether the raft folder contains any file."""
         return self.raft.is_dir() and any(self.raft.iterdir())
 
     def forget_raft(self) -> None:
@@ -82,7 +82,7 @@ class StateFolder:
         self.raft_key.unlink(missing_ok=True)
 
     def forget(self) -> None:
-        """Remove everything. The state goes first, so that the host is no member even after half a removal."""
+        """Remove everything. state.json goes first, so that an interrupted removal still ends the membership."""
         self._state.unlink(missing_ok=True)
         self.forget_raft()
         for folder in (self.certificates, self.worker, self.images):

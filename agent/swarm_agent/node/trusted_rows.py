@@ -19,18 +19,18 @@ log = logging.getLogger(__name__)
 
 
 class TrustedRows:
-    """Reads rows. Any change of a row is a reason to look at all, so what was read is kept while it is gossiped."""
+    """Decodes and verifies rows. Every change triggers a pass over all rows, so results are cached per row."""
 
     def __init__(self) -> None:
         self._read: dict[str, dict[tuple[bytes, str, str], Any]] = {}
 
     def endpoints(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, EndpointRow]]:
-        """The rows of running tasks, each with its owner. `own`: this node, which believes itself. `key`: the public
-        key of the leader's signatures, "" while the cluster has agents that know none."""
+        """The rows of running tasks, each with its owner. `own`: this node's id; its rows are not verified. `key`: the
+        leader's public signing key, "" while the cluster has agents without signature support."""
         return self._trusted(gossip, ENDPOINTS, decode_endpoint, own, key)
 
     def peers(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, PeerRow]]:
-        """The hosts' places on networks, each with its owner. Arguments as above."""
+        """The hosts' addresses on networks, each with its owner. Arguments as above."""
         return self._trusted(gossip, PEERS, decode_peer, own, key)
 
     def _trusted(

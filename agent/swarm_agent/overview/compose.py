@@ -1,7 +1,7 @@
 """A service as a compose file, for people who want to copy or compare it.
 
-`docker stack deploy` makes the same service of it. Networks, secrets and configs are named as external, because they
-exist.
+`docker stack deploy` creates the same service from it. Networks, secrets and configs are marked as external, because
+they already exist.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 10
 
 
 def compose(view: Reader, service: Service, *, secretive: bool = False) -> str:
-    """YAML. `secretive`: without the values of environment variables, which often are passwords."""
+    """Render the service as YAML. `secretive`: hide the values of environment variables, which are often passwords."""
     spec, container = service.spec, service.spec.task_template.container_spec or ContainerSpec()
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
@@ -84,7 +84,7 @@ def _container(spec: ContainerSpec, *, secretive: bool) -> dict[str, Any]:
 
 
 def _labels(labels: Mapping[str, str]) -> Texts:
-    """Without those that `docker stack deploy` sets itself."""
+    """Drop the labels that `docker stack deploy` sets itself."""
     return Texts({name: text for name, text in labels.items() if not name.startswith("com.docker.stack.")})
 
 
@@ -197,7 +197,7 @@ def _update(config: UpdateConfig | None) -> dict[str, Any] | None:
 
 
 def duration(ns: int | None) -> str | None:
-    """Nanoseconds in compose's words, "90s"; None for none."""
+    """Format nanoseconds as a compose duration, such as "90s". Returns None for 0 or None."""
     if not ns:
         return None
     return next((f"{ns // unit}{name}" for unit, name in _UNITS if ns % unit == 0), f"{ns // 1000}us")
@@ -207,11 +207,11 @@ def duration(ns: int | None) -> str | None:
 
 
 class Texts(dict[str, str]):
-    """A mapping of users' texts: an empty one says something, too."""
+    """A mapping of user-supplied strings. Empty values are meaningful, so `_filled` keeps them."""
 
 
 def _filled(value: Any) -> Any:
-    """Without empty members."""
+    """Remove empty values from mappings, recursively."""
     if isinstance(value, Mapping) and not isinstance(value, Texts):
         parts = {key: _filled(part) for key, part in value.items()}
         return {key: part for key, part in parts.items() if part not in ({}, [], "", None)}
@@ -244,7 +244,7 @@ def _lines(value: Any) -> list[str]:
 
 
 def _scalar(value: Any) -> str:
-    """JSON's form, which YAML reads too; plain words need no quotes."""
+    """Format a scalar as JSON, which is also valid YAML. Plain words need no quotes."""
     if value is None:
         return ""
     if isinstance(value, str) and _PLAIN.fullmatch(value) and value.lower() not in _WORDS:

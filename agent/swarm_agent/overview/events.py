@@ -1,7 +1,7 @@
-"""What happened, in plain sentences.
+"""The page's event list, as plain sentences.
 
-Most are made from the cluster's events, which every manager remembers anyway. Tasks tell why they were made, so moves
-and failures are read off them.
+Most rows come from the cluster events that every manager already keeps. Moves and failures are derived from tasks,
+which record why they were created.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _TOLD = (*_MOVES, Cause.RESTART)
 
 
 def rows_of_event(event: Event) -> list[EventRow]:
-    """The sentences of one of the cluster's events (manager/events.py)."""
+    """The rows for one cluster event (manager/events.py)."""
     actor, kind = event["Actor"], event["Type"]
     moment = times.rfc3339(event["timeNano"])
     service = actor["ID"] if kind == "service" else ""
@@ -87,7 +87,7 @@ def _of_node(name: str, action: str, about: dict[str, str]) -> Iterator[tuple[st
 
 
 def rows_of_node(node: Node) -> list[EventRow]:
-    """When the node's certificate was renewed last."""
+    """The row for the node's last certificate renewal, if any."""
     if not node.renewed_at:
         return []
     text = f"The certificate of {node.description.hostname or node.id} was renewed"
@@ -96,7 +96,7 @@ def rows_of_node(node: Node) -> list[EventRow]:
 
 
 def rows_of_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
-    """Why tasks were made that replace others: one sentence for each service, host and minute, oldest first."""
+    """The rows for replacement tasks: one for each service, cause, host and minute, oldest first."""
     groups: dict[tuple[str, str, str, str], list[tuple[Task, Task]]] = {}
     before: dict[str, dict[str, Task]] = {}  # by service
     for task in sorted((task for task in tasks if task.cause in _TOLD), key=age_order):
@@ -109,7 +109,7 @@ def rows_of_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
 
 
 def _predecessors(view: Reader, service_id: str) -> dict[str, Task]:
-    """By a task's id, the task whose place it took."""
+    """Map each task's id to the task that it replaced."""
     service = view.get(Service, service_id)
     last: dict[SlotKey, Task] = {}
     found: dict[str, Task] = {}

@@ -39,7 +39,7 @@ def node_problem(node: Node, host: HostRow) -> Problem | None:
 
 
 def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:
-    """Whether the cluster can still be changed, and whether the next failure would end that."""
+    """Report a problem if the cluster has no leader, or if managers are down and one more failure loses the quorum."""
     managers = [host for host in hosts if host.role != "worker"]
     up = sum(host.state != "down" for host in managers)
     needed = len(managers) // 2 + 1

@@ -80,7 +80,7 @@ class ServiceRow(Shape, frozen=True):
 
 
 class TaskBlock(Shape, frozen=True):
-    """A task that is wanted, still runs, or is the last of its service that failed."""
+    """A task that is wanted, still runs, or is its service's most recent failed task."""
 
     id: str
     service: str
@@ -131,7 +131,7 @@ class OverviewChange(Shape, frozen=True, omit_defaults=True):
 
 
 class MemberRow(Shape, frozen=True):
-    """Another member as the node sees it. `heard`: seconds since it spoke."""
+    """Another member as the node sees it. `heard`: seconds since its last message."""
 
     node: str
     state: str
@@ -151,13 +151,13 @@ class HostPage(HostRow, frozen=True):
 
 
 class TaskStory(TaskBlock, frozen=True):
-    """A task, with why it was made."""
+    """A task, with the reason why it was created."""
 
     cause: str
 
 
 class Slot(Shape, frozen=True):
-    """One place of a service, and the tasks that it had, newest first. `node`: of global services."""
+    """A slot of a service with its tasks, newest first. `node` is set only for global services and global jobs."""
 
     slot: int
     node: str

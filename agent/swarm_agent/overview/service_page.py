@@ -1,4 +1,4 @@
-"""The page of one service: its slots with their history, its update, where it answers, and why it is as it is."""
+"""The detail page of a service: its slots with their history, its update, its addresses, and an explanation."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from .schema import ServicePage, Slot, TaskStory, UpdateProgress
 from .services import block, ports_of
 
 HISTORY = 10
-"""Tasks shown of a slot at most."""
+"""Maximum number of tasks shown per slot."""
 
 
 def service_page(
     view: Reader, facts: ClusterFacts, service: Service, why: list[str], *, now: int, secretive: bool = False
 ) -> ServicePage:
-    """`why`: the service explained. `secretive`: the reader must not see the values of environment variables."""
+    """Build the page. `why`: the service's explanation. `secretive`: hide the values of environment variables."""
     slots = facts.of_service(service.id)
     return ServicePage(
         id=service.id,
@@ -64,7 +64,7 @@ def _progress(facts: ClusterFacts, service: Service, slots: Iterable[list[Task]]
 
 
 def _reach(view: Reader, service: Service) -> list[str]:
-    """Addresses of a ready node for ports that all nodes publish; names on the service's networks."""
+    """How to reach the service: a ready node's URL for each published port, and its name on each network."""
     ready = [node for node in view.all(Node) if node.status.state == "ready" and node.status.addr]
     where = {task.node_id for task in view.find(Task, service_id=service.id) if is_live(task)}
     found = []

@@ -1,6 +1,6 @@
 """A service on the page: how many tasks run, and, if it needs attention, why.
 
-Each look at a service reads its tasks only, so what a change costs does not grow with the cluster.
+Summarizing a service reads only its own tasks, so the cost of a change does not grow with the cluster.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
 STACK = "com.docker.stack.namespace"
 STABLE_PERIOD = 30 * SECOND
-"""A task that replaced a failed one must run for this long before the service counts as well again."""
+"""A task that replaced a failed one must run for this long before the service counts as healthy again."""
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceSummary:
-    """What the page shows of a service. `busy`: tasks come up or are being replaced, and nothing is wrong. `again`:
-    when to look again even if nothing changes (nanoseconds since the epoch); 0: never."""
+    """What the page shows for a service. `busy`: tasks are starting or being replaced, and nothing is wrong. `again`:
+    when to recompute this even without a change (nanoseconds since the epoch), or 0 for never."""
 
     row: ServiceRow
     tasks: dict[str, TaskBlock]
@@ -90,7 +90,7 @@ def block(task: Task) -> TaskBlock:
 
 
 def ports_of(service: Service) -> list[Port]:
-    """The ports that the service publishes, with those that the cluster chose."""
+    """The ports that the service publishes, including those that the cluster assigned."""
     return [
         Port(
             published=port.published_port,
@@ -103,7 +103,7 @@ def ports_of(service: Service) -> list[Port]:
 
 
 def _running(service: Service, live: Sequence[Task]) -> int:
-    """Tasks that run as wanted; of a job, those of this run that run or have completed."""
+    """Count the tasks that run and should run. For a job, count this iteration's running and completed tasks."""
     if not mode_of(service.spec).is_job:
         return sum(is_running(task) and task.desired_state is TaskState.RUNNING for task in live)
     good = (TaskState.RUNNING, TaskState.COMPLETE)
@@ -134,7 +134,7 @@ def _steady_from(task: Task) -> int:
 def _trouble(
     view: Reader, service: Service, live: Sequence[Task], failed: Task | None, missing: int, *, shaky: bool
 ) -> tuple[str, str]:
-    """What is wrong with the service, and why; two empty texts when nothing is."""
+    """What is wrong with the service, and why; two empty strings if it is healthy."""
     status = service.update_status
     if status is not None and status.state in PAUSED_STATES:
         return "its update is paused", status.message
@@ -169,6 +169,6 @@ def _lost(view: Reader, service: Service, coming: Sequence[Task]) -> str:
 
 
 def host_name(view: Reader, node_id: str) -> str:
-    """What people call the node."""
+    """The node's display name: its hostname, or else its id."""
     node = view.get(Node, node_id)
     return (node.description.hostname or node.id) if node is not None else node_id or "a host"

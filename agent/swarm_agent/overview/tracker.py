@@ -1,6 +1,6 @@
 """`OverviewTracker`: the first screen of the page, kept up to date from the store's changes.
 
-It is made when somebody looks, and dropped when nobody does. `update` looks only at what changed.
+It exists only while a page is open. `update` processes only the objects that changed.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from .schema import EventRow, HostRow, Overview, OverviewChange, Problem, Servic
 from .services import ServiceSummary, summarize
 
 EVENTS = 200
-"""Events kept, the newest."""
+"""Number of recent events to keep."""
 
 BATCH_SIZE = 50
-"""Services looked at in one go."""
+"""Number of services summarized between yields to the event loop."""
 
 _KINDS = ("cluster", "node", "service")
 
@@ -34,7 +34,7 @@ class OverviewTracker:
         self._host = host
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
-        self._node_problems: dict[str, Problem] = {}  # of nodes
+        self._node_problems: dict[str, Problem] = {}
         self._has_leader = has_leader
         past = [told for event in history for told in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
         past += [told for node in view.all(Node) for told in rows_of_node(node)]
@@ -43,8 +43,7 @@ class OverviewTracker:
         self._summary = Summary(state="ok", text="")
 
     def complete(self, view: Reader, now: int) -> Iterator[None]:
-        """Look at all services. Yields now and then, because a large cluster takes longer than the event loop may be
-        held."""
+        """Summarize all services. Yields after each batch, so that a large cluster does not block the event loop."""
         ids = [service.id for service in view.all(Service)]
         for start in range(0, len(ids), BATCH_SIZE):
             self._refresh(view, (), ids[start : start + BATCH_SIZE], now)
@@ -52,7 +51,7 @@ class OverviewTracker:
         self._summary = self._summarize()
 
     def state(self, now: int) -> Overview:
-        """All of it."""
+        """The full state."""
         return Overview(
             now=times.rfc3339(now),
             host=self._host,
@@ -64,7 +63,7 @@ class OverviewTracker:
         )
 
     def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
-        """Follow the store; None when the page stays as it is."""
+        """Apply store changes and return the delta, or None if the page is unchanged."""
         self._has_leader = has_leader
         node_ids = dict.fromkeys(change.id for change in changes if change.kind is Node)
         service_ids = dict.fromkeys(change.id for change in changes if change.kind is Service)
@@ -91,7 +90,7 @@ class OverviewTracker:
     def _refresh(
         self, view: Reader, node_ids: Iterable[str], service_ids: Iterable[str], now: int
     ) -> tuple[dict[str, HostRow | None], dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
-        """Look at these objects; what is now different."""
+        """Recompute these objects and return the nodes, services and tasks that changed."""
         nodes: dict[str, HostRow | None] = {}
         for id_ in node_ids:
             node = view.get(Node, id_)
@@ -115,7 +114,7 @@ class OverviewTracker:
         return nodes, services, tasks
 
     def _tell(self, view: Reader, changes: Sequence[Change], now: int) -> list[EventRow]:
-        """The new events, newest first."""
+        """Record the events for these changes and return them, newest first."""
         told: list[EventRow] = []
         for change in changes:
             event = event_of(change, now) if change.kind is not Task else None
@@ -144,7 +143,7 @@ def _put(
     id_: str,
     new: object,
 ) -> bool:
-    """Set an entry, or remove it when there is nothing; True when that changed something."""
+    """Set an entry, or remove it if `new` is None. Returns True if the table changed."""
     if table.get(id_) == new:
         return False
     if new is None:

@@ -1,1 +1,1 @@
-"""The cluster's own certificates: root, node certificates with the role in them, join tokens, TLS contexts."""
+"""The cluster's PKI: the root, node certificates that carry the role, join tokens and TLS contexts."""

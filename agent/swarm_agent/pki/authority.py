@@ -1,7 +1,7 @@
 """Root certificates and what they sign: node certificates with CN = node id, OU = role, O = cluster id.
 
-Keys are ECDSA P-256. A root that the user brings may have another ECDSA key or an RSA key. The names are Swarm's, so
-other tools understand node certificates. A node certificate also carries its node id and role as DNS names.
+Keys are ECDSA P-256. A user-supplied root may have another ECDSA key or an RSA key. The names are Swarm's, so other
+tools understand node certificates. A node certificate also carries its node id and role as DNS names.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def _load_key(pem: str) -> SigningKey:
 
 
 def new_signing_request(key_pem: str) -> str:
-    """A signing request for the key. The names in it do not count: the authority sets its own."""
+    """A signing request for the key. Its names are ignored: the authority sets its own."""
     key = _load_key(key_pem)
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "swarm-node")])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
@@ -94,7 +94,7 @@ class Authority:
 
     @classmethod
     def bring(cls, cert: str, key: str) -> Authority:
-        """A root that the user brings. Raises InvalidArgument when it is not one certificate and its key."""
+        """Load a user-supplied root. Raises InvalidArgument when it is not one certificate and its key."""
         root = one_root(cert)
         if not is_key_of(key, root):
             raise InvalidArgument("the CA key does not match the CA certificate")
@@ -102,7 +102,7 @@ class Authority:
 
     @classmethod
     def create(cls, now: datetime) -> Authority:
-        """A new self-signed root, CN swarm-ca, good for 20 years."""
+        """A new self-signed root, CN swarm-ca, valid for 20 years."""
         key = ec.generate_private_key(ec.SECP256R1())
         name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "swarm-ca")])
         cert = (
@@ -115,7 +115,7 @@ class Authority:
         return cls(_pem(cert), _key_pem(key))
 
     def issue(self, csr_pem: str, identity: Identity, now: datetime, life: timedelta) -> str:
-        """Sign a node's request as `identity`. Raises InvalidArgument when the request is not sound."""
+        """Sign a node's request as `identity`. Raises InvalidArgument when the request is invalid."""
         try:
             request = x509.load_pem_x509_csr(csr_pem.encode())
         except ValueError:
@@ -153,14 +153,14 @@ class Authority:
         end = min(other.not_valid_after_utc, root.not_valid_after_utc)
         builder = _builder(other.subject, root.subject, other.public_key(), other.not_valid_before_utc, end)
         for extension in other.extensions:
-            if extension.oid != ExtensionOID.AUTHORITY_KEY_IDENTIFIER:  # that would name itself
+            if extension.oid != ExtensionOID.AUTHORITY_KEY_IDENTIFIER:  # it names the old issuer
                 builder = builder.add_extension(extension.value, extension.critical)
         builder = builder.add_extension(_key_identifier(root), critical=False)
         return _pem(builder.sign(_load_key(self.key), hashes.SHA256()))
 
 
 def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
-    """Which key signed. All roots of a cluster may have the same name, so OpenSSL needs this to tell them apart."""
+    """Identifies the signing key. A cluster's roots may share a name, so OpenSSL needs this to distinguish them."""
     try:
         known = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
@@ -178,8 +178,8 @@ def certificates_in(pem: str) -> list[str]:
 
 
 def one_root(pem: str) -> str:
-    """The only certificate of the text, in normal form. Raises InvalidArgument when there are several or none, and when
-    it is not a CA's or has a key that Swarm does not accept."""
+    """The single certificate in the PEM text, in normal form. Raises InvalidArgument if there are several or none, if
+    it is not a CA certificate, or if Swarm does not accept its key."""
     found = certificates_in(pem)
     if len(found) != 1:
         raise InvalidArgument("the desired CA certificate cannot contain multiple certificates")
@@ -215,7 +215,7 @@ def is_request_of(csr_pem: str, cert_pem: str) -> bool:
 
 
 def has_name(cert_pem: str, name: str) -> bool:
-    """True when the certificate is good for the DNS name."""
+    """True when the certificate is valid for the DNS name."""
     try:
         names = _read(cert_pem).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -248,7 +248,7 @@ def identity_of_der(der: bytes) -> Identity:
 
 
 def identity_of_pem(pem: str) -> Identity:
-    """The same for PEM text."""
+    """Like `identity_of_der`, for PEM text."""
     return _identity_of(_read(pem))
 
 
@@ -265,7 +265,7 @@ def _identity_of(cert: x509.Certificate) -> Identity:
 
 
 def issued_at(der: bytes) -> datetime:
-    """When a node certificate was made."""
+    """When a node certificate was issued."""
     return x509.load_der_x509_certificate(der).not_valid_before_utc + BACKDATE
 
 

@@ -1,8 +1,8 @@
 """Certificates and keys on disk: `root.crt`, `node.crt`, `node.key` in one folder that only root may read.
 
 After a crash, each file is either the old or the new one. Certificate and key must change together, so a new key is
-first written beside the old one, as `node.key.next`. Then the certificate is replaced, and then the key. `load` takes
-the key that fits the certificate.
+first written beside the old one, as `node.key.next`. Then the certificate is replaced, and then the key. `load` picks
+the key that matches the certificate.
 
 The key file may be locked (locking.py).
 """
@@ -42,17 +42,17 @@ def _sync_folder(path: Path) -> None:
 
 @dataclass(frozen=True, slots=True)
 class NodeCertificate:
-    """A node's certificate (and what links it to the root), its key, and the root bundle it trusts; all PEM."""
+    """A node's certificate (with its chain to the root), its key, and the root bundle it trusts; all PEM."""
 
     root: str
     cert: str
     key: str
 
     def __repr__(self) -> str:
-        return "NodeCertificate(…)"  # a key must not get into a log by way of an exception's text
+        return "NodeCertificate(…)"  # keeps the key out of exception texts and logs
 
     def save(self, folder: Path, lock: bytes | None = None) -> None:
-        """Write all three, the key under the lock."""
+        """Write root, certificate and key. The key is encrypted if `lock` is given."""
         write_private(folder / "root.crt", self.root.encode())
         write_private(folder / "node.key.next", locking.wrap(self.key.encode(), lock))
         write_private(folder / "node.crt", self.cert.encode())
@@ -65,7 +65,7 @@ class NodeCertificate:
 
     @classmethod
     def load(cls, folder: Path, lock: bytes | None = None) -> NodeCertificate | None:
-        """What `save` wrote, or None when there is nothing (complete). Raises Locked when the lock is another one."""
+        """Load what `save` wrote; None if it is missing or incomplete. Raises Locked if the unlock key is wrong."""
         try:
             root, cert = ((folder / name).read_text() for name in ("root.crt", "node.crt"))
         except FileNotFoundError:

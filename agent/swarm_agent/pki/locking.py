@@ -1,9 +1,8 @@
 """The unlock key of a cluster (autolock), and the files that it encrypts.
 
 The key is `SWMKEY-1-` + unpadded base64 of 32 bytes, as in Swarm. A file of key material has one or more blocks. Each
-block is the plain material, or the material under AES-256-GCM in PEM armour. Any block that can be opened is the
-content. A file has two blocks only while its lock changes, so after a crash both the old and the new unlock key open
-it.
+block is the plain material, or the material under AES-256-GCM in PEM armour. Every block holds the same content. A file
+has two blocks only while its lock changes, so after a crash both the old and the new unlock key open it.
 
 The unlock key is 32 random bytes, so it needs no slow key derivation.
 """
@@ -49,7 +48,7 @@ def parse_unlock_key(text: str) -> bytes | None:
 
 
 def wrap(plain: bytes, key: bytes | None) -> bytes:
-    """One block: under the key, or as it is without one."""
+    """Encode one block: encrypted with the key, or plain if the key is None."""
     if key is None:
         return plain if plain.endswith(b"\n") else plain + b"\n"
     nonce = os.urandom(_NONCE)
@@ -63,12 +62,12 @@ def wrap_for(plain: bytes, keys: Iterable[bytes | None]) -> bytes:
 
 
 def is_locked(content: bytes) -> bool:
-    """True when it has no plain block."""
+    """True when the content has encrypted blocks and no plain one."""
     return _BLOCK.search(content) is not None and not _BLOCK.sub(b"", content).strip()
 
 
 def unwrap(content: bytes, key: bytes | None) -> bytes:
-    """What was wrapped. Raises Locked."""
+    """The plain content. Raises Locked if the key is missing or wrong."""
     if key is not None:
         for block in _BLOCK.findall(content):
             sealed = base64.b64decode(block)

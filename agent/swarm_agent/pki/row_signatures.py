@@ -5,7 +5,7 @@ assigned to a node: a task's names, addresses, VIPs and published ports, and the
 address on the data path and its WireGuard key. The node sends the signature with the row. Other hosts get the public
 key in their session with the leader.
 
-What changes while a task runs is not signed, such as its MAC address and whether it takes new connections.
+Fields that change while a task runs are not signed, such as its MAC address and whether it takes new connections.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def _verify(key: str, signature: bytes, data: bytes) -> bool:
 def _signed_part(owner: str, row: EndpointRow | PeerRow) -> bytes:
     if isinstance(row, PeerRow):
         return _encode(("peer", owner, row.network_id, row.gateway, row.mac, row.key, row.underlay, row.source))
-    service = bool(row.service_id)  # a plain container's names are its own
+    service = bool(row.service_id)  # a plain container chooses its own names, so they are not signed
     return _encode(
         (
             "endpoint",

@@ -29,10 +29,10 @@ def _base(protocol: int, verify: ssl.VerifyMode) -> ssl.SSLContext:
 
 
 def server_context(certificate: NodeCertificate) -> ssl.SSLContext:
-    """For a manager. Clients without a certificate may ask for one. A certificate must be of this cluster.
+    """A manager's server context. A client certificate is optional, for joining nodes, but must be from this cluster.
 
     Clients cannot resume a session, because OpenSSL would not check its certificate again. That may have expired, or
-    its root may have been replaced. Only with TLS 1.3 does this depend on the server alone."""
+    its root may have been replaced. Only TLS 1.3 lets the server alone prevent resumption."""
     context = _base(ssl.PROTOCOL_TLS_SERVER, ssl.CERT_OPTIONAL)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0
@@ -41,7 +41,7 @@ def server_context(certificate: NodeCertificate) -> ssl.SSLContext:
 
 
 def client_context(certificate: NodeCertificate) -> ssl.SSLContext:
-    """For a member's connections to managers."""
+    """The context for a member's connections to managers."""
     context = _base(ssl.PROTOCOL_TLS_CLIENT, ssl.CERT_REQUIRED)
     _load(context, certificate, certificate.root)
     return context
@@ -52,26 +52,26 @@ MANAGER_NAME = ROLE_UNITS["manager"]
 
 
 def of_managers(context: ssl.SSLContext) -> ssl.SSLContext:
-    """The context, for connections with `server_hostname=MANAGER_NAME`. It refuses a worker that poses as a manager to
-    get tokens and secrets; the worker's certificate is of the same root."""
+    """Make the context verify `server_hostname=MANAGER_NAME`. This rejects a worker that poses as a manager to get
+    tokens and secrets, although its certificate has the same root."""
     context.check_hostname = True
     return context
 
 
 def first_contact_context() -> ssl.SSLContext:
-    """For fetching the root by its digest. Nothing is verified yet, so nothing secret may be sent."""
+    """The context for fetching the root by its digest. Nothing is verified yet, so nothing secret may be sent."""
     return _base(ssl.PROTOCOL_TLS_CLIENT, ssl.CERT_NONE)
 
 
 def root_only_context(root_pem: str) -> ssl.SSLContext:
-    """For asking for a certificate. The manager is verified against the root; the client has no certificate yet."""
+    """The context for requesting a first certificate. It verifies the manager against the root."""
     context = _base(ssl.PROTOCOL_TLS_CLIENT, ssl.CERT_REQUIRED)
     context.load_verify_locations(cadata=root_pem)
     return context
 
 
 def external_context(certificate: NodeCertificate, root_pem: str) -> ssl.SSLContext:
-    """For the external authority of a root. It is known by its host name and a certificate under that root.
+    """The context for a root's external authority. It verifies the host name and that the root issued the certificate.
 
     No other root is loaded: several may have the same name, and the server's certificate may not say which key signed
     it."""

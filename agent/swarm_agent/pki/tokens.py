@@ -48,8 +48,8 @@ def new_token(root_pem: str, rng: random.Random) -> str:
 
 
 def parse_token(text: str) -> JoinToken:
-    """Raises InvalidArgument for an empty text, and BadRequest for other texts that are no token and for tokens that
-    only hosts in FIPS mode may use. The texts are Swarm's."""
+    """Parse a join token. Raises InvalidArgument for empty text, and BadRequest for a malformed token or one that
+    requires FIPS mode. The messages are Swarm's."""
     if not text.strip():
         raise InvalidArgument(NEEDED)
     found = _TOKEN.fullmatch(text.strip())

@@ -13,11 +13,11 @@ The core has no clock, socket, thread or randomness of its own. The same calls g
 simulate it. A member has one of three roles. A candidate has a `Candidacy`, a leader has a `Leadership` (leader.py), a
 follower has neither.
 
-Three rules beyond the paper keep a cluster calm (etcd has them too):
+Three rules beyond the paper keep a cluster stable (etcd has them too):
 
 - PreVote: a candidate first asks whether it would win. So a member that comes back does not depose a leader.
-- Members refuse votes while they hear a leader.
-- CheckQuorum: a leader that does not hear a majority steps down.
+- Members refuse votes while they receive messages from a leader.
+- CheckQuorum: a leader that gets no replies from a majority steps down.
 
 Pitfall: vote requests wait for the disk, like votes and acknowledgements. Otherwise a candidate could crash, lose its
 term and unsynced entries, ask again in the same term with a shorter log, and win with votes for the longer one.
@@ -55,18 +55,18 @@ from .messages import (
 from .progress import tally
 
 MAX_APPEND_BYTES = 512 * 1024
-"""Entries of one append. Larger ones would hold up heartbeats behind them in the same stream."""
+"""Bytes of entries in one append. Larger appends would delay the heartbeats behind them in the same stream."""
 
 MAX_APPLY_BYTES = 1024 * 1024
-"""Entries handed out for applying in one Ready, so that applying never holds the event loop for long."""
+"""Bytes of entries to apply per Ready, so that applying never blocks the event loop for long."""
 
 MAX_UNDELIVERED = 4096
-"""Outgoing messages that wait for the driver; older ones are dropped, as a network would. Raft repeats what matters."""
+"""Outgoing messages queued for the driver. Older ones are dropped, as on a network. Raft resends what it needs."""
 
 
 @dataclass(slots=True)
 class Candidacy:
-    """A campaign, or (`pre`) the question whether one would succeed."""
+    """An election in progress, or a pre-vote if `pre` is set."""
 
     pre: bool
     votes: dict[int, bool] = field(default_factory=dict)
@@ -74,7 +74,7 @@ class Candidacy:
 
 @dataclass(slots=True)
 class Ready:
-    """What the driver has to do; see above. `number` rises by one with each."""
+    """Work for the driver; see the module docstring. `number` increases by one with each Ready."""
 
     number: int = 0
     hard_state: HardState | None = None
@@ -83,7 +83,7 @@ class Ready:
     messages: list[Message] = field(default_factory=list)
     after_persist: list[Message] = field(default_factory=list)
     committed: list[LogEntry] = field(default_factory=list)
-    reads: list[tuple[int, int]] = field(default_factory=list)  # own ones: (id, index to apply before the answer)
+    reads: list[tuple[int, int]] = field(default_factory=list)  # local reads: (id, index to apply first)
     snapshots_wanted: list[int] = field(default_factory=list)  # members that need one
     chunks: list[SnapshotChunk] = field(default_factory=list)  # from the leader
     snapshot_replies: list[SnapshotReply] = field(default_factory=list)  # to chunks that this member sent
@@ -123,7 +123,7 @@ class RaftCore:
         self._timeout = 0
         self._handed_state = (hard_state.term, hard_state.vote)
         self._durable_term = hard_state.term
-        self.next = Ready()  # collects what is to be done
+        self.next = Ready()  # collects the pending work
         self._reset_timer()
 
     # --- what a driver may ask ---------------------------------------------------------------------------------------
@@ -135,13 +135,13 @@ class RaftCore:
 
     @property
     def leads(self) -> bool:
-        """Whether this member leads and has applied everything that was committed before."""
+        """Whether this member leads and has applied all entries committed in earlier terms."""
         return self.leadership is not None and self.log.applied >= self.leadership.start
 
     # --- inputs ------------------------------------------------------------------------------------------------------
 
     def configure(self, election_ticks: int, heartbeat_ticks: int) -> None:
-        """Use other times from now on. The current election timeout is drawn anew: it may be too short for them."""
+        """Apply new tick counts. Pick a new election timeout, because the current one may be too short for them."""
         if (election_ticks, heartbeat_ticks) != (self.election_ticks, self.heartbeat_ticks):
             self.election_ticks, self.heartbeat_ticks = election_ticks, heartbeat_ticks
             self._reset_timer()
@@ -161,7 +161,7 @@ class RaftCore:
             self._campaign(pre=self.log.membership.voters != (self.id,))
 
     def leading(self) -> Leadership:
-        """What only a leader can do. Raises NotLeader."""
+        """Return the leader's state. Raises NotLeader."""
         if self.leadership is None:
             raise NotLeader(self.leader)
         return self.leadership
@@ -176,7 +176,7 @@ class RaftCore:
             raise NotLeader(NOBODY)
 
     def snapshot_ended(self, member: int, index: int) -> None:
-        """Sending a snapshot to a member ended. `index`: that of the snapshot if the member has it, else 0."""
+        """Report the end of a snapshot transfer. `index`: the snapshot's index if it was delivered, else 0."""
         if self.leadership is not None:
             self.leadership.snapshot_ended(member, index)
 
@@ -234,7 +234,7 @@ class RaftCore:
         return ready
 
     def advance(self, ready: Ready) -> None:
-        """Everything that this Ready and those before it wanted to write is on disk. Call it in their order."""
+        """Report that this Ready and all earlier ones are on disk. Call it in the order of the Readys."""
         self.log.written(ready.number)
         if ready.hard_state is not None:
             self._durable_term = ready.hard_state.term
@@ -245,7 +245,7 @@ class RaftCore:
     # --- used by the roles -------------------------------------------------------------------------------------------
 
     def send(self, message: Message) -> None:
-        """Queue a message. Promises wait for the disk, all else goes at once."""
+        """Queue a message. Messages that depend on durable state wait for the disk. Others go out at once."""
         if self._promises(message):
             self.next.after_persist.append(message)
         else:
@@ -255,11 +255,11 @@ class RaftCore:
                 del messages[: MAX_UNDELIVERED // 2]
 
     def _promises(self, message: Message) -> bool:
-        """Whether a message says something that must survive a crash of the sender."""
+        """Whether a message asserts state that must survive a crash of the sender."""
         if isinstance(message, VoteRequest | VoteReply):
             return not message.pre
         if isinstance(message, HeartbeatReply):
-            # It recognises the leader's term, so that must be on disk; a slow write of entries does not hold it up.
+            # The reply accepts the leader's term, so the term must be on disk. It does not wait for entries.
             return self.term != self._durable_term
         return isinstance(message, AppendReply)
 
@@ -279,15 +279,15 @@ class RaftCore:
             if not message.transfer and self._hears_leader():
                 return False
             if message.pre:
-                return True  # a question about that term, not a message from it
+                return True  # a pre-vote request does not advance the term
         elif isinstance(message, VoteReply) and message.pre and message.granted:
-            return True  # "in that term, yes"
+            return True  # a granted pre-vote carries the requested term, not the sender's
         self.become_follower(message.term, message.sender if isinstance(message, FromLeader) else NOBODY)
         return True
 
     def _older_term(self, message: Message) -> None:
         if isinstance(message, Append | RaftHeartbeat | SnapshotChunk):
-            # A leader that was deposed, or one whose term this member went past while cut off: tell it the term.
+            # The sender was deposed, or this member advanced its term during a partition. Reply with the current term.
             self.send(AppendReply(self.id, message.sender, self.term, 0))
         elif isinstance(message, VoteRequest) and message.pre:
             self.send(VoteReply(self.id, message.sender, self.term, True, False))
@@ -338,7 +338,7 @@ class RaftCore:
             or (request.pre and request.term > self.term)
         )
         granted = free and self.log.up_to_date(request.last_index, request.last_term)
-        # A granted pre-vote speaks of the term asked for, which is not this member's.
+        # A granted pre-vote carries the requested term, not this member's term.
         term = request.term if granted else self.term
         self.send(VoteReply(self.id, request.sender, term, request.pre, granted))
         if granted and not request.pre:

@@ -1,4 +1,4 @@
-"""`RaftNode`: a member on an event loop. It does what core.py asks for, and lets callers await their results.
+"""`RaftNode`: a member on an event loop. It carries out the core's Readys and lets callers await their results.
 
     transport ──receive──▶ ┌──────┐ ──messages──▶ transport
     timer ────tick───────▶ │ core │ ──entries───▶ worker thread: write, sync ──▶ advance, after_persist ──▶ transport
@@ -6,8 +6,8 @@
 
 - The loop never waits for the disk. While one sync runs, further writes queue up, and the next sync covers them all.
 - Entries are applied synchronously and in order.
-- `propose` raises LeadershipLost when this member ceases to lead: the next leader may still commit the entry.
-- `on_leadership(True)` comes when everything from before is applied, so a control loop that starts then sees all state.
+- `propose` raises LeadershipLost when this member loses leadership. The next leader may still commit the entry.
+- `on_leadership(True)` fires after all earlier entries are applied, so a control loop that starts then sees all state.
 - A FatalError stops the node at once. It sends and acknowledges nothing more, callers fail, and `fatal` is called.
 """
 
@@ -38,14 +38,14 @@ log = logging.getLogger(__name__)
 
 
 class Transport(Protocol):
-    """How members reach each other. Messages may get lost, but must stay in order and secret."""
+    """Carries messages between members. It may lose messages, but must keep them ordered and confidential."""
 
     def send(self, member: int, data: bytes) -> None:
         """Send a message to a member, or drop it. Must not block. Addresses are in `RaftNode.membership`."""
 
 
 class RaftNode:
-    """One member. Make it with `RaftNode.start`."""
+    """One member. Create it with `RaftNode.start`."""
 
     WORKER = DiskThread
     """The class of its threads. Simulations replace it."""
@@ -81,15 +81,15 @@ class RaftNode:
         self.files = self.WORKER("raft-snapshots")  # for snapshots, which can take long: the log does not wait for them
         self._writer = Writer(self.disk, storage, lambda readys: self.input(self._written, readys), self._failed)
         self._tasks: set[asyncio.Task[Any]] = set()
-        self.stopping = False  # or it has failed
+        self.stopping = False  # also set after a failure
         self._pumping = False
         self._leader_seen = NOBODY
         self._changed = asyncio.Event()
         self._waiting = Waiting(self._loop)
-        self._applied = asyncio.Event()  # set, and replaced, each time that entries were applied
-        # A restarted member must not reuse ids of reads: old answers may still be under way.
+        self._applied = asyncio.Event()  # set and replaced whenever entries are applied
+        # A restarted member must not reuse read ids: old replies may still be in flight.
         self._read_id = rng.getrandbits(60)
-        self.is_leader = False  # and has applied everything from before
+        self.is_leader = False  # true only after all entries of earlier terms are applied
         self._on_leadership: Listeners[bool] = Listeners("leadership")
         self._on_membership: Listeners[RaftMembership] = Listeners("membership")
         self.members = MemberChanges(self, self._core)
@@ -113,8 +113,8 @@ class RaftNode:
         """Start from what is on disk. Raises FatalError if that cannot be used.
 
         `keys`: 32 bytes each. The first encrypts, all decrypt.
-        `bootstrap`: this member's address. With an empty directory, found a new cluster. Without it, wait to be added.
-        `force_new_cluster`: make this the only member. For use after the quorum is lost for good.
+        `bootstrap`: this member's address. If the directory is empty, create a cluster. If None, wait to be added.
+        `force_new_cluster`: make this the only member. For use after the quorum is permanently lost.
         `fatal`: called when the process must end.
         """
         settings = settings or RaftSettings()
@@ -126,7 +126,7 @@ class RaftNode:
         try:
             loaded, state = await asyncio.shield(booting)
         except BaseException:
-            await asyncio.wait([booting])  # the thread goes on if only this task was cancelled
+            await asyncio.wait([booting])  # the thread keeps running if only this task was cancelled
             storage.close()
             raise
         if state is not None:
@@ -139,12 +139,12 @@ class RaftNode:
         return node
 
     def configure(self, settings: RaftSettings) -> None:
-        """Use other settings for ticks and snapshots from now on."""
+        """Apply new tick and snapshot settings."""
         self.settings = settings
         self._core.configure(settings.election_ticks, settings.heartbeat_ticks)
 
     async def stop(self) -> None:
-        """Stop without telling anybody (see `members.transfer_leadership`). Callers get LeadershipLost."""
+        """Stop without notifying other members (see `members.transfer_leadership`). Callers get LeadershipLost."""
         self._shut()
         tasks = tuple(task for task in self._tasks if task is not asyncio.current_task())
         for task in tasks:
@@ -162,21 +162,21 @@ class RaftNode:
 
     @property
     def membership(self) -> RaftMembership:
-        """The newest membership, committed or not: whom to talk to."""
+        """The newest membership, committed or not. It lists the members to communicate with."""
         return self._core.log.membership
 
     def status(self) -> Status:
         return Status.of(self._core, self.is_leader)
 
     def on_leadership(self, callback: Callable[[bool], None]) -> Callable[[], None]:
-        """Call back when this member begins or ceases to lead, and now if it leads. Returns what ends that."""
+        """Call back on each leadership change, and now if this member leads. Return an unsubscribe function."""
         end = self._on_leadership.add(callback)
         if self.is_leader:
             callback(True)
         return end
 
     def on_membership(self, callback: Callable[[RaftMembership], None]) -> Callable[[], None]:
-        """Call back with the membership now and after every committed change. Returns what ends that."""
+        """Call back with the membership now and after every committed change. Return an unsubscribe function."""
         end = self._on_membership.add(callback)
         callback(self._core.log.membership)
         return end
@@ -195,7 +195,7 @@ class RaftNode:
         return await self.proposed(lambda: self._core.leading().propose(data))
 
     async def barrier(self, timeout: float = 5.0) -> None:
-        """Return when everything that was committed anywhere before the call is applied here. Raises NoLeader."""
+        """Wait until this member has applied every entry committed before the call. Raises NoLeader."""
         deadline = self._loop.time() + timeout
         retry = self.settings.tick * self.settings.election_ticks
         while not self.stopping and (left := deadline - self._loop.time()) > 0:
@@ -211,7 +211,7 @@ class RaftNode:
             except NotLeader:
                 await self.changed(left)
             except TimeoutError:
-                continue  # the question or the answer was lost, or the leader changed: ask again
+                continue  # the request or reply was lost, or the leader changed: retry
             finally:
                 self._waiting.forget_read(id_)
         raise NoLeader
@@ -230,10 +230,10 @@ class RaftNode:
                 await self._applied.wait()
 
     async def rotate_keys(self, keys: Sequence[bytes]) -> None:
-        """Encrypt with the first of these keys. When this returns, nothing on disk needs any other key.
+        """Re-encrypt with the first of these keys. When this returns, nothing on disk needs any other key.
 
-        First store the new key beside the old one. Then give both here, the new one first. Then forget the old one.
-        After an interruption both are needed to start. Raises Stopped when the node was stopped before the end.
+        Store the new key beside the old one, pass both here (the new one first), then delete the old one. After an
+        interruption, both keys are needed to start. Raises Stopped if the node stops before the rotation ends.
         """
         await self._snapshots.rotate(keys)
         if self.error is not None:
@@ -242,8 +242,8 @@ class RaftNode:
             raise Stopped
 
     def deliver(self, data: bytes, sender: int | None = None) -> None:
-        """A message from the transport. Drop it if it is unreadable, or if it names another sender than `sender`."""
-        if self.stopping or self._writer.full:  # then it is lost, as on the network
+        """Handle a message from the transport. Drop it if it is unreadable or its sender is not `sender`."""
+        if self.stopping or self._writer.full:  # drop the message, as a network might
             return
         try:
             message = decode_message(data)
@@ -258,7 +258,7 @@ class RaftNode:
     def _schedule_tick(self) -> None:
         # A leader has nothing to do between its heartbeats, and an idle one should not wake for that.
         ticks = self.settings.heartbeat_ticks if self.is_leader else 1
-        # From now, not from when it was due: after a pause waiting messages are read before time goes on.
+        # Count from now, not from the due time: after a pause, pending messages are read before the next tick.
         self._loop.call_later(ticks * self.settings.tick, self._tick, ticks)
 
     def _tick(self, ticks: int) -> None:
@@ -275,7 +275,7 @@ class RaftNode:
                 self.input(self._core.tick)
 
     def input(self, call: Callable[..., object], *arguments: Any) -> None:
-        """Call the core and do what it then asks for. A FatalError stops the node and is not raised here."""
+        """Call the core and process its Readys. A FatalError stops the node and is not raised here."""
         if self.stopping:
             return
         try:
@@ -288,15 +288,15 @@ class RaftNode:
     # --- outputs -----------------------------------------------------------------------------------------------------
 
     def send(self, message: Message) -> None:
-        """Give a message to the transport, unless the node was stopped or has failed: its tasks may still run."""
+        """Send a message, unless the node has stopped or failed. Its tasks may still call this after that."""
         if self.stopping:
             return
         self._transport.send(message.to, encode_message(message))
 
     def _pump(self) -> None:
-        """Do everything the core asks for. Calls from callbacks in here leave it to the outer call.
+        """Process all Readys. A nested call from a callback returns at once and leaves the work to the outer call.
 
-        After each round of applying, other tasks get their turn: a long log is applied in slices.
+        Other tasks run after each batch of applied entries, so a long log does not block the loop.
         """
         if self._pumping or self.stopping:
             return
@@ -362,7 +362,7 @@ class RaftNode:
         self._snapshots.make_if_due()
 
     def _observe(self) -> None:
-        """Tell callers and listeners when the leader changes."""
+        """Notify callers and listeners when the leader changes."""
         core = self._core
         if core.leader != self._leader_seen:
             self._leader_seen = core.leader
@@ -401,7 +401,7 @@ class RaftNode:
         self._die(error)
 
     async def changed(self, seconds: float) -> None:
-        """Return at the next tick or change of leader, or after some seconds."""
+        """Wait for the next tick or leader change, at most `seconds`."""
         self._changed.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(max(0.0, seconds)):

@@ -8,7 +8,7 @@ from swarm_agent.model.errors import ClusterError
 class RaftError(ClusterError):
     """A request that raft did not carry out, for a reason that is not a defect."""
 
-    text = ""  # of errors that have only one
+    text = ""  # default message, for errors with a fixed text
 
     def __init__(self, description: str = "") -> None:
         super().__init__(f"rpc error: code = Unknown desc = {description or self.text}")
@@ -27,7 +27,7 @@ class ProposalDropped(RaftError):
 
 
 class LeadershipLost(RaftError):
-    """This member ceased to lead while the proposal was under way. It may or may not be committed."""
+    """This member lost leadership while the proposal was pending. It may or may not be committed."""
 
     text = "raft: leadership was lost while the change was under way; it may or may not take effect"
 
@@ -39,7 +39,7 @@ class RequestTimeout(RaftError):
 
 
 class ChangeRefused(RaftError):
-    """A change of members that is not possible, or not now."""
+    """A membership change is invalid, or not possible now."""
 
 
 class Stopped(RaftError):
@@ -49,7 +49,7 @@ class Stopped(RaftError):
 
 
 class FatalError(Exception):
-    """The process must end now: to continue could break a promise to others."""
+    """The process must exit now: continuing could break guarantees given to other members."""
 
 
 class DiskFailed(FatalError):
@@ -67,4 +67,4 @@ class LogCorrupt(FatalError):
 
 
 class InvariantBroken(FatalError):
-    """A guarantee of Raft does not hold: there is a defect, or a disk lost what it had acknowledged."""
+    """A Raft invariant is violated: there is a bug, or a disk lost acknowledged data."""

@@ -1,8 +1,8 @@
 """The few file operations that the log needs. The simulator's disk model (tests/sim) has the same methods.
 
-All of them block and are called from a worker thread. Data is durable after `sync` of the file, a name after
-`sync_dir`. A failed write or sync is never repeated: the kernel may have dropped the data and report success the next
-time. So it raises `DiskFailed`, which ends the process.
+All of them block and run in a worker thread. Data is durable after the file's `sync`, and a name after `sync_dir`. A
+failed write or sync is never retried: the kernel may have dropped the data and report success the next time. The
+failure raises `DiskFailed`, which ends the process.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .errors import DiskFailed, FatalError
 
 
 class OsFiles:
-    """A directory for one process at a time. Made if missing, with mode 0700."""
+    """A directory that is locked for one process. It is created with mode 0700 if missing."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._dir = Path(path)
@@ -41,7 +41,7 @@ class OsFiles:
         return str(self._dir)
 
     def close(self) -> None:
-        """Unlock the directory. A second call does nothing: the number may be another file's by then."""
+        """Unlock the directory. A second call does nothing, because the descriptor may have been reused."""
         fd, self._fd = self._fd, -1
         if fd >= 0:
             os.close(fd)
@@ -55,7 +55,7 @@ class OsFiles:
             return (self._dir / name).stat().st_size
 
     def create(self, name: str) -> OsFile:
-        """A new file, readable by its owner only. An older one of that name is emptied."""
+        """Create a file that only its owner can read. An existing file is truncated."""
         return OsFile(self._dir / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
 
     def open(self, name: str) -> OsFile:

@@ -1,19 +1,19 @@
-"""What only a leader does: replicate, count, confirm reads, hand over. The object lives as long as the leadership.
+"""The leader's role: replicate, commit, confirm reads, transfer leadership. The state lasts while the member leads.
 
 - An entry is committed when a majority of voters has it on disk *and* it is of this leader's term. Earlier entries are
   committed with it (Raft §5.4.2: counting copies of an old entry proves nothing).
-- The leader sends itself the same acknowledgement after its own disk write. So it can send entries to others while it
-  still writes them.
-- CheckQuorum: once per election timeout the leader counts the voters that it has heard. Without a majority it steps
-  down, so callers do not wait forever for a leader that is cut off.
+- The leader acknowledges entries to itself after its own disk write. So it can send entries to followers while it is
+  still writing them.
+- CheckQuorum: once per election timeout the leader counts the voters that have replied. Without a majority it steps
+  down, so callers do not wait forever for a partitioned leader.
 
-Linearizable reads need no write to the log (Raft thesis §6.4). The leader proves that it still leads. Then the commit
-index of the time when it asked is a safe point to read at. The proof is a *round*: a number that is sent with
-heartbeats. When a majority has echoed it, or a later one, all reads of that round are confirmed. Reads that come while
-a round is open wait for the next one. So any number of reads costs one round at a time.
+Linearizable reads need no write to the log (Raft thesis §6.4). The leader records its commit index and proves that it
+still leads. That index is then safe to read at. The proof is a *round*: a number that is sent with heartbeats. When a
+majority has echoed it, or a later one, all reads of that round are confirmed. Reads that arrive while a round is open
+wait for the next one. So any number of reads costs one round at a time.
 
-Pitfall: a read must not join a round whose number was already sent. Late echoes of the first sending would confirm it
-with a proof from before it was asked (etcd #20418: stale reads after a pause). So numbers only rise.
+Pitfall: a read must not join a round whose number was already sent. Late echoes would confirm it with a proof that is
+older than the read (etcd #20418: stale reads after a pause). So round numbers only increase.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
     from .core import RaftCore
 
 MAX_UNCOMMITTED_BYTES = 16 * 1024 * 1024
-"""More proposals are dropped. Otherwise a leader without a quorum would fill its memory."""
+"""Proposals beyond this size are dropped. Otherwise a leader without a quorum would fill its memory."""
 
 
 MAX_READS = 10_000
-"""Reads that wait at the leader. More are dropped, and their callers ask again."""
+"""Maximum number of reads queued at the leader. Further reads are dropped, and their callers retry."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +75,7 @@ class Reads:
             self.waiting.append(read)
 
     def begin(self, commit: int) -> bool:
-        """Open a round for the waiting reads, unless one is open. True: send its number to all."""
+        """Open a round for the waiting reads, unless one is open. If True, the caller must broadcast its number."""
         if self.opened or not self.waiting:
             return False
         self.round += 1
@@ -112,12 +112,12 @@ class Leadership:
         self.start = core.log.last + 1
         self._sync_progress()
         for progress in self.progress.values():
-            progress.active = False  # new members begin as active, those of the election have to be heard
+            progress.active = False  # members added later start as active; the current ones must reply first
         self._append(EntryKind.DATA, b"")
 
     @property
     def established(self) -> bool:
-        """Whether an entry of this term is committed. From then on the leader knows everything that ever was."""
+        """Whether an entry of this term is committed. From then on the commit index covers all earlier terms."""
         return self._core.log.committed >= self.start
 
     def propose(self, data: bytes) -> int:
@@ -145,12 +145,12 @@ class Leadership:
         return self._append(EntryKind.MEMBERSHIP, encode_membership(membership))
 
     def read(self, read: Read) -> None:
-        """Begin to confirm a read. The answer is a `ReadReply` or, for an own read, in `Ready.reads`."""
+        """Start confirming a read. The result is a `ReadReply`, or an item of `Ready.reads` for a local read."""
         self._reads.add(read)
         self._advance_reads()
 
     def transfer(self, to: int) -> None:
-        """Hand leadership to a voter when its log is complete. Give up after an election timeout."""
+        """Transfer leadership to a voter once its log is up to date. Give up after an election timeout."""
         if to not in self._core.log.membership.voters or to == self._core.id:
             raise ChangeRefused(f"raft: leadership can only be handed to another voter, not to member {to:x}")
         self.transferee = to
@@ -181,14 +181,14 @@ class Leadership:
         heard = sum(1 for id_ in voters if id_ == self._core.id or self.progress[id_].active)
         for progress in self.progress.values():
             progress.active = False
-        # While a leader removes itself it leads voters of whom it is none.
+        # A leader that is removing itself is not a voter and does not count.
         return heard >= majority(len(voters))
 
     def _heartbeat(self) -> None:
         self._heartbeat_elapsed = 0
         core = self._core
         for to, progress in self._others():
-            # Not beyond what that member has: its log may hold other entries there.
+            # Cap the commit index at the member's match index: beyond that, its log may hold other entries.
             commit = min(progress.match, core.log.committed)
             core.send(RaftHeartbeat(core.id, to, core.term, commit, self._reads.round))
 
@@ -206,7 +206,7 @@ class Leadership:
                 self._send_append(reply.sender, empty=True)
             return
         if reply.index > core.log.last:
-            return  # the member has another history; its next rejection tells
+            return  # the member's log diverges; its next rejection shows where
         was_paused = progress.paused
         news = progress.accepted(reply.index)
         if progress.state is SendState.SNAPSHOT and reply.index + 1 >= core.log.first:
@@ -231,7 +231,7 @@ class Leadership:
         progress.active = True
         progress.probing = False
         if progress.match < self._core.log.last:
-            # Something may have been lost. An append without entries finds out, also when the window is full.
+            # An append may have been lost. An empty append detects that, even when the window is full.
             self._send_append(reply.sender, empty=True, probe=True)
         self._reads.echo(reply.sender, reply.round)
         self._advance_reads()
@@ -240,13 +240,13 @@ class Leadership:
         self.read(Read(request.sender, request.id))
 
     def on_snapshot_reply(self, reply: SnapshotReply) -> None:
-        """A member answered a part of a snapshot. The driver handles the answer."""
+        """Pass a member's reply to a snapshot part on to the driver."""
         if (progress := self.progress.get(reply.sender)) is not None:
             progress.active = True
         self._core.next.snapshot_replies.append(reply)
 
     def snapshot_ended(self, member: int, index: int) -> None:
-        """Sending a snapshot to a member ended. Find out what it has, beginning at `index`."""
+        """Probe a member's log from `index` after its snapshot transfer has ended."""
         progress = self.progress.get(member)
         if progress is not None and progress.state is SendState.SNAPSHOT:
             progress.become_probe(index)
@@ -262,7 +262,7 @@ class Leadership:
         self._uncommitted += entry_size(entry)
         if kind is EntryKind.MEMBERSHIP:
             self._sync_progress()
-        # It comes back, and counts, after the entry was written to this member's disk.
+        # This acknowledgement is delivered, and counts, after the entry is on this member's disk.
         core.send(AppendReply(core.id, core.id, core.term, entry.index))
         self._broadcast()
         return entry.index
@@ -297,7 +297,7 @@ class Leadership:
         core = self._core
         members = {member.id for member in core.log.membership.members}
         for id_ in sorted(self.progress.keys() - members - {core.id}):
-            # Its last message must contain the change itself, also while its answer to an earlier append is due.
+            # The last message to a removed member must contain the change, even if an earlier append is unanswered.
             self.progress[id_].probing = False
             self._send_append(id_, empty=True, probe=True)
         if core.id not in core.log.membership.voters:

@@ -8,11 +8,11 @@
 Invariants:
 
 - `applied ≤ committed ≤ last` and `stable ≤ handed ≤ last`. Only what is on this member's disk is applied.
-- The newest MEMBERSHIP entry counts, committed or not (Raft thesis §4.1). Cutting the log takes a membership back. So a
+- The newest MEMBERSHIP entry is in effect, committed or not (Raft thesis §4.1). Truncating the log reverts it. So a
   change needs no extra agreement, and only one may be uncommitted.
 
-Pitfall (why `in_flight` exists): entries 3-5 may be written, cut, and written again with the same index and term. The
-first acknowledgement must not count for the second writing.
+Pitfall (why `_in_flight` exists): entries 3-5 may be written, truncated, and written again with the same index and
+term. The acknowledgement of the first write must not count for the second.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .errors import InvariantBroken
 from .messages import EntryKind, LogEntry, RaftMembership, SnapshotMeta, decode_membership
 
 ENTRY_OVERHEAD = 24
-"""Bytes that an entry costs beside its data."""
+"""Bytes per entry in addition to its data."""
 
 
 def entry_size(entry: LogEntry) -> int:
@@ -52,7 +52,7 @@ class RaftLog:
 
     @property
     def first(self) -> int:
-        """Index of the first entry that is here."""
+        """Index of the first entry in memory."""
         return self._base_index + 1
 
     @property
@@ -67,7 +67,7 @@ class RaftLog:
 
     @property
     def membership(self) -> RaftMembership:
-        """The newest membership in the log: the one that counts."""
+        """The newest membership in the log, which is the one in effect."""
         return self._memberships[-1][1]
 
     @property
@@ -108,13 +108,13 @@ class RaftLog:
         return found
 
     def up_to_date(self, last_index: int, last_term: int) -> bool:
-        """Whether a log with this end is at least as complete as this one (Raft §5.4.1)."""
+        """Whether a log with this last entry is at least as up to date as this one (Raft §5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last)
 
     def agreement(self, index: int, term: int) -> tuple[int, int]:
-        """The last (index, term) at or before `index` whose term is at most `term`: two logs may agree there at best.
+        """The last (index, term) at or before `index` with a term of at most `term`: the latest possible match.
 
-        Both sides can thus skip a whole term at once when they search where their logs part.
+        This lets both sides skip a whole term at once when they search for the point where their logs diverge.
         """
         index = min(index, self.last)
         while index > self._base_index:
@@ -130,7 +130,7 @@ class RaftLog:
             self._memberships.append((entry.index, decode_membership(entry.data)))
 
     def merge(self, entries: Sequence[LogEntry]) -> None:
-        """Take over a leader's entries whose predecessor is here. Cut own entries that contradict them."""
+        """Append a leader's entries, whose predecessor must be in the log. Truncate conflicting local entries."""
         for position, entry in enumerate(entries):
             if entry.index <= self.last and self.term(entry.index) == entry.term:
                 continue
@@ -180,7 +180,7 @@ class RaftLog:
         return entries
 
     def compact(self, index: int) -> None:
-        """Forget entries up to an index. They must be applied, and a snapshot must contain them."""
+        """Discard entries up to an index. They must be applied, and a snapshot must contain them."""
         index = min(index, self.applied)
         if index <= self._base_index:
             return

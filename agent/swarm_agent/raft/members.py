@@ -1,7 +1,7 @@
-"""Changes of who is a member and who leads, as calls that return when they are done.
+"""Membership changes and leadership transfer, as calls that return when the change is done.
 
-One change at a time, by one voter at most (leader.py refuses the rest). Ids are never given twice: a member that lost
-its disk is a new one.
+Only one change runs at a time, and it affects at most one voter (leader.py enforces this). Ids are never reused: a
+member that lost its disk is a new member.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
 
 class MemberChanges:
-    """Only the leader can make changes. All methods raise NotLeader elsewhere, ChangeRefused for a change that is not
-    possible, or not now, and LeadershipLost when it is unknown whether the change takes effect."""
+    """Only the leader can make changes. The methods raise NotLeader on other members, ChangeRefused if the change is
+    invalid or not possible now, and LeadershipLost if the outcome is unknown."""
 
     def __init__(self, node: RaftNode, core: RaftCore) -> None:
         self._node = node
@@ -28,7 +28,7 @@ class MemberChanges:
         self._loop = asyncio.get_running_loop()
 
     async def add_learner(self, member_id: int, address: str) -> int:
-        """Add a member that gets the log and does not vote yet."""
+        """Add a member that receives the log but does not vote yet."""
 
         def edit(before: RaftMembership) -> Iterable[RaftMember]:
             if before.get(member_id) is not None:
@@ -38,7 +38,7 @@ class MemberChanges:
         return await self._change(edit)
 
     async def promote(self, member_id: int, timeout: float = 20.0) -> int:
-        """Make a learner a voter when it has nearly the whole log: before that it would only endanger the quorum.
+        """Make a learner a voter once it has nearly the whole log. An earlier promotion would endanger the quorum.
 
         Raises RequestTimeout when it does not catch up.
         """
@@ -52,15 +52,15 @@ class MemberChanges:
         return await self._replace(member_id, lambda member: [RaftMember(member_id, member.address, True)])
 
     async def remove(self, member_id: int) -> int:
-        """Remove a member for good. A leader must hand leadership over before it removes itself."""
+        """Remove a member permanently. A leader must transfer leadership before it removes itself."""
         return await self._replace(member_id, lambda member: [])
 
     async def set_address(self, member_id: int, address: str) -> int:
-        """A member has another address."""
+        """Change a member's address."""
         return await self._replace(member_id, lambda member: [RaftMember(member_id, address, member.voter)])
 
     async def transfer_leadership(self, to: int = NOBODY) -> None:
-        """Hand leadership to a voter, by default the most complete one. Return when another member leads.
+        """Transfer leadership to a voter, by default the most up-to-date one. Return when another member leads.
 
         Raises RequestTimeout when nobody takes over within two election timeouts.
         """
@@ -83,7 +83,7 @@ class MemberChanges:
             await self._node.changed(left)
 
     async def _replace(self, member_id: int, new: Callable[[RaftMember], list[RaftMember]]) -> int:
-        """Replace one member by another record of it, or by none."""
+        """Replace one member's record, or remove it."""
 
         def edit(before: RaftMembership) -> Iterable[RaftMember]:
             known = before.get(member_id)

@@ -1,4 +1,4 @@
-"""What the log holds and what members say to each other. msgpack on the wire and on disk.
+"""Log entries and the messages between members. They are msgpack on the wire and on disk.
 
 Every message has `sender`, `to` and `term`. core.py has the rules for messages of other terms. Tags and the order of
 fields are the wire format: only append to them.
@@ -32,7 +32,7 @@ class LogEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class HardState(msgspec.Struct, frozen=True, array_like=True):
-    """What must be on disk before the member acts on it. `commit` may be old: it only saves work after a restart."""
+    """State that must be on disk before the member acts on it. `commit` may lag: it only saves work on restart."""
 
     term: int = 0
     vote: int = NOBODY
@@ -40,7 +40,7 @@ class HardState(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RaftMember(msgspec.Struct, frozen=True, array_like=True):
-    """A member of the cluster. The transport uses `address`. Ids are never given twice."""
+    """A member of the cluster. The transport uses `address`. Ids are never reused."""
 
     id: int
     address: str = ""
@@ -48,7 +48,7 @@ class RaftMember(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RaftMembership(msgspec.Struct, frozen=True, array_like=True):
-    """Who is a member, as of some log entry, sorted by id. Learners get the log but do not vote."""
+    """The members as of some log entry, sorted by id. Learners receive the log but do not vote."""
 
     members: tuple[RaftMember, ...] = ()
 
@@ -76,7 +76,7 @@ class _RaftMessage(msgspec.Struct, frozen=True, array_like=True):
 
 
 class VoteRequest(_RaftMessage, frozen=True, tag=1):
-    """`pre`: only asks for the answer, and changes nothing at the receiver. `transfer`: the leader asked for it."""
+    """`pre`: a pre-vote, which changes nothing at the receiver. `transfer`: the leader requested this election."""
 
     last_index: int
     last_term: int
@@ -85,7 +85,7 @@ class VoteRequest(_RaftMessage, frozen=True, tag=1):
 
 
 class VoteReply(_RaftMessage, frozen=True, tag=2):
-    """A granted pre-vote has the term that was asked for, all other replies have the sender's own."""
+    """A granted pre-vote carries the requested term. All other replies carry the sender's term."""
 
     pre: bool
     granted: bool
@@ -101,7 +101,7 @@ class Append(_RaftMessage, frozen=True, tag=3):
 
 
 class AppendReply(_RaftMessage, frozen=True, tag=4):
-    """Accepted: the log agrees up to `index`. Rejected: not at `index`; it may agree at `hint_index` of `hint_term`."""
+    """Accepted: the logs match up to `index`. Rejected: they differ there, but may match at the hinted entry."""
 
     index: int
     rejected: bool = False
@@ -127,7 +127,7 @@ class TimeoutNow(_RaftMessage, frozen=True, tag=7):
 
 
 class ReadRequest(_RaftMessage, frozen=True, tag=8):
-    """Follower to leader: at which index may I answer a read? `id` is never used twice."""
+    """Follower to leader: requests the index at which a read is safe. `id` is never reused."""
 
     id: int
 

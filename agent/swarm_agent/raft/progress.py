@@ -1,10 +1,10 @@
-"""What the leader knows of one member's log, and how much it may send. Also the arithmetic of majorities.
+"""The leader's view of each member's log, flow control for appends, and the quorum arithmetic.
 
 Invariant: `0 ≤ match < next`. A member is in one of three states:
 
-    PROBE      unknown where the logs agree: one append at a time, until one is accepted → REPLICATE
+    PROBE      the match point is unknown: one append at a time, until one is accepted → REPLICATE
     REPLICATE  appends follow each other without waiting, up to a window of bytes and messages; a rejection → PROBE
-    SNAPSHOT   it needs entries that are gone: nothing is sent until it has a snapshot, or that failed → PROBE
+    SNAPSHOT   it needs compacted entries: no appends until the snapshot transfer succeeds or fails → PROBE
 
 The window is counted in bytes, since entries differ a thousandfold in size. It bounds the transport's buffers for a
 member that does not read.
@@ -18,10 +18,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 MAX_INFLIGHT = 64
-"""Appends on their way to one member."""
+"""Maximum number of appends in flight to one member."""
 
 MAX_INFLIGHT_BYTES = 4 * 1024 * 1024
-"""Their bytes. Another append may be sent while there are fewer."""
+"""Bytes in flight to one member. Another append may be sent while the total is below this."""
 
 
 class SendState(enum.Enum):
@@ -34,7 +34,7 @@ class SendState(enum.Enum):
 
 @dataclass(slots=True)
 class Progress:
-    """One member as the leader sees it. `active`: heard since the last check of the quorum."""
+    """One member as the leader sees it. `active`: it has replied since the last quorum check."""
 
     next: int
     match: int = 0
@@ -62,7 +62,7 @@ class Progress:
             self.inflight_bytes += size
 
     def accepted(self, index: int) -> bool:
-        """The member's log agrees up to `index`. Return whether that is news."""
+        """Record that the member's log matches up to `index`. Return whether `match` advanced."""
         while self.inflight and self.inflight[0][0] <= index:
             self.inflight_bytes -= self.inflight.popleft()[1]
         news = index > self.match
@@ -77,7 +77,7 @@ class Progress:
         return news
 
     def rejected(self, index: int, hint: int) -> bool:
-        """The member's log does not agree at `index`, at best at `hint`. False: an old answer, to be ignored."""
+        """Record a mismatch at `index`; the logs match at most up to `hint`. Return False for a stale reply."""
         if self.state is SendState.SNAPSHOT:
             return False
         if self.state is SendState.REPLICATE:
@@ -92,12 +92,12 @@ class Progress:
         return True
 
     def become_probe(self, index: int = 0) -> None:
-        """Search again where the logs agree. The member was given everything up to `index`."""
+        """Search for the match point again. The member was sent everything up to `index`."""
         self._enter(SendState.PROBE)
         self.next = max(self.match, index) + 1
 
     def become_snapshot(self) -> None:
-        """Send no entries until the sending of a snapshot has ended."""
+        """Send no entries until the snapshot transfer ends."""
         self._enter(SendState.SNAPSHOT)
 
     def _enter(self, state: SendState) -> None:

@@ -2,12 +2,12 @@
 
     magic 4 | length 4 | CRC-32 4 | key id 4 | nonce 12 | ciphertext and tag
 
-- The CRC covers everything after it. It tells a damaged record from one under another key.
-- The record's place in its file is authenticated, so records cannot be moved.
+- The CRC covers everything after it. It distinguishes a damaged record from one encrypted with another key.
+- The record's position in its file is authenticated, so records cannot be moved.
 - Several keys may be held: the first encrypts, all decrypt. The key id is the beginning of a SHA-256.
 
-Pitfall: never derive the nonce from the place. Cutting a log writes the same place twice, and a nonce used twice
-under one key reveals the key stream. With random nonces a key is good for 2³² records.
+Pitfall: never derive the nonce from the position. Truncating a log writes the same position twice, and reusing a nonce
+with one key reveals the key stream. With random nonces a key is good for 2³² records.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ MAX_RECORD = 1 << 30
 
 
 class Damaged(Exception):
-    """There is no intact record at this place."""
+    """There is no intact record at this position."""
 
 
 class WrongKey(Exception):
-    """An intact record that none of the keys opens."""
+    """The record is intact, but none of the keys decrypts it."""
 
 
 class RecordSealer:
@@ -46,7 +46,7 @@ class RecordSealer:
         self._first = _key_id(keys[0])
 
     def seal(self, plain: bytes, file: int, offset: int) -> bytes:
-        """The record with `plain` for a place: the number of its file, and its offset there."""
+        """Encrypt `plain` into a record that is bound to this file number and offset."""
         nonce = os.urandom(12)
         place = _PLACE.pack(file, offset)
         rest = self._first + nonce + self._ciphers[self._first].encrypt(nonce, plain, place + self._first)
@@ -76,7 +76,7 @@ def record_end(data: bytes | memoryview, at: int) -> int:
 
 
 def record_size(head: bytes) -> int:
-    """The whole length of the record that begins with these bytes. Raises Damaged if they do not begin one."""
+    """The total length of the record with this header. Raises Damaged if the header is invalid."""
     if len(head) < HEAD:
         raise Damaged("too short for a record")
     if head[:4] != MAGIC:

@@ -9,18 +9,18 @@ if TYPE_CHECKING:
     from .core import RaftCore
 
 SEGMENT_SIZE = 8 * 1024 * 1024
-"""Writing the zeros takes about 10 ms. Smaller segments pause writes more often, larger ones longer."""
+"""Zero-filling a segment takes about 10 ms. Smaller segments pause writes more often, larger ones for longer."""
 
 
 @dataclass(frozen=True, slots=True)
 class RaftSettings:
     """The cluster's spec sets most of these (API: Spec.Raft).
 
-    With ticks of 100 ms a dead leader is noticed after 1-2 s. Shorter ticks find it sooner, but raise false alarms when
-    a host is slow. Followers count the silence since the last heartbeat, so more heartbeats would not find it sooner;
-    they only cost an idle leader processor time. `snapshot_interval` and `keep_entries` count entries. A snapshot is
-    also made when the log has more than `snapshot_bytes`, and more than the last snapshot: this bounds memory and the
-    time to start. `stall`: seconds that a write may hang before the leader steps down.
+    With ticks of 100 ms a dead leader is detected after 1-2 s. Shorter ticks detect it sooner, but cause false alarms
+    on slow hosts. Followers count the time since the last heartbeat, so more heartbeats do not speed up detection; they
+    only cost an idle leader CPU time. `snapshot_interval` and `keep_entries` count entries. A snapshot is also taken
+    when the log exceeds both `snapshot_bytes` and the size of the last snapshot. This bounds memory use and startup
+    time. `stall`: seconds that a write may hang before the leader steps down.
     """
 
     tick: float = 0.1
@@ -36,7 +36,7 @@ class RaftSettings:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """A member as the leader sees it. `active`: heard lately."""
+    """A member as the leader sees it. `active`: it has replied recently."""
 
     id: int
     address: str

@@ -1,8 +1,8 @@
 """Snapshots on disk: files of sealed records, complete or absent.
 
-`INDEX-TERM.snap` holds a record with the `SnapshotMeta`, one for each part of the state, and an end mark with their
-number. It is written under a temporary name, synced and renamed, then the directory is synced. So a file with the final
-name is complete. Members send each other these parts, so a snapshot is never in memory as a whole.
+`INDEX-TERM.snap` holds a record with the `SnapshotMeta`, one record per part of the state, and an end marker with the
+part count. It is written under a temporary name, synced and renamed, then the directory is synced. So a file with the
+final name is complete. Members send each other these parts, so a whole snapshot is never in memory.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ class Snapshots:
         self._sealer = RecordSealer(keys)
 
     def names(self) -> list[str]:
-        """All complete ones, oldest first."""
+        """The file names of all complete snapshots, oldest first."""
         return [name for name in self._files.names() if name.endswith(SUFFIX)]
 
     def newest(self) -> SnapshotReader | None:
@@ -137,7 +137,7 @@ class Snapshots:
         return SnapshotReader(self._files, self._sealer, name) if name in self._files.names() else None
 
     def writer(self, meta: SnapshotMeta, purpose: str) -> SnapshotWriter:
-        """Begin a snapshot. `purpose` ("own", "received") tells apart two that are written at once."""
+        """Begin a snapshot. `purpose` ("own", "received") distinguishes two that are written at the same time."""
         return SnapshotWriter(self._files, self._sealer, meta, purpose)
 
     def prune(self, keep: int) -> None:

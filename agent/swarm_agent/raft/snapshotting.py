@@ -1,8 +1,8 @@
-"""The driver's work on snapshots: make them, send them to members that need one, receive them.
+"""The driver's snapshot work: create snapshots, send them to members that need one, and receive them.
 
-All of it runs in tasks beside the node's main path. Making a snapshot holds the loop only while the state machine hands
-out its immutable content. Threads do the encoding, encryption and disk work. A received snapshot is loaded before it is
-installed, so installing it only exchanges the state.
+All of it runs in background tasks. Creating a snapshot blocks the loop only while the state machine returns its
+immutable content. Threads do the encoding, encryption and disk I/O. A received snapshot is loaded before it is
+installed, so installing it only swaps the state.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 MAX_PARTS = 4 * WINDOW
-"""Parts that may wait to be written. A leader has WINDOW under way, and a former leader's may still arrive."""
+"""Parts that may be queued for writing. A leader has WINDOW in flight, and a former leader's may still arrive."""
 
 IDLE = 30.0
 """Seconds without a part until a half-received snapshot is deleted."""
 
 
 class SnapshotWork:
-    """All snapshot work of one node. `index`: that of the newest snapshot on disk. `log_size`: bytes applied since.
-    `size`: bytes of the last one written."""
+    """All snapshot work of one node. `index`: the index of the newest snapshot on disk. `log_size`: bytes applied since
+    then. `size`: bytes of the last snapshot written."""
 
     def __init__(self, node: RaftNode, core: RaftCore, storage: Storage, machine: StateMachine, index: int) -> None:
         self.index = index
@@ -55,7 +55,7 @@ class SnapshotWork:
         self._received: tuple[SnapshotMeta, Any] | None = None
 
     def make_if_due(self) -> None:
-        """Begin to write the current state if the log has grown enough."""
+        """Start a snapshot if the log has grown enough."""
         settings, entries = self._node.settings, self._core.log.applied - self.index
         if self._making is None and (
             entries >= settings.snapshot_interval
@@ -65,7 +65,7 @@ class SnapshotWork:
             self._making = self._node.spawn(self._make(), "raft-snapshot")
 
     async def rotate(self, keys: Sequence[bytes]) -> None:
-        """Write everything again under the first of these keys, and remove what is under others."""
+        """Rewrite all data with the first of these keys, and remove data encrypted with other keys."""
         while running := [task for task in (self._making, self._receiver) if task is not None]:
             await asyncio.wait(running)
         if self._node.stopping:  # its threads take no more work, and the rotation would never end
@@ -78,7 +78,7 @@ class SnapshotWork:
             await self._node.disk.run(lambda: self._storage.snapshots.set_keys(keys))
             index = await self._write()
             log_ = self._core.log
-            # Include those handed out for writing: they may lie under the old key, in segments that go now.
+            # Include entries handed out for writing: they may be in the old key's segments, which are removed now.
             rest = log_.slice(index + 1, log_.handed, 1 << 62) if log_.handed > index else []
             await self._node.disk.run(lambda: self._storage.rotate(keys, rest))
             log.info("raft data is encrypted with a new key from the snapshot at index %d on", index)
@@ -108,7 +108,7 @@ class SnapshotWork:
         return index
 
     def send_to(self, member: int) -> None:
-        """Send the newest snapshot to a member. Tell the core when that has ended."""
+        """Send the newest snapshot to a member. Notify the core when the transfer ends."""
         if member not in self._outgoing:
             self._node.spawn(self._send_to(member), f"raft-snapshot-to-{member:x}")
 
@@ -153,14 +153,14 @@ class SnapshotWork:
                 self._node.send(SnapshotChunk(core.id, member, term, reader.meta, number, data, is_last))
 
     def on_chunks(self, chunks: Sequence[SnapshotChunk]) -> None:
-        """Parts came from the leader. Drop what does not fit: unacknowledged parts come again."""
+        """Queue parts from the leader. Drop those that do not fit: the leader resends unacknowledged parts."""
         self._parts.extend(chunks[: MAX_PARTS - len(self._parts)])
         self._part_came.set()
         if self._receiver is None and self._parts:
             self._receiver = self._node.spawn(self._receive(), "raft-snapshot-receiver")
 
     def install(self, meta: SnapshotMeta) -> None:
-        """The core accepted the received snapshot: use its state."""
+        """Switch to the state of the received snapshot, which the core has accepted."""
         if self._received is None or self._received[0] != meta:
             raise InvariantBroken(f"raft: the core installs a snapshot at index {meta.index} that was not received")
         self._machine.install(self._received[1])
@@ -223,7 +223,7 @@ class SnapshotWork:
 
 
 def _part(reader: SnapshotReader, number: int) -> tuple[bytes | None, bool]:
-    """A part, None after the last, and whether it is the last."""
+    """Return a part (None after the last one), and whether it is the last."""
     data = reader.chunk(number)
     return data, data is None or reader.chunk(number + 1) is None
 

@@ -1,7 +1,7 @@
-"""Log and snapshots together: what a member starts from, and what it writes.
+"""A member's persistent state: the log and the snapshots.
 
-Both are in one directory. The newest snapshot contains all entries up to its index. Its file gets its name before the
-log mentions it, so after a crash a snapshot may be newer than the log. Then the log's entries are void.
+Both are in one directory. The newest snapshot contains all entries up to its index. Its file is renamed before the log
+refers to it, so after a crash a snapshot may be newer than the log. The log's entries are then discarded.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from .wal import Recorded, Wal, WriteBatch
 
 
 class StateMachine(Protocol):
-    """What the log's entries change. `swarm_agent.store.store.Store` is one."""
+    """The state that log entries are applied to, such as `swarm_agent.store.store.Store`."""
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed entry. Called in order, once for each."""
@@ -41,7 +41,7 @@ class StateMachine(Protocol):
         """Read parts into a new state without using it yet. Called in a thread."""
 
     def install(self, state: Any) -> None:
-        """Use what `load` returned."""
+        """Switch to the state that `load` returned."""
 
 
 @dataclass(slots=True)
@@ -65,7 +65,7 @@ class Storage:
         self.wal = Wal(files, keys, member, segment_size)
 
     def load(self) -> Loaded:
-        """Read everything, and repair what a crash may leave. Raises LogCorrupt. To be called first."""
+        """Read everything and repair what a crash left behind. Call this first. Raises LogCorrupt."""
         recorded = self.wal.load()
         self.snapshots.clean()
         reader = self.snapshots.newest()
@@ -78,15 +78,15 @@ class Storage:
         self.wal.sync()
 
     def rotate(self, keys: Sequence[bytes], entries: Sequence[LogEntry]) -> None:
-        """Continue the log under the first of these keys, and remove what is under others.
+        """Continue the log with the first of these keys, and remove data encrypted with other keys.
 
-        The newest snapshot must be under that key already, and contain everything before `entries`.
+        The newest snapshot must already use that key and contain everything before `entries`.
         """
         self.wal.rotate(keys, entries)
         self.snapshots.prune(0)
 
     def compacted(self, index: int, keep_snapshots: int) -> None:
-        """A new snapshot is on disk, and entries up to `index` are no longer needed."""
+        """Remove old snapshots and the log segments up to `index`, after a new snapshot is on disk."""
         self.wal.release(index)
         self.snapshots.prune(keep_snapshots)
 
@@ -105,7 +105,7 @@ class Storage:
         position = snapshot.index - entries[0].index
         if position < len(entries) and entries[position].term == snapshot.term:
             return entries
-        # The snapshot is of another history, or newer than the log. Write that to the log before anything follows.
+        # The snapshot conflicts with the log or is newer. Record that in the log before any new entry.
         self.write([WriteBatch(snapshot=snapshot)])
         return []
 
@@ -118,7 +118,7 @@ class Storage:
 def boot(
     storage: Storage, machine: StateMachine, member_id: int, bootstrap: str | None, *, force_new_cluster: bool
 ) -> tuple[Loaded, Any]:
-    """The member's log, and the state of its snapshot or None. Blocks. `RaftNode.start` explains the options."""
+    """Load the member's log and its snapshot's state (or None). Blocks. See `RaftNode.start` for the options."""
     loaded = storage.load()
     if force_new_cluster if not loaded.empty else bootstrap is not None:
         _make_sole_member(loaded, storage, member_id, bootstrap)

@@ -1,8 +1,8 @@
-"""Sending a snapshot to a member in parts: the decisions of both ends, without I/O.
+"""Snapshot transfer in parts: the logic of the sender and the receiver, without I/O.
 
-The sender keeps a window of parts on their way. It repeats from the first unanswered one when nothing moves. The
-receiver takes parts in order only, and answers with the number that it wants next. So lost, repeated and reordered
-parts need no further rules.
+The sender keeps a window of parts in flight. When the transfer stalls, it resends from the first unacknowledged part.
+The receiver accepts parts only in order, and replies with the number that it expects next. So lost, duplicated and
+reordered parts need no further rules.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from .messages import SnapshotChunk, SnapshotMeta, SnapshotReply
 
 WINDOW = 8
-"""Parts on their way, of 256 KiB each: at most 2 MiB in the transport's buffers."""
+"""Parts in flight, of 256 KiB each: at most 2 MiB in the transport's buffers."""
 
 REPEAT_TICKS = 10
 """Ticks without an answer before the unanswered parts are sent again."""
@@ -24,7 +24,7 @@ GIVE_UP_TICKS = 100
 
 @dataclass(slots=True)
 class Outgoing:
-    """One snapshot on its way to one member."""
+    """The transfer of one snapshot to one member."""
 
     meta: SnapshotMeta
     ended: bool = False
@@ -46,11 +46,11 @@ class Outgoing:
         return number
 
     def found_end(self, parts: int) -> None:
-        """The snapshot has this number of parts."""
+        """Record the snapshot's total number of parts."""
         self._end = parts
 
     def on_reply(self, reply: SnapshotReply) -> None:
-        """The receiver says which parts it has."""
+        """Handle the receiver's acknowledgement."""
         if reply.index != self.meta.index:
             return
         if reply.done:
@@ -63,7 +63,7 @@ class Outgoing:
         elif reply.next == 0 and self._acknowledged:
             self._acknowledged = self._next = 0  # the receiver was restarted
         elif reply.next == self._acknowledged and not self._rewound:
-            # A later part came first, so the wanted one was lost or overtaken. Repeating once is enough.
+            # A later part arrived first, so the expected one was lost or reordered. One resend is enough.
             self._next = self._acknowledged
             self._rewound = True
 
@@ -86,16 +86,16 @@ class Verdict(enum.Enum):
 
 @dataclass(slots=True)
 class Incoming:
-    """The snapshot that is being received, if any. `next`: number of the wanted part.
+    """The snapshot that is being received, if any. `next`: the number of the expected part.
 
-    All parts must come from one sender in one term: two members may cut the same state differently.
+    All parts must come from one sender in one term: two members may split the same state differently.
     """
 
     source: tuple[SnapshotMeta, int, int] | None = None
     next: int = 0
 
     def judge(self, chunk: SnapshotChunk) -> Verdict:
-        """Decide on a part. Part 0 of another snapshot or sender ends the current one."""
+        """Decide what to do with a part. Part 0 of another snapshot or sender aborts the current transfer."""
         if self.source != _source(chunk):
             if chunk.number:
                 return Verdict.SKIP
@@ -107,7 +107,7 @@ class Incoming:
         return Verdict.ADD
 
     def wanted(self, chunk: SnapshotChunk) -> int:
-        """The next number that is wanted of the snapshot with this part."""
+        """The next part number expected for this chunk's snapshot."""
         return self.next if self.source == _source(chunk) else 0
 
     def reset(self) -> None:

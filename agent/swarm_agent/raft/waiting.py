@@ -1,4 +1,4 @@
-"""Who waits for news of a node: callers with a future, and listeners with a callback."""
+"""Notifications from a node: futures for callers, and callbacks for listeners."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ T = TypeVar("T")
 
 
 class Listeners(Generic[T]):
-    """Callbacks for one kind of news, which `about` names. One that fails is logged and harms nobody else."""
+    """Callbacks for one kind of event, named by `about`. A failing callback is logged and does not affect others."""
 
     def __init__(self, about: str) -> None:
         self._about = about
         self._callbacks: list[Callable[[T], None]] = []
 
     def add(self, callback: Callable[[T], None]) -> Callable[[], None]:
-        """Tell this one too. Returns what ends that."""
+        """Register a callback. Return a function that removes it."""
 
         def end() -> None:
             if callback in self._callbacks:
@@ -49,13 +49,13 @@ class Waiting:
         self._reads: dict[int, asyncio.Future[int]] = {}
 
     def for_entry(self, index: int, term: int) -> asyncio.Future[int]:
-        """Done with the index when the entry is applied. LeadershipLost if one of another term is in its place."""
+        """A future for the index, set when the entry is applied. LeadershipLost if another term's entry replaced it."""
         future: asyncio.Future[int] = self._loop.create_future()
         self._proposals[index] = (term, future)
         return future
 
     def for_read(self, id_: int) -> asyncio.Future[int]:
-        """Done with the index at which the read may be answered. Forget the read afterwards."""
+        """A future for the index at which the read is safe. Call `forget_read` afterwards."""
         self._reads[id_] = self._loop.create_future()
         return self._reads[id_]
 
@@ -72,13 +72,13 @@ class Waiting:
             future.set_exception(LeadershipLost())
 
     def read_confirmed(self, id_: int, index: int) -> None:
-        """A read may be answered when an index is applied."""
+        """Resolve a read with the index that must be applied before it is answered."""
         future = self._reads.get(id_)
         if future is not None and not future.done():
             future.set_result(index)
 
     def leadership_lost(self) -> None:
-        """This member leads no more. Its proposals may or may not be committed."""
+        """Fail all pending proposals with LeadershipLost. They may or may not be committed."""
         proposals, self._proposals = self._proposals, {}
         for _, future in proposals.values():
             if not future.done():

@@ -1,17 +1,17 @@
-"""The log on disk: segments of zeros that are filled from the front with sealed records.
+"""The write-ahead log: zero-filled segments to which sealed records are appended.
 
 A segment `NNNN.wal` begins with a line that names the format. Records (sealing.py) follow without gaps, and zeros fill
-the unused rest. Writing zeros first makes later syncs cheaper, as they change no metadata of the file. One record is
-what one sync covers. Nothing is changed in place: entries that replace others simply come later.
+the rest. Writing the zeros first makes later syncs cheaper, because they change no file metadata. Each sync covers one
+record. Nothing is changed in place: entries that replace others are appended.
 
-What a crash can leave:
+Recovery after a crash distinguishes two cases:
 
 - A half-written last record. It was never acknowledged, so it is overwritten with zeros.
-- Anything unreadable with a readable record behind it, or in an older segment, is damage to acknowledged data. The log
-  is refused, because leaving entries out would break promises to other members.
+- Unreadable data before a readable record, or in an older segment. This is damage to acknowledged data. The log is
+  rejected, because omitting entries would break guarantees given to other members.
 
-This is exact, because each record is written after the previous one was synced, and a new segment begins when the
-previous one is complete. Each segment repeats the hard state at its start, so old segments can be removed.
+The distinction is exact: each record is written after the previous one is synced, and a new segment begins only when
+the previous one is complete. Each segment repeats the hard state at its start, so old segments can be removed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _START = 64
 
 
 class WriteBatch(msgspec.Struct, frozen=True, array_like=True):
-    """One unit of writing. `snapshot` voids all entries before it. `member` is set at the start of a segment."""
+    """One write. `snapshot` discards all earlier entries. `member` is set at the start of a segment."""
 
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
@@ -127,7 +127,7 @@ class Wal:
             self._files.sync_dir()
 
     def rotate(self, keys: Sequence[bytes], entries: Sequence[LogEntry]) -> None:
-        """Continue in a new segment under the first of these keys, and remove all older segments.
+        """Start a new segment with the first of these keys, and remove all older segments.
 
         A snapshot on disk must contain everything before `entries`, which are written again.
         """
@@ -196,7 +196,7 @@ class Wal:
                 file.close()
 
     def _check_end(self, segment: _Segment, data: bytes, offset: int, damage: str, *, is_last: bool) -> None:
-        """Raise unless what is unreadable at `offset` is the unused rest or an interrupted write."""
+        """Raise LogCorrupt unless the unreadable data at `offset` is unused space or an interrupted write."""
         if not data[offset : offset + 4096].strip(b"\0") and not data[offset:].strip(b"\0"):
             return
         if not is_last:

@@ -21,15 +21,15 @@ from .wal import WriteBatch
 R = TypeVar("R")
 
 Done = Callable[[Any, BaseException | None], None]
-"""What is called in the loop with a call's result, or with its error."""
+"""A callback that runs in the event loop with a call's result or error."""
 
 MAX_WAITING = 1024
-"""Readys that may wait. The core bounds their content, but their number would rise with each heartbeat while a disk
+"""Maximum number of queued Readys. The core bounds their content, but each heartbeat would add one while the disk
 hangs."""
 
 
 class DiskThread:
-    """A thread that runs calls one after the other and tells the event loop when each is done.
+    """A thread that runs calls in order and notifies the event loop when each is done.
 
     An executor does the same with a lock, a condition and two futures for each call. Every request waits for a write of
     the log, so that would cost a tenth of a leader's time. The thread does not keep the process alive: after a failed
@@ -53,7 +53,7 @@ class DiskThread:
         self._calls.put((call, done))
 
     def run(self, call: Callable[[], R]) -> asyncio.Future[R]:
-        """The same, to await. The call also runs when nobody waits any more. After `stop` the future is cancelled."""
+        """Like `submit`, but return a future (cancelled after `stop`). The call runs even if nobody awaits it."""
         future: asyncio.Future[R] = self._loop.create_future()
         if self._stopped:
             future.cancel()
@@ -84,13 +84,13 @@ class DiskThread:
                 result, failure = call(), None
             except BaseException as error:
                 result, failure = None, error
-            with contextlib.suppress(RuntimeError):  # the loop is closed: nobody is left to be told
+            with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(done, result, failure)
-            del item, call, done, result, failure  # nothing is kept alive while this waits
+            del item, call, done, result, failure  # hold no references while waiting for the next call
 
 
 class Writer:
-    """Calls `written(readys)` when they are on disk, or `failed(error)`. After a failure it writes no more."""
+    """Writes Readys to disk, then calls `written(readys)` or `failed(error)`. It stops writing after a failure."""
 
     def __init__(
         self,
@@ -104,16 +104,16 @@ class Writer:
         self._on_written = written
         self._failed = failed
         self._waiting: deque[Ready] = deque()
-        self._since: float | None = None  # when the present write began
+        self._since: float | None = None  # when the current write began
 
     @property
     def idle(self) -> bool:
-        """Whether nothing is being written or waits. Then a Ready without writes need not queue up."""
+        """Whether no write is running or queued. A Ready without writes can then skip the queue."""
         return self._since is None and not self._waiting
 
     @property
     def full(self) -> bool:
-        """Whether too much waits. Then the member must not handle messages or ticks until the disk continues."""
+        """Whether the queue is full. The member must then handle no messages or ticks until the disk catches up."""
         return len(self._waiting) >= MAX_WAITING
 
     @property
@@ -122,7 +122,7 @@ class Writer:
         return 0.0 if self._since is None else asyncio.get_running_loop().time() - self._since
 
     def add(self, ready: Ready) -> None:
-        """Write what this Ready wants, after those before it."""
+        """Queue this Ready for writing, after the earlier ones."""
         self._waiting.append(ready)
         if self._since is None:
             self._begin()

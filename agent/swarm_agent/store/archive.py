@@ -2,10 +2,10 @@
 
     SWARM-SNAPSHOT-1\\n | length 4 | head (JSON, readable) | length 4, nonce 12, ciphertext | … | end record
 
-The key is scrypt's of the secret. Each record is AES-256-GCM with its number and the head as associated data, so parts
-can be neither swapped, dropped, nor put under another head. Parts are the store's snapshot stream, compressed.
+The key is derived from the secret with scrypt. Each record uses AES-256-GCM with its number and the head as associated
+data, so parts cannot be swapped, dropped or put under another head. Parts are the store's compressed snapshot stream.
 
-Everything streams. Calls block: scrypt takes about 0.1 s and 32 MiB by intent.
+Reading and writing are streamed and block. By design, scrypt takes about 0.1 s and 32 MiB.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 MAGIC = b"SWARM-SNAPSHOT-1\n"
 MAX_HEAD = 64 * 1024
 MAX_RECORD = 256 * 1024 * 1024
-MAX_COST = 1 << 20  # of scrypt, read from the file: a forged head must not eat the memory
+MAX_COST = 1 << 20  # limit for scrypt's `n` from the file, so that a forged head cannot exhaust memory
 _LENGTH = struct.Struct(">I")
 _NUMBER = struct.Struct(">Q")
 _NONCE = 12
@@ -33,7 +33,7 @@ _PART, _END = b"p", b"e"
 
 
 class ArchiveError(Exception):
-    """The file is no backup, is damaged or cut, or the secret is another one. The text says which."""
+    """The file is not a backup, is damaged or truncated, or the secret is wrong. The message says which."""
 
 
 class Kdf(msgspec.Struct, frozen=True):
@@ -46,8 +46,8 @@ class Kdf(msgspec.Struct, frozen=True):
 
 
 class ArchiveHead(msgspec.Struct, frozen=True, kw_only=True):
-    """What a backup says of itself without its secret. `index` and `term`: the raft entry that it stands for. A new
-    head has a salt of its own."""
+    """A backup's metadata, readable without the secret. `index` and `term` identify its raft entry. Each new head gets
+    a random salt."""
 
     created: str  # RFC 3339
     cluster_id: str
@@ -59,7 +59,7 @@ class ArchiveHead(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def write(head: ArchiveHead, parts: Iterable[bytes], secret: bytes) -> Iterator[bytes]:
-    """The file, piece by piece."""
+    """Yield the backup file in chunks."""
     data = msgspec.json.encode(head)
     cipher = _cipher(head.kdf, secret)
     bound = hashlib.sha256(data).digest()
@@ -77,7 +77,7 @@ def read_head(file: BinaryIO) -> ArchiveHead:
 
 
 def read(file: BinaryIO, secret: bytes) -> tuple[ArchiveHead, Iterator[bytes]]:
-    """Head and parts. Raises ArchiveError, also while parts are taken: only when all were taken is the file good."""
+    """Return the head and the parts. Raises ArchiveError, also during iteration: only a full read verifies the file."""
     head, data = _head(file)
     return head, _parts(file, _cipher(head.kdf, secret), hashlib.sha256(data).digest())
 

@@ -1,9 +1,9 @@
-"""The bytes of one store entry in the log: which objects are put and which removed.
+"""The encoding of a store entry in the raft log: which objects are written and which are removed.
 
-It is JSON, in which each object has its stored encoding (internal fields included). `base` is the log index of the
-last store entry that the leader's transactions were evaluated on. All members check it when they apply an entry, and
-skip one that was made on another state. That cannot happen while one entry is in flight (store.py); the check turns a
-mistake there into a refused write instead of a lost one.
+It is JSON, in which each object has its stored encoding (internal fields included). `base` is the log index of the last
+store entry that the leader's transactions were evaluated on. All members check it when they apply an entry, and skip an
+entry that is based on another state. That cannot happen with only one entry in flight (store.py); the check turns a bug
+there into a refused write instead of a lost one.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from swarm_agent.model.base import encode_stored
 from .tables import BY_NAME, Kind
 
 MAX_ENTRY = 1536 * 1024
-"""Bytes of one entry: SwarmKit's limit of a transaction. It bounds what raft sends and keeps in memory."""
+"""Maximum bytes of one entry (SwarmKit's transaction limit). It bounds what raft sends and keeps in memory."""
 
 GONE = msgspec.Raw(b"null")
 
@@ -31,7 +31,7 @@ class Put(msgspec.Struct, frozen=True, array_like=True):
 
 
 class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
-    """What one log entry does to the store."""
+    """The changes of one log entry."""
 
     base: int
     puts: list[Put]
@@ -41,7 +41,7 @@ _encoder = msgspec.json.Encoder()
 _decoder = msgspec.json.Decoder(StoreEntry)
 
 OVERHEAD = 64
-"""What a `Put` costs beside its object's bytes: kind, id and punctuation, rounded up."""
+"""Bytes that a `Put` adds to its object: kind, id and punctuation, rounded up."""
 
 
 def encode_object(obj: Any) -> msgspec.Raw:

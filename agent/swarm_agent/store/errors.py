@@ -6,7 +6,7 @@ from swarm_agent.model.errors import ClusterError
 
 
 class StoreError(ClusterError):
-    """A write could not be carried out; nothing of it was. Text as gRPC's Unknown, which is what Swarm answers with."""
+    """A write failed and changed nothing. The message has the prefix of gRPC's Unknown code, as in Swarm."""
 
     def __init__(self, description: str) -> None:
         super().__init__(f"rpc error: code = Unknown desc = {description}")

@@ -1,8 +1,8 @@
-"""Equal parts of different objects are kept once.
+"""Deduplicates equal parts of stored objects in memory.
 
 The tasks of a service mostly hold the same template, labels and networks, but each task is decoded from its own bytes.
-Here a decoded task gets the parts of an earlier one where they are equal. That more than halves the memory of many
-tasks. Objects are immutable, so nobody can tell.
+This module replaces its parts with equal ones from an earlier task, which more than halves the memory of many tasks.
+Objects are immutable, so sharing is safe.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from swarm_agent.model.objects import Task
 
 
 class SharedParts:
-    """The parts seen last, by the object that they come from, and by what they are. Whoever removes the last one that
-    needs an object's parts has them forgotten (`owners`)."""
+    """The most recent parts, by owner id and part name. When an object is removed, the caller must `forget` its
+    `owners` that no longer exist."""
 
     __slots__ = ("_known",)
 
@@ -28,7 +28,7 @@ class SharedParts:
         return len(self._known)
 
     def one(self, owner: str, what: str, part: Any) -> Any:
-        """The part as it is known if that is equal, else this one, which is known from now on."""
+        """Return the cached part if it equals `part`. Otherwise cache and return `part`."""
         known = self._known.setdefault(owner, {})
         if what not in known or known[what] != part:
             known[what] = part
@@ -38,7 +38,7 @@ class SharedParts:
         self._known.pop(owner, None)
 
     def share(self, obj: Any) -> Any:
-        """The object, a task with the parts that it has in common with others of its service."""
+        """Return a task with its common parts deduplicated. Other objects are returned unchanged."""
         if not isinstance(obj, Task):
             return obj
         service = obj.service_id
@@ -58,7 +58,7 @@ class SharedParts:
 
 
 def owners(obj: Any) -> Iterable[str]:
-    """The objects whose parts may be needed no more when this one is gone: itself, or what a task belonged to."""
+    """The ids whose parts may be obsolete once `obj` is removed: its own, or a task's service, node and networks."""
     if not isinstance(obj, Task):
         return (obj.id,)
     return (obj.service_id, obj.node_id, *(each.network.id for each in obj.networks_attachments))

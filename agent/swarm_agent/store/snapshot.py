@@ -1,8 +1,8 @@
-"""The whole state of the store as a stream of bytes, and back.
+"""Serializes the whole store to a byte stream, and loads it again.
 
-A stream of frames, each a 4-byte length and JSON: a header, chunks of objects of one kind, and an end mark with the
-number of objects, so a cut stream is noticed. Both ends may run in a thread: writing works on lists of immutable
-objects taken at once, reading builds new tables.
+Each frame is a 4-byte length and JSON. The stream has a header, chunks of objects of one kind, and an end mark with the
+object count, which reveals truncation. Both directions may run in a thread: saving works on lists of immutable objects
+that were taken at one moment, and loading builds new tables.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Objects(msgspec.Struct, frozen=True, tag="objects"):
 
 
 class End(msgspec.Struct, frozen=True, tag="end"):
-    """Nothing follows."""
+    """The end mark, with the total number of objects."""
 
     count: int
 
@@ -82,8 +82,8 @@ def _frame(frame: Frame) -> bytes:
 
 @contextlib.contextmanager
 def _no_collector() -> Iterator[None]:
-    """Reading makes objects by the hundred thousand, all of which stay: looking for garbage meanwhile takes thrice as
-    long as the reading itself."""
+    """Pause the garbage collector. Loading creates hundreds of thousands of long-lived objects, and collections would
+    take three times as long as the loading itself."""
     enabled = gc.isenabled()
     gc.disable()
     try:
@@ -95,7 +95,7 @@ def _no_collector() -> Iterator[None]:
 
 @_no_collector()
 def load(chunks: Iterable[bytes]) -> Tables:
-    """Tables from the frames, however they are cut into chunks. Raises SnapshotError if anything is amiss."""
+    """Build tables from a snapshot stream, split into chunks of any size. Raises SnapshotError if it is invalid."""
     tables = Tables()
     head: SnapshotHead | None = None
     end: End | None = None

@@ -1,12 +1,12 @@
 """`Store`: the replicated state of the cluster, on every manager.
 
-Writes run on the leader. `update(fn)` queues a function. The pump runs what is queued, each on top of the one before,
-and proposes all as *one* log entry. Callers return when it is committed and applied here. New calls queue up meanwhile,
-so one disk sync serves many.
+Writes run on the leader. `update(fn)` queues a function. A background task (the pump) runs the queued functions in
+order and proposes their changes as *one* log entry. Callers return when it is committed and applied here. New calls
+queue up meanwhile, so many writes share one disk sync.
 
-Only one entry is in flight at a time, so nothing can change the state between the evaluation of transactions and their
-entry. When a proposal's fate is unknown (leadership lost), the pump goes on only when the proposer says that this
-member leads again and has applied all that came before.
+Only one entry is in flight at a time, so the state cannot change between evaluating transactions and applying them. If
+a proposal's outcome is unknown (leadership lost), writes resume only when the proposer reports that this member leads
+again and has applied all earlier entries.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ T = TypeVar("T")
 Subscriber = Callable[[list[Change]], None]
 
 MAX_QUEUE = 10_000
-"""Writes waiting for their turn. Above it new ones are refused: at that depth callers have timed out before they are
+"""Maximum number of queued writes. Further writes are refused, because their callers would time out before they are
 served."""
 
 BATCH_SIZE = 200
@@ -45,15 +45,15 @@ BATCH_SIZE = 200
 
 
 class Proposer(Protocol):
-    """What replicates the store's entries. In production the raft driver."""
+    """Replicates the store's entries. In production, this is the raft driver."""
 
     def next_index(self) -> int:
         """The log index that an entry proposed now would get. Raises a ClusterError if this member does not lead, or
         has not yet applied everything from before its leadership."""
 
     async def propose(self, data: bytes) -> int:
-        """Replicate an entry and return its log index after it was committed and applied here. Appends before it first
-        awaits. Raises a ClusterError; if it may yet be committed, only after this member has ceased to lead."""
+        """Replicate an entry and return its log index once it is committed and applied here. Appends before the first
+        await. Raises a ClusterError; if the entry may still commit, it raises only after leadership is lost."""
 
     async def barrier(self) -> None:
         """Return when this member has applied everything that was committed anywhere when it was called."""
@@ -62,8 +62,8 @@ class Proposer(Protocol):
 class Store:
     """The cluster's objects on this member. `clock` gives RFC 3339 times for created_at and updated_at.
 
-    `read_times`, `write_times` and `entry_times` tell how long callers waited for `read` and `update`, and how long log
-    entries took to be committed and applied.
+    `read_times` and `write_times` record how long callers waited for `read` and `update`. `entry_times` records how
+    long log entries took to be committed and applied.
     """
 
     def __init__(self, proposer: Proposer | None = None, *, clock: Callable[[], str] = times.now) -> None:
@@ -105,7 +105,7 @@ class Store:
         return self._tables.view()
 
     def encoded(self, obj: Any) -> bytes:
-        """The object's API JSON. Kept with the stored object, so a list of many objects is a join of bytes."""
+        """The object's API JSON. It is cached per stored object, so listing many objects only joins bytes."""
         table = self._tables.tables[kind_of(type(obj))]
         id_: str = obj.id
         known = table.encoded.get(id_)
@@ -119,13 +119,13 @@ class Store:
     # --- writes ------------------------------------------------------------------------------------------------------
 
     async def update(self, fn: Callable[[Tx], R]) -> R:
-        """Run `fn(tx)` on the leader's state and replicate what it changed; its result is returned once that is
+        """Run `fn(tx)` on the leader's state and replicate its changes. Returns the result of `fn` once the changes are
         applied here.
 
-        `fn` is synchronous, has no effects but on `tx`, and may be run more than once. If it raises, nothing is
-        changed, and the error is raised here once everything that `fn` saw is applied. If it changes nothing, nothing
-        is proposed. Raises OutOfSequence, NotFound and AlreadyExists from `tx`, TooLarge, and the proposer's errors
-        (not leading, no quorum).
+        `fn` is synchronous, must only change `tx`, and may be run more than once. If it raises, nothing is changed, and
+        the error is raised here once everything that `fn` saw is applied. If it changes nothing, nothing is proposed.
+        Raises OutOfSequence, NotFound and AlreadyExists from `tx`, TooLarge, and the proposer's errors (not leading, no
+        quorum).
         """
         if len(self._queue) >= MAX_QUEUE:
             raise StoreError(f"too many writes are waiting ({MAX_QUEUE}); try again later")
@@ -140,11 +140,11 @@ class Store:
             self.write_times.note(time.monotonic() - began)
 
     async def update_in_parts(self, items: Sequence[T], write: Callable[[Tx, Sequence[T]], None]) -> None:
-        """`write(tx, part)` for all of the items, in order, in as few log entries as take them. Each part has to make
-        sense by itself.
+        """Call `write(tx, part)` for all items, in order, with up to BATCH_SIZE items per transaction. Each part must
+        be valid on its own.
 
-        An entry usually has room for far more than BATCH_SIZE objects. When their specs are large, it has not: what
-        does not fit is written in halves. Raises ClusterError; some parts may have been written then.
+        An entry usually has room for far more than BATCH_SIZE objects. If large specs make a part too big, it is split
+        in halves. Raises ClusterError; some parts may already be written by then.
         """
         parts = [items[start : start + BATCH_SIZE] for start in range(0, len(items), BATCH_SIZE)]
         failure: TooLarge | None = None
@@ -157,7 +157,7 @@ class Store:
                 if middle:
                     parts[:0] = [part[:middle], part[middle:]]
                 else:
-                    failure = error  # one object alone must not keep the others from being written
+                    failure = error  # one oversized object must not block the others
         if failure is not None:
             raise failure
 
@@ -188,7 +188,7 @@ class Store:
             self._fail_queue(error)
             return
         batch = Batch(self._tables, index)
-        # A refusal waits for the entry, as a result does: the entry may hold the write that caused the refusal, and a
+        # Errors wait for the entry, just like results: the entry may hold the write that caused the error, and a
         # caller that reads again must find that write.
         waiting: list[tuple[asyncio.Future[Any], Any, Exception | None]] = []
         while self._queue and not batch.full:
@@ -213,7 +213,7 @@ class Store:
                 failure = error
             self.entry_times.note(time.monotonic() - began)
             if failure is None and self._skipped != skipped:
-                failure = OutOfSequence()  # skipped by all; the callers may try again
+                failure = OutOfSequence()  # every member skipped the entry; the callers may retry
         for future, result, refusal in waiting:
             if future.done():
                 continue
@@ -233,7 +233,7 @@ class Store:
             if not future.done():
                 future.set_exception(error)
 
-    # --- what raft calls ---------------------------------------------------------------------------------------------
+    # --- calls from raft ---------------------------------------------------------------------------------------------
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed entry. Called once for each, in order of index."""
@@ -260,7 +260,7 @@ class Store:
         return snapshot.load(chunks)
 
     def install(self, tables: Tables) -> None:
-        """Make a loaded state the present one. Watchers get the differences as changes."""
+        """Replace the current state with a loaded one. Subscribers receive the differences as changes."""
         old, self._tables = self._tables, tables
         changes = []
         for kind, table in tables.tables.items():
@@ -277,7 +277,7 @@ class Store:
 
     def subscribe(self, callback: Subscriber) -> Callable[[], None]:
         """Call `callback(changes)` right after each applied entry, in order. It must be quick and must not raise: wake
-        a loop, count, forward. What is returned ends the subscription."""
+        a loop, count, forward. Returns a function that unsubscribes."""
         self._subscribers.append(callback)
 
         def unsubscribe() -> None:

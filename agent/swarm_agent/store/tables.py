@@ -1,6 +1,6 @@
-"""Which kinds of object the store holds, and by what they can be looked up.
+"""The kinds of object that the store holds, and their indexes.
 
-A `Kind` is one row of a table: the struct type, its secondary indexes, and whether its name must be unique. Everything
+A `Kind` describes one table: the struct type, its secondary indexes, and whether its name must be unique. Everything
 else in this package is generic.
 """
 
@@ -15,7 +15,7 @@ from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Se
 T = TypeVar("T", bound=Stored)
 
 Keys = Callable[[Any], Iterable[str]]
-"""From an object to the keys of one index under which it is found; none means that it is not in the index."""
+"""A function that returns an object's keys in one index. An object without keys is not in the index."""
 
 NAME = "name"
 """The index that `by_name` reads. Its keys are lower-cased: names are unique without regard to case, as in SwarmKit."""
@@ -72,7 +72,7 @@ KINDS = (
     Kind(Secret, {NAME: _name}, "secret {} already exists"),
     Kind(Config, {NAME: _name}, "config {} already exists"),
 )
-"""What the cluster's store holds. Nodes are found by hostname under `by_name`; hostnames need not be unique."""
+"""All kinds in the store. `by_name` finds nodes by hostname, which need not be unique."""
 
 BY_NAME = {kind.name: kind for kind in KINDS}
 _BY_TYPE = {kind.type: kind for kind in KINDS}

@@ -1,8 +1,8 @@
 """Transactions: reads and writes on top of the tables, turned into one log entry.
 
-A `Batch` gathers several transactions for one entry. Each sees the writes of those before it; one that fails is rolled
-back alone. Objects are stamped here with the log index that the entry is about to get. So of two writers who both read
-version 7 the second gets "update out of sequence", though both are in one entry.
+A `Batch` collects several transactions for one entry. Each sees the writes of earlier ones, and a failure rolls back
+only its own writes. Objects are stamped here with the log index that the entry will get. So if two writers both read
+version 7, the second gets "update out of sequence", even within one entry.
 
 A transaction's function may run twice, when its changes no longer fit into the batch. It must do nothing but read and
 write `tx`.
@@ -31,7 +31,7 @@ entry."""
 
 
 class BatchFull(Exception):
-    """This transaction has to wait for the next entry. Never leaves the store."""
+    """The transaction must wait for the next entry. Internal to the store; callers never see it."""
 
 
 class Tx(Reader):
@@ -88,7 +88,7 @@ class Tx(Reader):
 
 
 class Batch:
-    """The transactions of one log entry to be, evaluated one after the other on the tables."""
+    """The transactions for the next log entry, evaluated in order on top of the tables."""
 
     def __init__(self, tables: Tables, index: int) -> None:
         self._tables = tables
@@ -106,7 +106,7 @@ class Batch:
     def run(self, fn: Callable[[Tx], R], now: str) -> R:
         """Evaluate a transaction and keep its changes. If it raises, or does not fit, nothing of it is kept.
 
-        Raises what `fn` raises, TooLarge, or BatchFull when it would fit alone.
+        Raises what `fn` raises, TooLarge, or BatchFull if it only fits into an empty batch.
         """
         self._journal = {}
         before = len(self._puts)

@@ -3,7 +3,7 @@
 `Tables` is the live state; only applied log entries change it. A reader sees it through an *overlay*, a small map of
 objects that differ for this reader:
 
-* A `View` is consistent at one log index. When the tables change while it lives, what it saw before is put in its
+* A `View` is consistent at one log index. When the tables change while it exists, the old objects are saved in its
   overlay. Views are short-lived, so this costs nearly nothing.
 * A transaction (tx.py) has its own writes in its overlay.
 
@@ -36,7 +36,7 @@ class Change(NamedTuple):
 
 
 def creations(objects: Iterable[Any]) -> list[Change]:
-    """The changes that bring objects into an empty picture."""
+    """A creation `Change` for each object, to initialize an empty subscriber."""
     return [Change(type(obj), None, obj) for obj in objects]
 
 
@@ -51,7 +51,7 @@ class Table:
         self.encoded: dict[str, tuple[Any, bytes]] = {}
 
     def put(self, id_: str, new: Any) -> Any:
-        """Set or (with None) remove an object; the old one or None is returned."""
+        """Set an object, or remove it if `new` is None. Returns the old object or None."""
         old = self.objects.get(id_)
         self.encoded.pop(id_, None)
         for name, keys_of in self.kind.indexes.items():
@@ -76,7 +76,7 @@ class Table:
 
 
 class Tables:
-    """The live state of the store: one `Table` a kind, at `index`, the log index last applied."""
+    """The live state of the store: one `Table` per kind. `index` is the last applied log index."""
 
     def __init__(self) -> None:
         self.index = 0
@@ -95,7 +95,7 @@ class Tables:
         return current
 
     def apply(self, index: int, puts: Iterable[tuple[Kind, str, Any]]) -> list[Change]:
-        """Carry out the changes of one log entry; what changed is returned in order."""
+        """Apply one log entry and return its changes in order."""
         self._current = None
         changes, views = [], list(self._views)
         for kind, id_, put in puts:
@@ -112,7 +112,7 @@ class Tables:
         return changes
 
     def _forget_parts(self, gone: Any) -> None:
-        """A removed service has tasks for a while, so the last of them takes its parts with it."""
+        """Drop the shared parts of owners that no longer exist. Tasks outlive their service, so each removal checks."""
         for owner in owners(gone):
             if not any(owner in table.objects for table in self.tables.values()):
                 self.parts.forget(owner)
@@ -162,7 +162,7 @@ class Reader:
         return found[0] if found else None
 
     def by_prefix(self, type_: type[T], prefix: str) -> list[T]:
-        """Objects whose id begins so: how the API resolves shortened ids."""
+        """Objects whose id starts with `prefix`. The API uses this to resolve short ids."""
         exact = self.get(type_, prefix)
         if exact is not None:
             return [exact]
@@ -170,6 +170,6 @@ class Reader:
 
 
 class View(Reader):
-    """Read access that stays as it was at log index `index`, however the store goes on."""
+    """A read-only snapshot at log index `index`. Later changes to the store do not affect it."""
 
     __slots__ = ()

@@ -1,9 +1,9 @@
-"""Makes the body of the engine's POST /containers/create from a task. Pure.
+"""Builds the body of the engine's POST /containers/create from a task. Pure.
 
-It follows Swarm's own translation (moby daemon/cluster/executor/container/container.go). Empty values are left out, so
-that the defaults of image and engine hold.
-Trap: before API 1.44 the engine takes one network at create and one MAC for the container. Further networks are
-connected between create and start (`ContainerPlan.connects`).
+It follows Swarm's own translation (moby daemon/cluster/executor/container/container.go). Empty values are omitted, so
+that the defaults of the image and the engine apply.
+Pitfall: before API 1.44, create accepts only one network and one MAC per container. The other networks are connected
+between create and start (`ContainerPlan.connects`).
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ MULTI_NETWORK_API = (1, 44)
 
 @dataclass(frozen=True, slots=True)
 class ContainerNetwork:
-    """A network of the engine that the container joins. Addresses have no prefix length; the engine chooses empty ones.
-    `options` are for the network's driver."""
+    """An engine network that the container joins. Addresses have no prefix length; if one is empty, the engine chooses
+    it. `options` are for the network's driver."""
 
     name: str
     ip: str
@@ -46,7 +46,7 @@ class ContainerNetwork:
 
 @dataclass(frozen=True, slots=True)
 class ContainerPlan:
-    """What to send: the create body, then the endpoint settings of each further network to connect."""
+    """The requests to send: the create body, then the endpoint settings of each additional network."""
 
     name: str
     body: dict[str, Any]
@@ -62,12 +62,12 @@ def plan(
     files: Sequence[specs.Mount] = (),
     resolvers: Sequence[str] = (),
 ) -> ContainerPlan:
-    """The container for `task`. `spec` has its templates expanded. `resolvers` are the cluster's DNS servers, which ask
-    those of the spec for other names."""
+    """The container for `task`. `spec` has its templates expanded. `resolvers` are the cluster's DNS servers, which
+    forward other names to the spec's servers."""
     ports = host_ports(task)
     body = _config(task, spec, ports)
     host = _host_config(task, spec, ports, files)
-    if resolvers and all(map(is_address, host.get("Dns", ()))):  # else the engine says what is wrong
+    if resolvers and all(map(is_address, host.get("Dns", ()))):  # else let the engine report the error
         host["Dns"] = list(resolvers)
     if networks:
         host["NetworkMode"] = networks[0].name
@@ -90,7 +90,7 @@ def engine_network(name: str, addresses: Sequence[str], options: Mapping[str, st
 
 
 def attaches(task: Task) -> bool:
-    """True when the task has a place on cluster networks."""
+    """True when the task is attached to a cluster network."""
     return any(attachment.network.is_overlay for attachment in task.networks_attachments)
 
 
@@ -122,13 +122,13 @@ def labels(task: Task, spec: specs.ContainerSpec) -> dict[str, str]:
 
 
 def stop_grace_seconds(spec: specs.ContainerSpec | None) -> int:
-    """Whole seconds that the engine waits between stop signal and SIGKILL; a part of a second counts as one."""
+    """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
     grace = DEFAULT_GRACE if spec is None or spec.stop_grace_period is None else spec.stop_grace_period
     return math.ceil(grace / SECOND)
 
 
 def host_ports(task: Task) -> list[specs.PortConfig]:
-    """The ports that the task takes on its own host."""
+    """The ports that the task publishes in host mode."""
     if task.endpoint is None:
         return []
     allocated = [port for port in task.endpoint.ports if port.publish_mode == "host"]
@@ -139,7 +139,7 @@ def host_ports(task: Task) -> list[specs.PortConfig]:
 
 
 def _filled(values: dict[str, Any]) -> dict[str, Any]:
-    """Without empty values."""
+    """The dict without its empty values."""
     return {key: value for key, value in values.items() if value}
 
 
@@ -211,12 +211,12 @@ def _host_config(
     if driver is not None and (driver.name or driver.options):  # options alone are for the engine's default driver
         host["LogConfig"] = {"Type": driver.name, "Config": driver.options}
     host |= _beyond_swarm(task_options(task.service_labels))
-    host["RestartPolicy"] = {"Name": "no"}  # the cluster restarts by a new task
+    host["RestartPolicy"] = {"Name": "no"}  # the cluster creates a new task instead
     return host
 
 
 def _beyond_swarm(options: TaskOptions) -> dict[str, Any]:
-    """What the service's labels `swarm.task.*` ask for (model/extensions.py)."""
+    """The host settings that the service's `swarm.task.*` labels request (model/extensions.py)."""
     gpus = options.gpus
     return _filled(
         {
@@ -269,7 +269,7 @@ def security_options(privileges: specs.Privileges | None) -> list[str]:
     found: list[str] = []
     credential = privileges.credential_spec
     if credential is not None:
-        if credential.config:  # for Windows; the engine of other hosts refuses it, which is better than to forget it
+        if credential.config:  # Windows only; other engines refuse it, which is better than silently ignoring it
             found.append(f"credentialspec=config://{credential.config}")
         elif credential.file:
             found.append(f"credentialspec=file://{credential.file}")
@@ -294,7 +294,7 @@ def security_options(privileges: specs.Privileges | None) -> list[str]:
 
 
 def _profile_text(profile: str) -> str:
-    """The API carries the profile as bytes, so base64 in JSON."""
+    """Decode a seccomp profile. The API carries it as bytes, which are base64 in JSON."""
     try:
         return base64.b64decode(profile, validate=True).decode()
     except (binascii.Error, UnicodeDecodeError):

@@ -1,8 +1,8 @@
-"""The engine's calls that the worker needs, with typed answers.
+"""The engine calls that the worker needs, with typed responses.
 
-The API version is agreed once per engine start: the engine's own, at most `NEWEST_API`. Callers read `api_version` to
-choose between forms (a MAC address moved in 1.44). Until then paths carry no version: every engine takes these, while
-no version suits all of them (20.10 speaks up to 1.41, 29 from 1.44 on).
+The API version is negotiated once per engine start: the engine's own, at most `NEWEST_API`. Callers read `api_version`
+to choose a request format (the MAC address field moved in 1.44). Before negotiation, paths carry no version. Every
+engine accepts such paths, but no single version suits all engines (20.10 supports up to 1.41, 29 needs 1.44 or later).
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class EndpointAddresses(_Reply, frozen=True):
 
 
 class EndpointSettings(_Reply, frozen=True):
-    """A container's place on a network: the addresses that it has while it runs, and the one that it was given."""
+    """A container's endpoint on a network: its addresses while it runs, and the address that was configured for it."""
 
     ip_address: str = msgspec.field(default="", name="IPAddress")
     mac_address: str = ""
@@ -76,19 +76,19 @@ class NetworkSettings(_Reply, frozen=True):
 
 
 class Container(_Reply, frozen=True):
-    """GET /containers/{id}/json, the parts that tell a task's fate."""
+    """The fields of GET /containers/{id}/json that the worker needs."""
 
     id: str
     name: str = ""
     state: ContainerState = ContainerState()
     config: ContainerConfig = ContainerConfig()
     host_config: HostConfig = HostConfig()
-    resolv_conf_path: str = ""  # the host's file that the container has as /etc/resolv.conf
+    resolv_conf_path: str = ""  # the host file that is mounted as the container's /etc/resolv.conf
     network_settings: NetworkSettings = NetworkSettings()
 
     @property
     def places(self) -> list[EndpointSettings]:
-        """Where it is on networks."""
+        """The container's endpoints, one per network."""
         return list((self.network_settings.networks or {}).values())
 
 
@@ -149,8 +149,8 @@ class Engine(EngineHttp):
         return [pool["Subnet"] for pool in pools if pool.get("Subnet")]
 
     async def events(self, labels: list[str], *kinds: str) -> AsyncIterator[Event | None]:
-        """Events of containers and of further `kinds`, from now on. Yields None once when the stream stands, so that a
-        listing made after it cannot miss a change. Ends or raises `EngineGone` when the engine goes away."""
+        """Stream new events of containers and of other `kinds`. Yields None once the stream is open, so that a listing
+        made after that misses no change. Ends or raises `EngineGone` when the engine disconnects."""
         filters = json.dumps({"type": ["container", *kinds], "label": labels})
         async with self.stream("GET", "/events", {"filters": filters}) as content:
             yield None
@@ -175,15 +175,15 @@ class Engine(EngineHttp):
         await self.ask("POST", f"/networks/{network}/connect", body=body)
 
     async def start(self, container: str) -> None:
-        """Also fine when it runs already (304)."""
+        """Start the container. It is not an error if it already runs (304)."""
         await self.ask("POST", f"/containers/{container}/start")
 
     async def stop(self, container: str, grace: int) -> None:
-        """Stop signal, then SIGKILL after `grace` seconds; returns when the container has ended. Fine when it had."""
+        """Send the stop signal, then SIGKILL after `grace` seconds. Waits for the exit; no error if already stopped."""
         await self.ask("POST", f"/containers/{container}/stop", {"t": str(grace)}, timeout=grace + ANSWER_SECONDS)
 
     async def remove(self, container: str) -> None:
-        """Kill and remove with its anonymous volumes; fine when it is gone or going (404, 409)."""
+        """Kill and remove the container and its anonymous volumes. Ignores 404 (gone) and 409 (being removed)."""
         try:
             await self.ask("DELETE", f"/containers/{container}", {"v": "1", "force": "1"})
         except EngineRefusal as error:

@@ -1,7 +1,7 @@
 """Secrets and configs as files on a tmpfs of the host, each bind-mounted read-only into the container.
 
-(The engine's API cannot put files on a tmpfs of a container before it starts.) Only root can enter the folder. The
-files of a task stay as long as its container, which the engine may start again.
+The engine's API cannot put files on a container's tmpfs before the container starts. Only root can enter the folder. A
+task's files stay as long as its container exists, because the engine may start it again.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ _MEMORY_FILESYSTEMS = ("tmpfs", "ramfs")
 
 
 class FilesError(Exception):
-    """A secret or config that a task needs is absent or cannot be made; the text is shown as the task's error."""
+    """A task's secret or config is missing or cannot be written. The message becomes the task's error."""
 
 
 class MissingDependency(FilesError):
-    """The task names a secret or config that this node was not given (yet)."""
+    """The task refers to a secret or config that this node has not received (yet)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ def plan_files(
             raise MissingDependency(f"config {entry.config_name} ({entry.config_id}) is not on this node")
         data = config_data[entry.file.name] = _payload(config.spec.data, entry.config_name)
         wanted.append((entry.file, CONFIGS_FOLDER, "config", data, config.spec.templating))
-    # Templates may name each other's raw content, so they are expanded after all is known.
+    # Templates may refer to each other's raw content, so expand them only after all content is collected.
     functions = payload_functions(spec.env, secret_data, config_data)
     planned = []
     for file, folder, kind, data, templating in wanted:
@@ -95,7 +95,7 @@ def plan_files(
 
 
 def _payload(data: str, name: str) -> bytes:
-    """The content as bytes: base64, standard or URL-safe as clients send it."""
+    """Decode the content from base64. Clients send either the standard or the URL-safe alphabet."""
     try:
         return base64.b64decode(data.replace("-", "+").replace("_", "/") + "=" * (-len(data) % 4), validate=True)
     except binascii.Error as error:
@@ -120,7 +120,7 @@ class FileStore:
         self.root = root
 
     def prepare(self) -> None:
-        """Make the folder, on memory. Raises `FilesError` when it would be on a disk."""
+        """Create the folder on a memory file system. Raises `FilesError` if it would be on a disk."""
         self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.root.chmod(0o700)
         if filesystem_of(self.root) in _MEMORY_FILESYSTEMS:
@@ -133,7 +133,7 @@ class FileStore:
             raise FilesError(f"{self.root} is on a disk and no tmpfs can be mounted there: {done.stderr.strip()}")
 
     def write(self, task_id: str, files: Sequence[PlannedFile]) -> list[Mount]:
-        """Write a task's files anew and say what to mount where."""
+        """Write a task's files, replacing old ones, and return their mounts."""
         if not files:
             return []
         self.prepare()
@@ -161,13 +161,13 @@ class FileStore:
             return []
 
     def remove_all(self) -> None:
-        """Remove all files, and the tmpfs when it is ours."""
+        """Remove all files, and unmount the folder if it is a mount point."""
         if self.root.is_mount():
             subprocess.run(["umount", "--lazy", str(self.root)], capture_output=True, check=False)
         shutil.rmtree(self.root, ignore_errors=True)
 
 
 def filesystem_of(path: Path) -> str:
-    """The type of the file system that an existing path is on, as "tmpfs"; "" when it cannot be told."""
+    """The file system type of an existing path, such as "tmpfs"; "" if it is unknown."""
     command = ["stat", "--file-system", "--format=%T", str(path)]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()

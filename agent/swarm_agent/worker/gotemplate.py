@@ -1,8 +1,8 @@
-"""Go's text/template, the part that service specs use, evaluated over plain dicts, lists and scalars.
+"""The subset of Go's text/template that service specs use, evaluated over plain dicts, lists and scalars.
 
-Swarm allows all of Go's template language. Here only functions about Go types are missing, and templates that define or
-include others. A missing key is an error, as Swarm sets `missingkey=error` (swarmkit template/getter).
-Trap: Go prints maps as map[k:v] sorted by key and bools in lower case; users see that in env values.
+Swarm allows all of Go's template language. This module omits functions on Go types, `break`, `continue`, and nested
+templates. A missing key is an error, as Swarm sets `missingkey=error` (swarmkit template/getter).
+Pitfall: Go prints maps as map[k:v] sorted by key, and bools in lower case. Users see that in env values.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ Function = Callable[..., Any]
 
 
 class TemplateError(Exception):
-    """The template cannot be parsed or evaluated; the text says what and where in Go's manner."""
+    """The template cannot be parsed or evaluated. The message follows Go's format."""
 
 
 # --- lexing ----------------------------------------------------------------------------------------------------------
@@ -115,7 +115,7 @@ class Pipeline:
 
 @dataclass(slots=True)
 class ControlBlock:
-    """if, with or range: the body for a true value, the other for a false one."""
+    """An if, with or range block. `body` runs for a true value, `otherwise` for a false one."""
 
     kind: str
     pipeline: Pipeline
@@ -225,7 +225,7 @@ def _literal(token: Token) -> Any:
 def parse(source: str) -> list[Node]:
     """The template's nodes. Raises `TemplateError`."""
     root: list[Node] = []
-    # The open branches: the node, and which of its two lists takes what follows. After `else if` only the nested branch
+    # The open blocks: the node, and which of its two lists gets the next nodes. After `else if` only the nested block
     # is open: one `end` closes the whole chain.
     stack: list[tuple[ControlBlock, list[Node]]] = []
 
@@ -312,7 +312,7 @@ def _last_or_first(stop_at: bool) -> Function:
     return pick
 
 
-# Widths are bounded as in Go, so that no template can ask for gigabytes.
+# Widths are limited as in Go, so that a template cannot allocate gigabytes.
 _GO_VERB = re.compile(r"%([-+# 0]*)(\d{0,6})(?:\.(\d{1,6}))?([vsdqxXtcfgb%])")
 
 
@@ -367,7 +367,7 @@ class _Evaluator:
 
     def __init__(self, root: Any, functions: Mapping[str, Function]) -> None:
         self.functions = {**BUILTINS, **functions}
-        self.variables: ChainMap[str, Any] = ChainMap({"$": root, ".": root})  # the innermost block's first
+        self.variables: ChainMap[str, Any] = ChainMap({"$": root, ".": root})  # innermost scope first
 
     def run(self, nodes: list[Node]) -> str:
         return "".join([self.text(node) for node in nodes])
@@ -454,9 +454,7 @@ class _Evaluator:
 
 
 def expand(source: str, data: Any, functions: Mapping[str, Function] | None = None) -> str:
-    """The text that the template makes of `data`. Raises `TemplateError` prefixed like Go's ("template: expansion:
-    …").
-    """
+    """Render the template with `data`. Raises `TemplateError` with Go's prefix ("template: expansion: …")."""
     if "{{" not in source:
         return source
     try:

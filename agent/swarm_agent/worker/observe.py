@@ -1,4 +1,4 @@
-"""What the engine says of containers and of its host, in the cluster's terms. Pure."""
+"""Translates the engine's data about containers and the host into the cluster's types. Pure."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .container_config import host_ports
 
 
 class Life(enum.Enum):
-    """Where a container is in its life."""
+    """The life cycle phase of a container."""
 
     CREATED = enum.auto()
     RUNNING = enum.auto()
@@ -28,21 +28,21 @@ class Life(enum.Enum):
 
 
 class HealthState(enum.Enum):
-    NONE = enum.auto()  # no healthcheck: running is healthy
+    NONE = enum.auto()  # no healthcheck: a running container counts as healthy
     STARTING = enum.auto()
     HEALTHY = enum.auto()
     UNHEALTHY = enum.auto()
 
 
-# What can end a container from outside.
+# External causes of a container's exit.
 STOPPED = "stopped by the engine or by hand"
 ENGINE_WENT = "the engine went away while it ran"
 
 
 @dataclass(frozen=True, slots=True)
 class ContainerView:
-    """A container as last seen. `cut_off` says what ended it from outside, if something did: its exit code then tells
-    how it took the stop signal, not how the work went."""
+    """The last observed state of a container. `cut_off` names the external cause of its exit, if any. The exit code
+    then shows how it handled the stop signal, not whether the work succeeded."""
 
     id: str
     life: Life
@@ -53,8 +53,8 @@ class ContainerView:
     ports: tuple[specs.PortConfig, ...] = ()
     cut_off: str = ""
     hostname: str = ""
-    exposed: frozenset[int] = frozenset()  # TCP ports that the image or the service says it serves
-    macs: tuple[tuple[str, str], ...] = ()  # (IPv4 address, MAC) of its places on networks, while it runs
+    exposed: frozenset[int] = frozenset()  # TCP ports that the image or the service exposes
+    macs: tuple[tuple[str, str], ...] = ()  # (IPv4 address, MAC) on each network, while it runs
 
 
 _NEVER = "0001-01-01T00:00:00Z"
@@ -67,7 +67,7 @@ _HEALTH = {
 
 def view_of(container: engine.Container) -> ContainerView:
     state = container.state
-    # "restarting" cannot be: tasks have no restart policy. A paused container runs.
+    # "restarting" cannot occur: task containers have no restart policy. A paused container counts as running.
     if state.running or state.paused:
         life = Life.RUNNING
     elif state.started_at in ("", _NEVER) and state.status not in ("exited", "dead"):
@@ -94,7 +94,7 @@ def view_of(container: engine.Container) -> ContainerView:
 
 
 def _bound_ports(container: engine.Container) -> tuple[specs.PortConfig, ...]:
-    """The host's ports in use, once each although the engine lists IPv4 and IPv6."""
+    """The bound host ports, without the duplicates that the engine lists for IPv4 and IPv6."""
     found: dict[tuple[str, int, int], specs.PortConfig] = {}
     for key, bindings in sorted((container.network_settings.ports or {}).items()):
         target, _, protocol = key.partition("/")
@@ -143,7 +143,7 @@ def default_gateway(routes: str) -> str:
     for line in routes.splitlines()[1:]:
         fields = line.split()
         if len(fields) > 7 and fields[1] == fields[7] == "00000000":
-            return str(ipaddress.IPv4Address(bytes.fromhex(fields[2])[::-1]))  # the kernel prints it as it stores it
+            return str(ipaddress.IPv4Address(bytes.fromhex(fields[2])[::-1]))  # printed in host byte order
     return ""
 
 
@@ -160,10 +160,10 @@ def address_towards(task: objects.Task, gateway: str) -> str:
 
 
 def endpoint_row(task: objects.Task, view: ContainerView, *, active: bool, gateway: str = "") -> EndpointRow:
-    """What this host gossips about the running task. `gateway`: of the container's default route."""
+    """The row that this host gossips for the running task. `gateway` is the container's default gateway."""
     row = row_of_task(task)
     macs = dict(view.macs)
-    # The engine may choose another MAC than it was asked for. Before the start there is no other.
+    # The engine may ignore the requested MAC. Before the start, only the requested one is known.
     addresses = tuple(replace(one, mac=macs.get(one.ip) or one.mac) for one in row.addresses)
     names = {(port.protocol or "tcp", port.target_port): port.name for port in host_ports(task)}
     on_host = tuple(
@@ -191,8 +191,8 @@ _MANAGED_TYPES = {"volumedriver": "Volume", "networkdriver": "Network", "logdriv
 
 
 def describe(info: Mapping[str, Any], managed: Iterable[Mapping[str, Any]] = ()) -> objects.NodeDescription:
-    """The node's description without its TLS part, with plugins sorted as in Swarm. `managed` are those that the engine
-    manages itself; /info lacks some of them."""
+    """The node's description without its TLS part, with plugins sorted as in Swarm. `managed` lists the plugins that
+    the engine manages itself; /info lacks some of them."""
     plugins = {(kind, name) for kind in _PLUGIN_TYPES for name in (info.get("Plugins") or {}).get(kind) or []}
     plugins.update(pair for plugin in managed if plugin.get("Enabled") for pair in _kinds(plugin))
     labels = dict(entry.partition("=")[::2] for entry in info.get("Labels") or [])

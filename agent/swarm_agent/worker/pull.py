@@ -1,8 +1,8 @@
-"""Gets the images of tasks: from the registry, and when that does not have them, from other hosts of the cluster.
+"""Fetches task images from the registry, or from other hosts of the cluster if the registry does not have them.
 
-Like Swarm, we pull before each task and ignore a failed pull when the image is there. A registry that could not be
-reached is left alone for `FORGET_SECONDS`, or each of thirty tasks would wait for the same time-out. Tasks with the
-same image share one fetch.
+Like Swarm, we pull before each task and ignore a failed pull if the image is present. An unreachable registry is
+skipped for `FORGET_SECONDS`; otherwise every task would wait for the same timeout. Tasks with the same image share one
+fetch.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .engine import Engine
 log = logging.getLogger(__name__)
 
 FORGET_SECONDS = 10.0
-# Without any sign from the registry: with the image at hand a task need not wait long; else there is no other hope.
+# Seconds to wait for a silent registry: short if the image is available elsewhere, long if it is not.
 STALL_PRESENT, STALL_ABSENT = 10.0, 60.0
 _UNREACHABLE = (
     "dial tcp", "no such host", "i/o timeout", "connection refused", "network is unreachable", "no route to host",
@@ -33,34 +33,34 @@ _UNREACHABLE = (
 
 
 def unreachable(error: EngineRefusal) -> bool:
-    """True when the text says that the registry was not reached, rather than that it refused."""
+    """True if the error message means that the registry was unreachable, not that it refused the pull."""
     text = str(error).lower()
     return any(sign in text for sign in _UNREACHABLE)
 
 
 @dataclass(slots=True)
 class _Fetch:
-    """An image on its way, for all tasks that wait for it."""
+    """A running fetch, shared by all tasks that wait for the image."""
 
     work: asyncio.Task[str]
     listeners: list[Callable[[str], None]]
 
 
 class Puller:
-    """Gets images by one engine's pulls, and from other hosts. `clock` is monotonic seconds."""
+    """Fetches images through the engine's pull or from other hosts. `clock` returns monotonic seconds."""
 
     def __init__(self, engine: Engine, images: OwnImages, clock: Callable[[], float]) -> None:
         self._engine = engine
         self._images = images
         self._clock = clock
         self._fetches: dict[tuple[str, str], _Fetch] = {}
-        self._unreachable: dict[str, float] = {}  # host of a registry → until when
+        self._unreachable: dict[str, float] = {}  # registry host → time until which it is skipped
 
     async def fetch(self, reference: str, auth: str, report: Callable[[str], None] = lambda text: None) -> str:
-        """Have the newest image that the reference means. Returns its name, to create a container from.
+        """Fetch the newest image for the reference. Returns the name to create a container from.
 
-        `reference` has a tag or digest; `auth` is X-Registry-Auth as the client sent it; `report` is told the progress.
-        Raises EngineError.
+        `reference` has a tag or digest; `auth` is X-Registry-Auth as the client sent it; `report` receives progress
+        texts. Raises EngineError.
         """
         key = (reference, auth)
         fetch = self._fetches.get(key)
@@ -71,14 +71,14 @@ class Puller:
             work.add_done_callback(lambda done: self._done(key, done))
         fetch.listeners.append(report)
         try:
-            return await asyncio.shield(fetch.work)  # others wait for it too
+            return await asyncio.shield(fetch.work)  # other tasks may wait for it too
         finally:
             fetch.listeners.remove(report)
 
     def _done(self, key: tuple[str, str], work: asyncio.Task[str]) -> None:
         del self._fetches[key]
         if not work.cancelled():
-            work.exception()  # seen, also when no task waits any more
+            work.exception()  # mark it as retrieved, even if no task waits any more
 
     async def _fetch(self, reference: str, auth: str, listeners: list[Callable[[str], None]]) -> str:
         def report(text: str) -> None:
@@ -106,7 +106,7 @@ class Puller:
             raise EngineRefusal(404, f"No such image: {reference} ({reasons})") from error
 
     async def _pull(self, reference: str, auth: str, stall: float) -> str:
-        """Ask the registry. Returns why that failed; "" when it did not. Raises `EngineGone`."""
+        """Pull from the registry. Returns the reason for a failure, or "" on success. Raises `EngineGone`."""
         host = registry_host(reference)
         if self._clock() < self._unreachable.get(host, 0.0):
             return f"registry {host} did not answer a moment ago"

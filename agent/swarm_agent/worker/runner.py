@@ -1,8 +1,8 @@
 """Drives one task: asks `task_state.decide` for the next step and carries it out, until the task is removed.
 
-A runner sleeps until the assignment or the container changes. While the engine is away it waits, then chooses the step
-anew.
-Traps: answers about a container can arrive out of order, so each look has a number and an older answer never replaces a
+A runner sleeps until the assignment or the container changes. While the engine is unavailable it waits, then decides
+again.
+Pitfalls: inspect responses can arrive out of order, so each request is numbered and an older response never replaces a
 newer one. A create call is never cancelled, because that would leave an unknown container.
 """
 
@@ -53,11 +53,11 @@ log = logging.getLogger(__name__)
 S = TypeVar("S")
 T = TypeVar("T")
 
-RETRY_SECONDS = 1.0  # between attempts of a stop or a removal that the engine refuses
+RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
 
 
 class PrepareError(Exception):
-    """The container cannot be made; the text is the task's error."""
+    """The container cannot be created. The message becomes the task's error."""
 
 
 class _Interrupted(Exception):
@@ -72,22 +72,22 @@ class TaskNetworks(Protocol):
 
 
 class Endpoints(Protocol):
-    """Which tasks of this host receive traffic, told to all hosts."""
+    """Announces to all hosts which tasks of this host receive traffic."""
 
     async def activate(self, row: EndpointRow) -> None:
-        """Publish or replace the row. An inactive one only tells the other hosts where the task's addresses are."""
+        """Publish or replace the row. An inactive row only announces the task's addresses to the other hosts."""
 
     async def deactivate(self, task_id: str) -> None:
-        """End new traffic to the task; its connections go on. Returns when every live host has applied that, or after a
-        bounded wait. Fine when there is no row."""
+        """Stop new traffic to the task; existing connections continue. Returns when every live host has applied the
+        change, or after a timeout. Does nothing if there is no row."""
 
     async def withdraw(self, task_id: str) -> None:
-        """The container ended: forget the row. Nothing is waited for; fine when there is no row."""
+        """Remove the row after the container exited. Does not wait for other hosts. Does nothing if there is no row."""
 
 
 @dataclass(slots=True)
 class RunnerContext:
-    """What all runners of a host share."""
+    """The state and dependencies that all runners of a host share."""
 
     engine: Engine
     networks: TaskNetworks
@@ -101,16 +101,16 @@ class RunnerContext:
     inspected: Callable[[Task, Container], Awaitable[None]]
     changed: Callable[[Runner], None]
     engine_lost: Callable[[], None]
-    # Set while the engine is reachable and all containers were looked at since it came.
+    # Set while the engine is reachable and all containers have been inspected since it connected.
     up: asyncio.Event = field(default_factory=asyncio.Event)
     secrets: dict[str, Secret] = field(default_factory=dict)
     configs: dict[str, Config] = field(default_factory=dict)
-    complete: bool = False  # a manager has told all that this node must run
-    longest_grace: int | None = None  # seconds; shortens every task's own grace period while the host leaves
+    complete: bool = False  # a manager has sent a complete assignment
+    longest_grace: int | None = None  # seconds; caps each task's grace period while the host leaves the cluster
     background: set[asyncio.Task[Any]] = field(default_factory=set)
 
     def spawn(self, work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
-        """Run beside the caller; kept until done, and cancelled when the worker stops."""
+        """Run `work` in the background. The task is kept until it is done, and cancelled when the worker stops."""
         task = asyncio.create_task(work, name=name)
         self.background.add(task)
         task.add_done_callback(self.background.discard)
@@ -125,24 +125,24 @@ class Runner:
         self.task = task
         self.status = status
         self.view: ContainerView | None = None
-        self.row: EndpointRow | None = None  # as activated
+        self.row: EndpointRow | None = None  # as last published
         self.unhealthy = False
         self.leaving = False
         self._changed = asyncio.Event()
         self._tickets = itertools.count(1)
         self._shown = 0
 
-    # --- what the worker tells ----------------------------------------------------------------------------------------
+    # --- calls from the worker ----------------------------------------------------------------------------------------
 
     def assign(self, task: Task) -> None:
-        """The task as a manager has it now. A manager may know more than we do (it rejected or orphaned the task)."""
+        """Take a manager's current version of the task. Its state may be ahead of ours (rejected or orphaned)."""
         self.task = task
         if task.status.state.rank > self.status.state.rank:
             self.status = task.status
         self.wake()
 
     def leave(self) -> None:
-        """The task is gone from the cluster: end it and remove all that is left of it."""
+        """Stop the task and remove everything left of it, because the cluster no longer has it."""
         self.leaving = True
         self.wake()
 
@@ -150,13 +150,13 @@ class Runner:
         self._changed.set()
 
     def see(self, view: ContainerView | None) -> None:
-        """A sight of the container that is newer than all before."""
+        """Record the container's state, overriding all earlier and pending inspections."""
         self._shown = next(self._tickets)
         self.view = view
         self.wake()
 
     async def look(self, container_id: str | None = None, *, cut_off: str = "") -> None:
-        """Ask the engine how the container is. `cut_off`: what ended it from outside, if it has ended."""
+        """Inspect the container and update `view`. `cut_off` is the external cause of its exit, if it has exited."""
         known = container_id or (self.view.id if self.view else None)
         if known is None:
             return
@@ -196,7 +196,7 @@ class Runner:
         )
 
     async def run(self) -> None:
-        """Returns when the task left and nothing of it remains."""
+        """Drive the task. Returns after `leave`, when everything has been removed."""
         while True:
             await self.host.up.wait()
             self._changed.clear()
@@ -218,7 +218,7 @@ class Runner:
                 await self._fault(error)
 
     async def _fault(self, error: Exception) -> None:
-        """A step failed in a way that nobody foresaw: the task fails, visibly; what cannot fail is tried again."""
+        """Handle an unexpected error: fail the task, or retry the step if the task is stopping or has ended."""
         log.exception("task %s (%s): unexpected error", self.task.id, self.task.name)
         if self.leaving or self.unwanted or self.status.state.is_terminal:
             await asyncio.sleep(RETRY_SECONDS)
@@ -282,7 +282,7 @@ class Runner:
                 self._report(replace(rejected, message="resolving controller failed"))
                 return
             if self.view is not None and self.view.life is Life.CREATED:
-                # A start of the agent or engine cut its making off; it may lack networks.
+                # An agent or engine restart interrupted its creation, so it may lack networks.
                 await self.host.engine.remove(self.view.id)
                 self.see(None)
             if self.view is None:
@@ -290,7 +290,7 @@ class Runner:
         except MissingDependency as error:
             if self.host.complete:
                 self._report(task_state.failed(self.status.state, str(error)))
-            else:  # after a restart of the agent secrets come with the next session
+            else:  # after an agent restart, secrets arrive with the next session
                 await self._changed.wait()
             return
         except (PrepareError, FilesError, TemplateError) as error:
@@ -303,12 +303,12 @@ class Runner:
         self._report(after)
 
     def _report_image(self, progress: str) -> None:
-        """Show how far the image is. `docker service ps` and `docker service create` show a task's error."""
+        """Report image progress as the task's error, which `docker service ps` and `docker service create` show."""
         if not self.unwanted:
             self._report(Decision(Step.REPORT, TaskState.PREPARING, "preparing", f"Preparing: {progress}"))
 
     async def _make(self, spec: ContainerSpec, values: Mapping[str, Any]) -> None:
-        """Image, networks and files, then the container."""
+        """Prepare the image, networks and files, then create the container."""
         task, host = self.task, self.host
         files = plan_files(spec, host.secrets, host.configs, values)
         reference = image_reference(spec.image)
@@ -343,15 +343,15 @@ class Runner:
         self.see(ContainerView(created, Life.CREATED, hostname=spec.hostname))
 
     async def _adopt_by_name(self, name: str, conflict: EngineRefusal) -> None:
-        """The name is taken: by ourselves before a crash (then it is ours), or by something else."""
+        """Resolve a name conflict: adopt the container if this task created it before a crash, else raise."""
         found = await self.host.engine.inspect(name)
         if (found.config.labels or {}).get(container_config.TASK_ID_LABEL) != self.task.id:
             raise conflict
         self.see(view_of(found))
-        raise _Interrupted  # choose again with this container in sight
+        raise _Interrupted  # decide again, now that the container is known
 
     async def _attach_networks(self) -> list[container_config.ContainerNetwork]:
-        # The ingress network last: the first one is the container's own.
+        # Put the ingress network last, because the first one becomes the container's primary network.
         attachments = sorted(self.task.networks_attachments, key=lambda one: one.network.spec.ingress)
 
         async def engine_name(network: Network) -> str:
@@ -371,7 +371,7 @@ class Runner:
         return found
 
     async def _interruptible(self, work: Coroutine[Any, Any, T], still: Callable[[], bool] = lambda: True) -> T:
-        """Await `work`, but give it up as soon as the task is not wanted any more, or `still` is not true."""
+        """Await `work`. Cancel it as soon as the task is no longer wanted or `still()` returns false."""
         doing = asyncio.create_task(work)
         try:
             while True:
@@ -400,7 +400,7 @@ class Runner:
             self._report(task_state.failed(self.status.state, f"starting container failed: {error}"))
 
     async def _activate(self, view: ContainerView) -> None:
-        """Let traffic in, as soon as the server listens; a healthcheck has shown that already."""
+        """Enable traffic as soon as the server listens. A passed healthcheck already proves that it does."""
         row = endpoint_row(self.task, view, active=True, gateway=await asyncio.to_thread(_gateway, view.pid))
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
@@ -417,8 +417,8 @@ class Runner:
         self.row = row
 
     async def _stop(self, view: ContainerView) -> None:
-        """Out of traffic, wait for answers under way, then signal, grace, kill. All within the stop grace: the wait
-        gets up to half of it, the container the rest."""
+        """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
+        draining gets up to half, the container gets the rest."""
         grace = container_config.stop_grace_seconds(self.task.spec.container_spec)
         if self.host.longest_grace is not None:
             grace = min(grace, self.host.longest_grace)
@@ -460,7 +460,7 @@ class Runner:
         await asyncio.to_thread(self.host.files.remove, self.task.id)
 
     async def _engine_alive(self, error: EngineRefusal) -> None:
-        """A dying engine answers with errors of all kinds: raises `EngineGone` unless it still answers."""
+        """Raise `EngineGone` if the engine no longer responds. An engine that shuts down returns arbitrary errors."""
         if error.status >= 500:
             await self.host.engine.ping()
 
@@ -475,7 +475,7 @@ def _gateway(pid: int) -> str:
 
 
 async def _both(first: Coroutine[Any, Any, S], second: Coroutine[Any, Any, T]) -> tuple[S, T]:
-    """Both at the same time; the first error cancels the other."""
+    """Run both coroutines concurrently. An error in one cancels the other."""
     one, two = asyncio.create_task(first), asyncio.create_task(second)
     try:
         return await asyncio.gather(one, two)

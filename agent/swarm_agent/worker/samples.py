@@ -1,7 +1,7 @@
-"""The last hour of this host's and its tasks' CPU, memory, disk and network, for charts.
+"""Keeps the last hour of CPU, memory, disk and network usage of this host and its tasks, for charts.
 
-Every 10 seconds some files of /proc and the tasks' cgroups are read (cgroup v1 and v2). Each series is a ring of 360
-numbers of four bytes, so an hour of a task needs 3 KiB.
+The sampler reads /proc and the tasks' cgroups (v1 or v2) every 10 seconds. Each series is a ring of 360 four-byte
+numbers, so one hour of one task needs 3 KiB.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from swarm_agent.model.states import TaskState
 
 STEP = 10  # seconds
 MAX_SAMPLES = 360
-MAX_TASKS = 1000  # with series; a host with more shows some of them
+MAX_TASKS = 1000  # tasks beyond this number get no series
 ENGINE_FILES = Path("/var/lib/docker")
 CGROUPS = Path("/sys/fs/cgroup")
-_VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # interfaces whose traffic passes another one too
+_VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # their traffic is also counted on another interface
 
 
 class Ring:
@@ -40,12 +40,12 @@ class Ring:
         del self._values[:-MAX_SAMPLES]
 
     def values(self) -> list[int]:
-        """Rounded."""
+        """The values, rounded to integers."""
         return [round(value) for value in self._values[-MAX_SAMPLES:]]
 
 
 class Counters(NamedTuple):
-    """What was read at one moment: seconds of work, bytes. `busy` and `total`: of all processors together."""
+    """One reading of the host's counters. `busy` and `total` are CPU ticks of all processors; sizes are bytes."""
 
     busy: float
     total: float
@@ -56,7 +56,7 @@ class Counters(NamedTuple):
 
 
 class Usage(NamedTuple):
-    """Of one container: seconds of processor time so far, and bytes of memory now."""
+    """One container's total CPU time in seconds and current memory in bytes."""
 
     cpu: float
     memory: int
@@ -71,7 +71,7 @@ def _read(path: Path | str) -> str:
 
 
 def host_counters(proc: Path = Path("/proc"), disk: Path = ENGINE_FILES) -> Counters:
-    """Raises OSError."""
+    """Read the host's counters. Raises OSError."""
     ticks = [int(part) for part in _read(proc / "stat").partition("\n")[0].split()[1:9]]
     memory = {line.partition(":")[0]: line.split()[1] for line in _read(proc / "meminfo").splitlines()[:3]}
     files = os.statvfs(disk if disk.exists() else "/")
@@ -101,7 +101,7 @@ def cgroup_files(text: str, root: Path = CGROUPS) -> tuple[Path, Path]:
 
 
 def container_usage(folders: tuple[Path, Path]) -> Usage:
-    """Memory is without the files that the kernel may drop, as in `docker stats`. Raises OSError for no container."""
+    """Read a container's usage, without inactive file cache as in `docker stats`. Raises OSError if it is gone."""
     cpu, memory = folders
     if cpu == memory:  # version 2
         seconds = int(_read(cpu / "cpu.stat").split(maxsplit=2)[1]) / 1e6
@@ -113,7 +113,7 @@ def container_usage(folders: tuple[Path, Path]) -> Usage:
     return Usage(seconds, used - int(cached or 0))
 
 
-# --- keeping ---------------------------------------------------------------------------------------------------------
+# --- storing ---------------------------------------------------------------------------------------------------------
 
 
 class TaskSeries:
@@ -128,7 +128,7 @@ class TaskSeries:
 
 
 class Samples:
-    """`tasks()`: the tasks of this host, with their states."""
+    """Samples the host and its tasks. `tasks()` returns this host's tasks with their states."""
 
     def __init__(self, tasks: Callable[[], Iterable[TaskStatusUpdate]]) -> None:
         self._tasks = tasks
@@ -141,7 +141,7 @@ class Samples:
         """Take samples until cancelled."""
         while True:
             with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # a kernel without these files
-                # In a thread: a host may have a thousand tasks, and each needs some files.
+                # Use a thread: a host may have a thousand tasks, each with several files to read.
                 await asyncio.to_thread(self.take, time.monotonic(), list(self._tasks()))
             await asyncio.sleep(STEP)
 
@@ -160,7 +160,7 @@ class Samples:
         for task_id in self._series.keys() - running.keys():
             del self._series[task_id]
         for task_id, status in running.items():
-            with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # it has just ended
+            with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # the task has just ended
                 series = self._series.get(task_id)
                 if series is None:
                     if status.container_status is None or len(self._series) >= MAX_TASKS:
@@ -174,7 +174,7 @@ class Samples:
                 series.before = usage
 
     def answer(self) -> Mapping[str, object]:
-        """All of it, as the web page gets it. Lists end now and have a value for each step."""
+        """All series, in the web page's format. Each list has one value per step and ends at the current time."""
         return {
             "step": STEP,
             "end": times.now(),

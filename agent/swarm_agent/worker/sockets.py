@@ -1,9 +1,9 @@
-"""The TCP sockets of a container, from the kernel's socket diagnosis in the container's network namespace.
+"""Lists a container's TCP sockets, using the kernel's sock_diag interface in the container's network namespace.
 
-They tell whether a server listens (`listening`) and whether a client waits for an answer (`busy`).
+The list shows whether a server listens (`listening`) and whether a client waits for a response (`busy`).
 
-Traps: a thread that enters another namespace must end there, so each probe is opened by a thread of its own. Loopback
-does not count, because the engine's resolver listens there in every container.
+Pitfalls: a thread that enters another namespace must not be reused, so each probe is opened in its own thread. Loopback
+sockets are ignored, because the engine's resolver listens there in every container.
 
 Layout: linux/inet_diag.h, linux/sock_diag.h, linux/tcp.h.
 """
@@ -22,11 +22,11 @@ from dataclasses import dataclass
 from swarm_agent.netlink import NetlinkSocket, attributes
 
 QUIET = 0.25
-"""Seconds without data after which a connection whose last word was the server's counts as idle. Shorter than any
-keep-alive, longer than the pause between the parts of an answer."""
+"""Seconds without data after which a connection counts as idle, if the server sent last. Shorter than any keep-alive,
+longer than the pause between the parts of a response."""
 FIRST_WORD = 2.0
-"""Seconds that a client may take from the connection to its first data. A busy one needs more than QUIET. A browser
-that connects in advance delays a stop by no more than this."""
+"""Seconds that a client may take between connecting and sending its first data. A busy client needs more than QUIET. A
+browser that connects in advance delays a stop by at most this time."""
 
 _CLONE_NEWNET = 0x40000000
 _SOCK_DIAG = 4
@@ -36,15 +36,15 @@ _SYN_RECEIVED, _LISTEN = 3, 10
 _OVER = (6, 7)  # TIME_WAIT, CLOSE
 _STATES = 0xFFF & ~sum(1 << state for state in _OVER)
 _MESSAGE = struct.Struct("=BBBB2s2s16s16sI8sIIIII")
-_LAST_SENT, _LAST_RECEIVED = 44, 52  # where tcp_info has these ages, in milliseconds
-_BYTES_RECEIVED = 128  # where it has how much came, 8 bytes
+_LAST_SENT, _LAST_RECEIVED = 44, 52  # offsets in tcp_info of these ages, in milliseconds
+_BYTES_RECEIVED = 128  # offset in tcp_info of the received byte count (8 bytes)
 
 
 @dataclass(frozen=True, slots=True)
 class Socket:
-    """One TCP socket. `unread` and `unsent`: bytes that the program has not read, and the peer not acknowledged.
-    `received` and `sent`: seconds since data came and went; since the connection began where none did. `new`: nothing
-    has come yet."""
+    """One TCP socket. `unread`: bytes that the program has not read. `unsent`: bytes that the peer has not
+    acknowledged. `received` and `sent`: seconds since data was last received and sent, or since the connection opened
+    if none was. `new`: no data has been received yet."""
 
     state: int
     port: int
@@ -57,13 +57,13 @@ class Socket:
 
 
 def listening(sockets: Sequence[Socket]) -> set[int]:
-    """The ports on which something listens that can be reached from outside."""
+    """The listening ports, except those bound to loopback."""
     return {one.port for one in sockets if one.state == _LISTEN and not one.loopback}
 
 
 def busy(sockets: Sequence[Socket], ports: Collection[int]) -> list[Socket]:
-    """Connections to these ports that should not be cut now: bytes wait, the client spoke last, or data came or went a
-    moment ago. Kept-alive connections do not count while they are idle."""
+    """The connections to these ports that should not be closed now: data is queued, the client sent last, or data was
+    transferred a moment ago. Idle keep-alive connections do not count."""
     return [one for one in sockets if one.port in ports and not one.loopback and _under_way(one)]
 
 
@@ -72,24 +72,24 @@ def _under_way(one: Socket) -> bool:
         return False
     if one.state == _SYN_RECEIVED or one.unread or one.unsent:
         return True
-    if one.state not in (1, 8):  # ESTABLISHED, CLOSE_WAIT: only there the server can still answer
+    if one.state not in (1, 8):  # ESTABLISHED, CLOSE_WAIT: the only states in which the server can still respond
         return False
     return one.received < one.sent or min(one.received, one.sent) < (FIRST_WORD if one.new else QUIET)
 
 
 class Probe(NetlinkSocket):
-    """Looks at the sockets of the network namespace of a process, for as long as the probe is open."""
+    """Reads the sockets in the network namespace of a process."""
 
     @classmethod
     def open(cls, pid: int) -> Probe | None:
-        """None when the process has no network namespace of its own, or is gone, or the kernel cannot tell."""
+        """Open a probe. Returns None if the process is gone or shares our network namespace, or without sock_diag."""
         try:
             return cls(socket_inside(pid, socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG))
         except OSError:
             return None
 
     def sockets(self) -> list[Socket]:
-        """All of them but those that are over. Raises OSError."""
+        """All TCP sockets except those in TIME_WAIT or CLOSE. Raises OSError."""
         questions = [
             struct.pack("=BBBBI48x", family, socket.IPPROTO_TCP, 1 << (_INFO - 1), 0, _STATES)
             for family in (socket.AF_INET, socket.AF_INET6)
@@ -98,7 +98,7 @@ class Probe(NetlinkSocket):
 
 
 def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket.socket:
-    """A new socket in the network namespace of a process. Raises OSError, also when that is this process's own."""
+    """Create a socket in a process's network namespace. Raises OSError, also if that is our own namespace."""
     made: list[socket.socket | OSError] = []
     thread = threading.Thread(target=_open_inside, args=(pid, family, kind, protocol, made), name=f"namespace of {pid}")
     thread.start()
@@ -109,7 +109,7 @@ def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket
 
 
 def _open_inside(pid: int, family: int, kind: int, protocol: int, made: list[socket.socket | OSError]) -> None:
-    """Runs in a thread that ends with it: the thread never comes back from the other namespace."""
+    """Create the socket. Needs its own thread, because the thread stays in the other namespace."""
     try:
         with open(f"/proc/{pid}/ns/net") as namespace:
             if os.fstat(namespace.fileno()).st_ino == os.stat("/proc/self/ns/net").st_ino:
@@ -122,7 +122,7 @@ def _open_inside(pid: int, family: int, kind: int, protocol: int, made: list[soc
 
 
 def read(body: bytes) -> Socket:
-    """One answer of the kernel: inet_diag_msg with its attributes."""
+    """Parse one kernel response: an inet_diag_msg with its attributes."""
     family, state, _, _, port, _, source, _, _, _, _, unread, unsent, _, _ = _MESSAGE.unpack_from(body)
     address = source[:4] if family == socket.AF_INET else source
     found = Socket(state, int.from_bytes(port, "big"), _is_loopback(address))

@@ -1,6 +1,6 @@
-"""The file with the assigned tasks and their last observed states, so that a restarted agent needs no manager.
+"""Saves the assigned tasks and their last observed states, so that a restarted agent needs no manager.
 
-Secrets, configs and registry passwords are never in it.
+The file never contains secrets, configs or registry passwords.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class SavedTasks(msgspec.Struct, frozen=True, kw_only=True):
-    """`boot`: the host's boot that the containers ran in. After another one, an end says nothing about the work."""
+    """The file's content. `boot` is the host's boot id: after a reboot, exit codes say nothing about the work."""
 
     node_id: str
     boot: str
@@ -36,7 +36,7 @@ def current_boot() -> str:
 
 
 def snapshot(node_id: str, boot: str, tasks: Iterable[Task]) -> SavedTasks:
-    """What to write. Tasks carry their observed status."""
+    """Build the file's content, without registry credentials. The tasks carry their observed status."""
     return SavedTasks(
         node_id=node_id,
         boot=boot,
@@ -55,7 +55,7 @@ def save(path: Path, state: SavedTasks) -> None:
 
 
 class StateFile:
-    """The file of a running worker. A writing thread cannot be cancelled, so the next write waits for it."""
+    """The state file of a running worker. A write runs in a thread and cannot be cancelled, so the next one waits."""
 
     def __init__(self, path: Path, write: Callable[[Path, SavedTasks], None] = save) -> None:
         self._path = path
@@ -63,7 +63,7 @@ class StateFile:
         self._writing: asyncio.Future[None] | None = None
 
     async def save(self, state: SavedTasks) -> None:
-        """Replace the file, after a write that is under way. One caller at a time. Raises OSError."""
+        """Replace the file after any pending write has finished. One caller at a time. Raises OSError."""
         if self._writing is not None:
             await asyncio.wait([self._writing])
         self._writing = asyncio.ensure_future(asyncio.to_thread(self._write, self._path, state))
@@ -71,7 +71,7 @@ class StateFile:
 
 
 def load(path: Path, node_id: str) -> SavedTasks | None:
-    """What was saved by this node, if anything (blocking)."""
+    """Read the state that this node saved, or None if there is none (blocking)."""
     try:
         state = msgspec.json.decode(path.read_bytes(), type=SavedTasks)
     except FileNotFoundError:

@@ -1,10 +1,10 @@
 """The task state machine. Pure; `runner` carries the steps out.
 
 Each step follows from three facts: the task's observed state, its desired state, and its container as last seen. So a
-step that a crash cut off is chosen again, and an existing container is adopted.
+step that a crash interrupted is chosen again, and an existing container is adopted.
 
-The path of states is SwarmKit's (agent/exec/controller.go, Do): assigned → accepted → preparing → ready → starting →
-running → complete or failed; an error before starting is REJECTED, after that FAILED; a stop on request is SHUTDOWN.
+The sequence of states is SwarmKit's (agent/exec/controller.go, Do): assigned → accepted → preparing → ready → starting
+→ running → complete or failed; an error before starting is REJECTED, after that FAILED; a stop on request is SHUTDOWN.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from .observe import ContainerView, HealthState, Life, exit_text
 
 
 class Step(enum.Enum):
-    """What to do next. Steps named after a state only report it."""
+    """The next action for a task."""
 
-    WAIT = "wait"  # for a new wish or a new sight of the container
-    REPORT = "report"  # a new state that needs nothing else
+    WAIT = "wait"  # for a new desired state or a change of the container
+    REPORT = "report"  # only report a new state
     PREPARE = "prepare"  # image, networks, files, container; then READY
-    START = "start"  # start the container; then look again
-    ANNOUNCE = "announce"  # tell the other hosts where its addresses are, before it can need them
-    ACTIVATE = "activate"  # let traffic in
-    WITHDRAW = "withdraw"  # the container ended: no host needs to know it any more
-    STOP = "stop"  # traffic out, stop signal, grace, kill
+    START = "start"  # start the container, then inspect it
+    ANNOUNCE = "announce"  # announce its addresses to the other hosts before it starts
+    ACTIVATE = "activate"  # enable traffic
+    WITHDRAW = "withdraw"  # the container exited: remove its row from the gossip
+    STOP = "stop"  # disable traffic, send the stop signal, kill after the grace period
     STOP_UNHEALTHY = "stop unhealthy"
 
 
@@ -57,7 +57,7 @@ WAIT = Decision(Step.WAIT)
 UNHEALTHY = "dockerexec: unhealthy container"
 GONE = "container vanished: removed by someone else"
 
-# Observed state → the state to report next and Swarm's word for it, where nothing is to be done in between.
+# Observed state → next state and Swarm's message for it, for transitions that need no action.
 _REPORTS = {
     TaskState.ASSIGNED: (TaskState.ACCEPTED, "accepted"),
     TaskState.ACCEPTED: (TaskState.PREPARING, "preparing"),
@@ -76,14 +76,14 @@ def decide(facts: TaskFacts) -> Decision:
             return Decision(Step.STOP)
         return WAIT if state.is_terminal else Decision(Step.REPORT, TaskState.SHUTDOWN, "shutdown")
     if state.is_terminal:
-        # Swarm never restarts a task. A container that runs although its task is over must not go on.
+        # Swarm never restarts a task, so stop a container that still runs after its task has ended.
         return Decision(Step.STOP) if runs else WAIT
     if state.rank >= TaskState.STARTING.rank:
         return _alive(facts)
     if state.rank < TaskState.ASSIGNED.rank:
         state = TaskState.ASSIGNED
     if state.rank >= facts.desired.rank:
-        return WAIT  # READY, until it is lifted to RUNNING
+        return WAIT  # stay READY until the desired state becomes RUNNING
     if state is TaskState.PREPARING:
         return Decision(Step.PREPARE, TaskState.READY, "prepared")
     after, message = _REPORTS[state]
@@ -91,7 +91,7 @@ def decide(facts: TaskFacts) -> Decision:
 
 
 def _alive(facts: TaskFacts) -> Decision:
-    """A task in STARTING or RUNNING that is wanted."""
+    """The next step of a task that is STARTING or RUNNING and should keep running."""
     view = facts.container
     if view is None:
         return Decision(Step.REPORT, TaskState.FAILED, facts_message(facts), GONE)
@@ -116,7 +116,7 @@ def _alive(facts: TaskFacts) -> Decision:
 
 
 def _finish(facts: TaskFacts, view: ContainerView) -> Decision:
-    """The container ended by itself, or because it was unhealthy."""
+    """The final state of a task whose container exited by itself or was stopped as unhealthy."""
     cause = UNHEALTHY if facts.unhealthy else ""
     if view.exit_code == 0 and not cause and not view.error and not view.cut_off:
         return Decision(Step.REPORT, TaskState.COMPLETE, "finished")
@@ -124,12 +124,12 @@ def _finish(facts: TaskFacts, view: ContainerView) -> Decision:
 
 
 def facts_message(facts: TaskFacts) -> str:
-    """The message beside an error is that of the last state reached, as in Swarm."""
+    """The status message for a failure: that of the last state reached, as in Swarm."""
     return "started" if facts.state is TaskState.RUNNING else "starting"
 
 
 def failed(state: TaskState, error: str) -> Decision:
-    """A step failed for good: REJECTED before the task was to start, FAILED after."""
+    """The report for a permanent failure: REJECTED before STARTING, FAILED from then on."""
     if state.rank < TaskState.STARTING.rank:
         return Decision(Step.REPORT, TaskState.REJECTED, state.value, error)
     return Decision(Step.REPORT, TaskState.FAILED, "starting", error)

@@ -1,4 +1,4 @@
-"""What Swarm expands for each task: env values, hostname, mounts, and the payload of templated secrets and configs.
+"""Expands a task's templates like Swarm: env values, hostname, mounts, and templated secrets and configs.
 
 The names in templates are swarmkit's (template/context.go).
 """
@@ -18,7 +18,7 @@ from .gotemplate import Function, TemplateError, expand
 
 
 def context(task: Task, node: Node, hostname: str) -> dict[str, Any]:
-    """The root value of a task's templates. `hostname` serves until the node's own description is known."""
+    """The root value of a task's templates. `hostname` is used until the node's own description is known."""
     described = node.description
     return {
         "Service": {"ID": task.service_id, "Name": task.service_name, "Labels": task.service_labels},
@@ -76,7 +76,7 @@ def payload_functions(
     env: list[str], secrets: Mapping[str, bytes], configs: Mapping[str, bytes]
 ) -> dict[str, Function]:
     """The extra functions of templated secrets and configs; the mappings are keyed by the target's name."""
-    variables = dict(entry.partition("=")[::2] for entry in reversed(env) if "=" in entry)  # the first of a name counts
+    variables = dict(entry.partition("=")[::2] for entry in reversed(env) if "=" in entry)  # the first entry wins
 
     def get(kind: str, table: Mapping[str, bytes], target: str) -> str:
         if target not in table:

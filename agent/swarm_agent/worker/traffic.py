@@ -1,5 +1,5 @@
-"""Waits until a server listens, and until no client awaits an answer. Both waits are bounded, and neither happens when
-the container's sockets cannot be read. `pid`: a container's first process."""
+"""Waits until a server listens, or until no client awaits a response. Both waits have a timeout, and are skipped if the
+container's sockets cannot be read. `pid` is the container's first process."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from .sockets import Probe, Socket, busy, listening
 
 log = logging.getLogger(__name__)
 
-POLL = 0.02  # seconds between two looks
+POLL = 0.02  # seconds between checks
 ON_THE_WAY = 0.2
-"""Seconds that a connection's first packet may take to the server on busy hosts, after these have taken the task out of
-traffic."""
+"""Seconds that a connection's first packet may need to reach the server on busy hosts, after these hosts have stopped
+sending new traffic to the task."""
 LISTEN_TIMEOUT = 5.0
-"""Seconds that a task with published ports may take until it listens. One that takes longer needs a healthcheck."""
+"""Seconds to wait for a task with published ports to listen. A slower task needs a healthcheck."""
 SERVE_TIMEOUT = 0.5
-"""The same for a task that is reached by its VIP alone, and whose image says that it serves ports."""
+"""The same for a task that is reached only through its VIP and whose image exposes ports."""
 
 
 async def until_listening(pid: int, ports: Collection[int], patience: float) -> bool:
-    """Wait until one of the ports is listened on; False when none is, in time."""
+    """Wait until a server listens on one of the ports. Returns False on timeout."""
     return await _watch(pid, patience, lambda found: not listening(found).isdisjoint(ports), times=1)
 
 
 async def until_drained(pid: int, patience: float) -> bool:
-    """Wait until no connection to the server has anything under way; False when some still have, then.
+    """Wait until all connections to the server are idle. Returns False on timeout.
 
-    Two looks must agree: a packet may have been on the way at the first.
+    Two consecutive checks must agree, because a packet may be in flight during the first.
     """
     known: set[int] = set()
 

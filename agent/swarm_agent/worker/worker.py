@@ -2,8 +2,8 @@
 
 It survives
  - a restart of the agent: tasks come from the state file, containers are found by their labels;
- - a restart of the engine: runners pause until every container was looked at again;
- - the loss of the managers: tasks go on, and their states are reported with the next complete assignment.
+ - a restart of the engine: runners pause until every container has been inspected again;
+ - the loss of the managers: tasks keep running, and their states are reported with the next complete assignment.
 The event stream is opened before the containers are listed, so no change is missed.
 """
 
@@ -37,17 +37,17 @@ from .runner import Endpoints, Runner, RunnerContext, TaskNetworks
 log = logging.getLogger(__name__)
 
 STATE_FILE = "worker.json"
-SAVE_DELAY = 0.1  # seconds; changes within it are one write
-RECONNECT_FIRST, RECONNECT_LONGEST = 0.05, 1.0  # seconds between looks for an engine that is away
+SAVE_DELAY = 0.1  # seconds; changes within this time share one write
+RECONNECT_FIRST, RECONNECT_LONGEST = 0.05, 1.0  # seconds between attempts to reconnect to the engine
 LOOKS_AT_ONCE = 16
-# When the engine stops, it stops its containers, and programs may end with exit 0. That is no success: a task has
+# When the engine stops, it stops its containers, and programs may end with exit 0. That is not a success: a task has
 # failed when its container ends within STOP_TAKES seconds of a signal that was not ours (except HUP, USR1, USR2).
 STOP_TAKES = 60.0
 HARMLESS_SIGNALS = ("1", "10", "12")
-START_SECONDS = 10.0  # how long `start` waits for an engine that is there but does not answer
+START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
 LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
 LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
-LEAVE_ENGINE_SECONDS = 5.0  # and for an engine that is away
+LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
 
 async def _ignore(task: Task, container: Container) -> None:
@@ -57,7 +57,7 @@ async def _ignore(task: Task, container: Container) -> None:
 class Worker:
     """Runs the tasks that are assigned to this node.
 
-    `report` gets the tasks' new observed states, those of one turn of the loop in one list."""
+    `report` receives the tasks' new observed states, in one list per iteration of the event loop."""
 
     def __init__(
         self,
@@ -74,9 +74,9 @@ class Worker:
         inspected: Callable[[Task, Container], Awaitable[None]] = _ignore,
         images: OwnImages | None = None,
     ) -> None:
-        """`resolvers` names the DNS servers of a task on cluster networks; none means the engine's own. `images` gets
-        images from other hosts; none means that there are only the engine's. `inspected` is called each time that a
-        task's container was inspected."""
+        """`resolvers` returns the DNS servers of a task on cluster networks (default: the engine's own). `images`
+        fetches images from other hosts (default: only the engine's images). `inspected` is called after each inspection
+        of a task's container."""
         self._engine = engine
         self._node_id = node_id
         self._report = report
@@ -104,20 +104,20 @@ class Worker:
         self._signalled: dict[str, float] = {}  # task id → when its container was last sent a signal to stop
         self._described: NodeDescription | None = None
         self._boot = statefile.current_boot()
-        # Whether the engine or the host may have stopped since the containers were last looked at.
+        # Whether the engine or the host may have stopped since the containers were last inspected.
         self._outage = False
         self._follower: asyncio.Task[None] | None = None
-        self._stream = asyncio.timeout(None)  # of the engine's events
+        self._stream = asyncio.timeout(None)  # expiring it closes the engine's event stream
         self._reconnect = RECONNECT_FIRST
         self._saver: asyncio.Task[None] | None = None
         self._save_wanted = asyncio.Event()
         self._first_look = asyncio.Event()
 
-    # --- life ---------------------------------------------------------------------------------------------------------
+    # --- life cycle ---------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Take up what ran before, and follow the engine. Returns when the containers were looked at, or when the
-        engine turned out to be away or silent (then that happens as soon as it answers)."""
+        """Resume the saved tasks and follow the engine's events. Returns when the containers have been inspected, or
+        when the engine is unavailable or silent. In that case they are inspected as soon as it responds."""
         saved = await asyncio.to_thread(statefile.load, self._path, self._node_id)
         if saved is not None:
             self._outage = saved.boot != self._boot
@@ -128,7 +128,7 @@ class Worker:
         await is_set_within(self._first_look, START_SECONDS)
 
     async def stop(self) -> None:
-        """Stop working; containers run on."""
+        """Stop the worker. The containers keep running."""
         tasks = [task for task in (self._follower, self._saver) if task is not None]
         tasks += [*self._running.values(), *self._host.background]
         await end(*tasks)
@@ -139,7 +139,7 @@ class Worker:
         self._follower = self._saver = None
 
     async def remove_all(self) -> None:
-        """Leave the cluster: end all tasks, remove their containers and files, then stop working."""
+        """Leave the cluster: stop all tasks, remove their containers and files, then stop the worker."""
         self._host.complete = True
         self._host.longest_grace = LEAVE_GRACE
         for runner in list(self._runners.values()):
@@ -156,14 +156,14 @@ class Worker:
         await asyncio.to_thread(self._host.files.remove_all)
         await asyncio.to_thread(self._path.unlink, missing_ok=True)
 
-    # --- what managers say --------------------------------------------------------------------------------------------
+    # --- input from managers ------------------------------------------------------------------------------------------
 
     def node(self, node: Node) -> None:
-        """This host's own node object, for templates."""
+        """Set this host's node object, which templates use."""
         self._host.node = node
 
     def assign(self, assignments: Assignments) -> None:
-        """Declare what this host must run. Returns at once; the rest follows in the background."""
+        """Apply a manager's assignments. Returns immediately; the runners do the work in the background."""
         secrets, configs = self._host.secrets, self._host.configs
         if assignments.complete:
             secrets.clear()
@@ -200,7 +200,7 @@ class Worker:
         self._save_wanted.set()
 
     async def describe(self) -> NodeDescription:
-        """This host as its engine describes it; the last known description while the engine is away."""
+        """The engine's description of this host, or the last known one while the engine is unavailable."""
         try:
             self._described = describe(await self._engine.info(), await self._engine.plugins())
         except EngineError as error:
@@ -261,7 +261,7 @@ class Worker:
                 self._runners[task_id].leave()
 
     async def _discard_files(self) -> None:
-        """Once, after the first complete assignment: files that a crash left behind."""
+        """Remove files that a crash left behind. Runs once, after the first complete assignment."""
         for task_id in await asyncio.to_thread(self._host.files.tasks):
             if task_id not in self._runners:
                 await asyncio.to_thread(self._host.files.remove, task_id)
@@ -269,13 +269,13 @@ class Worker:
     # --- the engine ---------------------------------------------------------------------------------------------------
 
     def _engine_lost(self) -> None:
-        """A call found the engine away. The stream is opened anew, which ends in a look at everything."""
+        """Handle a call that could not reach the engine: reopen the event stream, then inspect all containers."""
         if self._host.up.is_set():
             self._host.up.clear()
             self._stream.reschedule(0)
 
     async def _follow(self) -> None:
-        """Connect, look at all, then react to events; again whenever the engine comes back."""
+        """Connect, inspect all containers, then handle events. Repeats after each disconnect."""
         while True:
             try:
                 async with asyncio.timeout(None) as self._stream:
@@ -300,7 +300,7 @@ class Worker:
                 self._heard(event)
                 continue
             await self._look_at_all()
-            self._outage = True  # before the next look
+            self._outage = True  # the next full inspection follows a disconnect
             self._reconnect = RECONNECT_FIRST
             self._host.up.set()
             self._first_look.set()
@@ -313,7 +313,7 @@ class Worker:
         gate = asyncio.Semaphore(LOOKS_AT_ONCE)
 
         async def look(runner: Runner, one: ListedContainer) -> None:
-            # An end that nobody saw, with the engine or the whole host in between, is not the work's own end.
+            # If the container exited unobserved during an engine or host outage, blame the outage, not the work.
             was_running = runner.view is None or runner.view.life is not Life.ENDED
             on_the_way = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
             cut_off = was_running and on_the_way and self._outage
@@ -331,7 +331,7 @@ class Worker:
             self._discard_strays()
 
     def _heard(self, event: Event) -> None:
-        """React to a container event. Events only say where to look; what is seen there counts."""
+        """Handle a container event. Most events only trigger an inspection, whose result decides."""
         attributes = event.actor.attributes or {}
         runner = self._runners.get(attributes.get(TASK_ID_LABEL, ""))
         if runner is None:
@@ -344,7 +344,7 @@ class Worker:
                 runner.see(None)
         elif event.action in ("die", "start") or event.action.startswith("health_status"):
             if event.action == "start" and runner.status.state is TaskState.STARTING:
-                return  # our own start, which looks by itself
+                return  # our own start; the runner inspects the container itself
             since = time.monotonic() - self._signalled.pop(runner.task.id, -STOP_TAKES)
             cut_off = STOPPED if event.action == "die" and since < STOP_TAKES else ""
             self._host.spawn(self._look(runner, event.actor.id, cut_off), f"look at {event.actor.id[:12]}")
@@ -367,7 +367,7 @@ class Worker:
     async def _save_loop(self) -> None:
         while True:
             await self._save_wanted.wait()
-            await asyncio.sleep(SAVE_DELAY)  # gather what belongs together; nobody waits for the file
+            await asyncio.sleep(SAVE_DELAY)  # batch related changes; nothing waits for the file
             self._save_wanted.clear()
             try:
                 await self._file.save(self._state())

@@ -1,13 +1,12 @@
-"""The allocator's decisions, without store or clock: objects go in as changes, the same objects with addresses come
-out.
+"""The allocator. Its core has no store or clock: it takes store changes and returns objects with addresses assigned.
 
     networks   a subnet, a gateway and a VNI
     services   published ports where none was given; a VIP on each of their networks
-    tasks      an address on each network, then NEW becomes PENDING: the scheduler may have it
-    nodes      an own address on ingress, and on each network that a task on the node is attached to
+    tasks      an address on each network; the task then moves from NEW to PENDING and can be scheduled
+    nodes      an address on ingress, and on each network that a task on the node is attached to
 
-In this order, for each builds on the one before. What cannot be allocated waits, its tasks say why in their error, and
-all that waits is tried again when something was freed. Who holds what is in reservations.py.
+Each step depends on the previous one. An object that cannot be allocated waits, and its tasks show the reason in their
+error. Waiting objects are retried when a resource is freed. reservations.py tracks the resources in use.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ _KINDS = (Network, Service, Task, Node)
 
 
 class AllocatorCore:
-    """What the allocator knows. Times are nanoseconds since the epoch."""
+    """The allocator's state and decisions. Times are nanoseconds since the epoch."""
 
     def __init__(self) -> None:
         self._cluster = Cluster()
@@ -68,9 +67,9 @@ class AllocatorCore:
         """Why a service has no endpoint yet, or a network no subnet or VNI, by their ids."""
         self._freed = False
         self._unused: dict[str, dict[str, int]] = {}
-        """Since when nodes' networks are without tasks: node id → network id → time."""
+        """When each node's network became unused: node id → network id → time."""
         self._scarce: set[str] = set()
-        """Networks that have run out of addresses; unused ones are given back at once there."""
+        """Networks that have run out of addresses. Unused node addresses on them are released at once."""
 
     # --- input -------------------------------------------------------------------------------------------------------
 
@@ -91,7 +90,7 @@ class AllocatorCore:
                 self._dirty[type(decision)][decision.id] = None
 
     def _put(self, obj: Any) -> None:
-        """The object is stored like this."""
+        """Record the stored version of an object."""
         if isinstance(obj, Cluster):
             old, self._cluster = self._cluster, obj
             if (old.default_addr_pool, old.subnet_size) != (obj.default_addr_pool, obj.subnet_size):
@@ -103,14 +102,14 @@ class AllocatorCore:
             self._know(obj)
 
     def _know(self, obj: Any) -> None:
-        """The object is like this, or is to be."""
+        """Record a stored or planned version of an object, and mark the work that it causes."""
         if isinstance(obj, Network):
             known = self._networks.get(obj.id)
             self._networks[obj.id] = obj
             if not is_allocated(obj):
                 self._dirty[Network][obj.id] = None
             elif known is None or not is_allocated(known):
-                self._freed = True  # what waits for this network may go on
+                self._freed = True  # retry the objects that wait for this network
                 if obj.spec.ingress:
                     self._dirty[Node].update(dict.fromkeys(self._nodes))
         elif isinstance(obj, Service):
@@ -173,13 +172,13 @@ class AllocatorCore:
 
     @property
     def wake_at(self) -> int | None:
-        """When the next unused address of a node is to be given back."""
+        """When the next unused node address is due for release."""
         since = [min(times.values()) for times in self._unused.values()]
         return min(since) + LINGER if since else None
 
     def plan(self, limit: int, now: int) -> list[Any]:
-        """New versions of about `limit` objects. Networks come alone: tasks hold copies of them, which are to be
-        those stored."""
+        """Return new versions of about `limit` objects. Networks get a batch of their own, because tasks must copy the
+        stored version of a network."""
         self._freed |= self._reservations.settle()
         if self._freed:
             self._freed = False
@@ -211,7 +210,7 @@ class AllocatorCore:
         return decisions
 
     def _call_in_unused(self, now: int) -> None:
-        """Look at nodes again that have kept an unused address long enough, or where it is needed."""
+        """Mark nodes for planning if an unused address has lingered long enough or its network is exhausted."""
         for node_id, times in self._unused.items():
             if now - min(times.values()) >= LINGER or not self._scarce.isdisjoint(times):
                 self._dirty[Node][node_id] = None
@@ -256,8 +255,8 @@ class AllocatorCore:
         return network
 
     def _networks_of(self, template: TaskSpec, service: Service | None) -> list[Network]:
-        """The networks of tasks with this template: ingress first if their service publishes ports there, then those
-        named."""
+        """The networks for tasks with this template: ingress first if the service publishes ports there, then the
+        networks that the spec names."""
         spec = service.spec if service is not None else ServiceSpec()
         ports = spec.endpoint_spec.ports if spec.endpoint_spec is not None else []
         found = [self._ingress()] if any(is_ingress(port) for port in ports) else []
@@ -312,7 +311,7 @@ class AllocatorCore:
         spec = service.spec.endpoint_spec or EndpointSpec()
         for port in spec.ports:
             for other, text in table.conflicts(service, port):
-                # `control` refuses such services, so this is the second line.
+                # `control` already refuses such services; this is a second line of defense.
                 if _yields(service, other, (protocol(port), port.published_port)):
                     raise Shortage(text)
         ports = assign(service, table)
@@ -360,7 +359,7 @@ class AllocatorCore:
             return None
         service = self._services.get(task.service_id)
         if service is None:
-            raise Shortage("")  # it was removed just now, and its tasks will be
+            raise Shortage("")  # the service was just removed; its tasks will follow
         if service.id in self._shortages:
             raise Shortage(self._shortages[service.id])
         return service
@@ -400,7 +399,7 @@ class AllocatorCore:
 
 
 def endpoint_of(service: Service) -> Endpoint | None:
-    """What a task keeps of its service's endpoint; a mode other than `vip` is kept also without ports."""
+    """The task's copy of its service's endpoint. The `dnsrr` mode is kept even without ports."""
     if service.endpoint != Endpoint():
         return service.endpoint
     declared = service.spec.endpoint_spec
@@ -408,28 +407,28 @@ def endpoint_of(service: Service) -> Endpoint | None:
 
 
 def _yields(service: Service, other: Service, port: tuple[str, int]) -> bool:
-    """Of two services that declare a port, whether the first has to wait: the port is the other's already, or the
-    other is older."""
+    """Whether `service` must wait for a port that both declare. The service that already holds the port wins; otherwise
+    the older one does."""
     mine, theirs = (port in published(replace(each, spec=ServiceSpec())) for each in (service, other))
     return theirs if mine != theirs else (other.created_at, other.id) < (service.created_at, service.id)
 
 
 class Allocator(CoreLoop):
-    """Gives networks, services, tasks and nodes their addresses and ports while this manager leads."""
+    """Assigns addresses and ports to networks, services, tasks and nodes while this manager leads."""
 
     NAME = "allocator"
     KINDS = (Cluster, Network, Service, Task, Node)
     CORE = AllocatorCore
 
     def still_right(self, tx: Tx, obj: Any) -> bool:
-        """The networks that the decision names are there, and a task's copy of its service's endpoint is the present
-        one."""
+        """Check that the decision's networks still exist, and that a task's copy of its service's endpoint is up to
+        date."""
         networks: list[str] = []
         if isinstance(obj, Service):
             networks = [vip.network_id for vip in obj.endpoint.virtual_ips]
         elif isinstance(obj, Node):
             networks = list(obj.attachments)
-        elif isinstance(obj, Task) and obj.status.state is not TaskState.NEW:  # else it only says why it waits
+        elif isinstance(obj, Task) and obj.status.state is not TaskState.NEW:  # NEW: only the error changed
             networks = [each.network.id for each in obj.networks_attachments]
             service = tx.get(Service, obj.service_id)
             if service is not None and obj.endpoint != endpoint_of(service):

@@ -1,4 +1,4 @@
-"""What a network is given: subnet, gateway and VXLAN identifier (VNI)."""
+"""Allocation of a network's subnet, gateway and VXLAN identifier (VNI)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def vni(network: Network) -> int | None:
 
 
 def read_vni(text: str) -> int | None:
-    """A VNI as users write it, None for what no network can have."""
+    """Parse a user-supplied VNI. Returns None if it is invalid or reserved."""
     number = int(text) if text.isascii() and text.isdigit() and len(text) < 9 else 0
     usable = 0 < number <= LAST_VNI and number != MESH_VNI and str(number) == text  # clients compare the text
     return number if usable else None
@@ -42,7 +42,7 @@ def _wanted_vni(network: Network) -> int | None:
 
 
 def held_vni(network: Network) -> int | None:
-    """What the network has or will have: a VNI that was asked for goes to no other network meanwhile."""
+    """The network's allocated or requested VNI. A requested VNI is reserved until allocation."""
     return vni(network) or _wanted_vni(network)
 
 
@@ -53,7 +53,7 @@ def is_allocated(network: Network) -> bool:
 
 
 def allocated(network: Network, subnets: SubnetPool, vnis: NumberPool) -> Network:
-    """The network with what it needs. Raises Shortage."""
+    """Return the network with its driver state and, for an overlay, its subnet and VNI. Raises Shortage."""
     driver = network.spec.driver_configuration or Driver()
     if not network.is_overlay:
         return replace(network, driver_state=NetworkDriverState(name=driver.name, options=driver.options))
@@ -64,7 +64,7 @@ def allocated(network: Network, subnets: SubnetPool, vnis: NumberPool) -> Networ
 
 
 def complete_ipam(network: Network, subnets: SubnetPool) -> IPAMOptions:
-    """The user's subnets, completed, or the next free one. Raises Shortage."""
+    """Complete the user's IPAM options with a free subnet and gateways where missing. Raises Shortage."""
     wanted = network.ipam_options or network.spec.ipam_options or IPAMOptions()
     configs = list(wanted.configs)
     if ipv4_config(configs) is None:
@@ -86,13 +86,13 @@ def complete_ipam(network: Network, subnets: SubnetPool) -> IPAMOptions:
     if network.spec.ipv6_enabled:
         configs = [_with_gateway6(each, config) if ":" in each.subnet else each for each in configs]
     driver = wanted.driver
-    if driver is not None and driver.options:  # shown as by Swarm, and true: addresses are given one after another
+    if driver is not None and driver.options:  # Swarm shows this option; allocation is serial here too
         wanted = replace(wanted, driver=replace(driver, options={IPAM_SERIAL: "true", **driver.options}))
     return replace(wanted, configs=configs)
 
 
 def _with_gateway6(config: IPAMConfig, config4: IPAMConfig) -> IPAMConfig:
-    """An IPv6 subnet with the gateway beside that of the IPv4 subnet, unless the user chose one."""
+    """Derive the IPv6 gateway from the IPv4 gateway, unless the user chose one."""
     if config.gateway:
         return config
     return replace(config, gateway=DualStack(config4.subnet, config.subnet).beside(config4.gateway))
@@ -112,6 +112,6 @@ def _choose_vni(network: Network, vnis: NumberPool) -> int:
 
 
 def beside(network: Network, address: str) -> list[str]:
-    """The IPv6 address beside an address of the network, if the network has IPv6."""
+    """The IPv6 address derived from this IPv4 address; empty if the network has no IPv6."""
     dual = dual_stack(network)
     return [dual.with_prefix(address)] if dual is not None else []

@@ -1,10 +1,10 @@
 """Pools of addresses, subnets and network numbers.
 
-Pools are filled from the objects of the store, so an object that is gone holds nothing. Holders are counted: a VIP is
-held by its service and by each of its tasks, and is free when the last of them has ended.
+Pools are built from the objects in the store, so a deleted object holds nothing. Entries are reference-counted: a
+service and each of its tasks hold the VIP, which is free when the last holder has ended.
 
-Addresses are given in rising order, not the lowest free first: a host may hear of an address's end a moment after the
-manager, so one that was just freed is the last to be used again. Subnets are given lowest first, as in Swarm.
+Addresses are allocated round-robin, so a freed address is reused last: hosts may learn of its release later than the
+manager. Subnets are allocated lowest first, as in Swarm.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ DEFAULT_POOL = ("10.0.0.0/8",)
 DEFAULT_SUBNET_SIZE = 24
 
 FIRST_VNI, LAST_VNI = 4097, (1 << 24) - 1
-"""VXLAN network identifiers that are given; Swarm's overlays begin there too. Users may ask for lower ones."""
+"""Range of automatically allocated VNIs. Swarm's overlays start there too. Users may request lower ones."""
 
 MESH_VNI = 4096
-"""The hosts' own tunnel for published ports (network/plan/names.py)."""
+"""VNI of the tunnel between hosts for published ports (network/plan/names.py)."""
 
 
 def to_int(address: str) -> int:
-    """An IPv4 address (a prefix length behind it is ignored) as a number."""
+    """Convert an IPv4 address to a number, ignoring any prefix length."""
     return int(ipaddress.IPv4Address(address.partition("/")[0]))
 
 
@@ -37,7 +37,7 @@ def to_text(number: int) -> str:
 
 
 class NumberPool:
-    """Numbers from `first` to `last`, given in rising order and again from the start when the end is reached."""
+    """Allocates numbers from `first` to `last` in ascending order, and wraps around at the end."""
 
     __slots__ = ("_held", "_next", "first", "last")
 
@@ -48,13 +48,13 @@ class NumberPool:
         self._next = first
 
     def hold(self, number: int) -> None:
-        """One more holder. Numbers outside the range may be held too; they are never given."""
+        """Add a holder. Numbers outside the range can be held too, but are never allocated."""
         self._held[number] += 1
         if self._next <= number <= self.last:
             self._next = number + 1
 
     def release(self, number: int) -> bool:
-        """One holder less; True when the number is free now."""
+        """Remove a holder. Returns True if the number is now free."""
         self._held[number] -= 1
         if self._held[number] > 0:
             return False
@@ -68,7 +68,7 @@ class NumberPool:
         return self._held.get(number, 0)
 
     def peek(self) -> int | None:
-        """The number that is given next, None when all are held. It is not held by this."""
+        """Return the next free number without holding it, or None if all are held."""
         for start, stop in ((self._next, self.last), (self.first, min(self._next - 1, self.last))):
             for number in range(start, stop + 1):
                 if number not in self._held:
@@ -78,8 +78,8 @@ class NumberPool:
 
 
 class AddressPool(NumberPool):
-    """Addresses of one network's IPv4 subnet, without its network, broadcast and gateway addresses, without those that
-    engines give to containers that come without one, and without those that the user `reserved`."""
+    """Addresses of one network's IPv4 subnet. Excludes the network, broadcast and gateway addresses, the range that
+    engines use for containers without an assigned address, and the user's `reserved` addresses."""
 
     __slots__ = ("prefix",)
 
@@ -97,10 +97,10 @@ class AddressPool(NumberPool):
         if gateway:
             self.hold(to_int(gateway))
         for address in reserved:
-            self._held[to_int(address)] += 1  # not held: addresses are given from the first on
+            self._held[to_int(address)] += 1  # hold() would move the next address past this one
 
     def can_give(self, number: int) -> bool:
-        """It is one to be given, and nobody has it."""
+        """Whether the address is in the pool's range and free."""
         return self.first <= number <= self.last and not self.is_held(number)
 
     def text(self, number: int) -> str:
@@ -109,7 +109,7 @@ class AddressPool(NumberPool):
 
 
 class SubnetPool:
-    """Subnets of a fixed size cut out of the cluster's default address pools, beside those that users chose."""
+    """Allocates fixed-size subnets from the cluster's default address pools, avoiding those that users chose."""
 
     __slots__ = ("_held", "_pools", "_size")
 
@@ -118,16 +118,16 @@ class SubnetPool:
         self.cut_from(pools, size)
 
     def cut_from(self, pools: Iterable[str], size: int) -> None:
-        """From now on give subnets of these pools and this prefix length."""
+        """Set the pools and the prefix length for future subnets."""
         self._pools = [ipaddress.IPv4Network(pool, strict=False) for pool in pools]
         self._size = size
 
     def hold(self, subnet: str) -> None:
-        """One more holder of these addresses, a subnet or a single address that no subnet may contain."""
+        """Add a holder of a subnet, or of a single address that no subnet may contain."""
         self._held[_bounds(subnet)] += 1
 
     def release(self, subnet: str) -> bool:
-        """One holder less; True when nobody holds exactly this subnet any more."""
+        """Remove a holder. Returns True if this exact subnet has no holder left."""
         bounds = _bounds(subnet)
         self._held[bounds] -= 1
         if self._held[bounds] > 0:
@@ -136,7 +136,7 @@ class SubnetPool:
         return True
 
     def take(self) -> str | None:
-        """The first subnet that overlaps nothing held, None when the pools are used up. It is not held by this."""
+        """Return the first free subnet without holding it, or None if the pools are exhausted."""
         held = _merged(self._held)
         starts = [start for start, _ in held]
         for pool in self._pools:
@@ -157,7 +157,7 @@ def _bounds(subnet: str) -> tuple[int, int]:
 
 
 def _merged(held: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Disjoint intervals in order."""
+    """Merge intervals into a sorted list of disjoint ones."""
     merged: list[tuple[int, int]] = []
     for start, stop in sorted(held):
         if merged and start <= merged[-1][1] + 1:

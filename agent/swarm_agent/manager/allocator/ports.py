@@ -1,12 +1,12 @@
-"""Published ports: who has which, the choice of free ones, and conflicts in Swarm's words.
+"""Published ports: ownership, selection of free ports, and conflict messages in Swarm's wording.
 
 A port in ingress mode is published on every host. So it belongs to one service in the cluster, by protocol, and
 excludes any host-mode use. Only services that bind their ports to different addresses of hosts (label
 swarm.publish.addresses) may share one. A port in host mode belongs to the host where the task runs: services may share
 it, and the scheduler keeps their tasks apart.
 
-A service has the ports that it declares and those that were chosen for it, so an update that moves a port keeps the old
-one reserved until the allocator has seen it.
+A service holds both its declared ports and its allocated ports. So an update that changes a port keeps the old one
+reserved until the allocator has processed the update.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from swarm_agent.store.view import Reader
 
 SSH = "tcp", 22
 FIRST_DYNAMIC, LAST_DYNAMIC = 30000, 32767
-"""Where ports are chosen from when only the container's port is given."""
+"""Range of published ports to choose from when the spec gives only the container's port."""
 
 PortKey = tuple[str, int]
 Addresses = tuple[str, ...]
-"""Networks of hosts' addresses to which a service's ports are bound; none: all addresses."""
+"""Subnets of the host addresses that a service's ports are bound to. Empty means all addresses."""
 
 
 def protocol(port: PortConfig) -> str:
@@ -47,7 +47,7 @@ def complete(port: PortConfig) -> PortConfig:
 
 
 def published(service: Service) -> dict[PortKey, PortConfig]:
-    """The ports that a service has, declared or chosen for it; one in ingress mode wins over the same in host mode."""
+    """A service's declared and allocated ports. For a duplicate port, ingress mode wins over host mode."""
     found: dict[PortKey, PortConfig] = {}
     spec = service.spec.endpoint_spec
     for port in (*(spec.ports if spec is not None else ()), *service.endpoint.ports):
@@ -64,8 +64,8 @@ def needs_ingress(spec: EndpointSpec | None) -> bool:
 
 
 def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
-    """Why no service may take a port of the spec on every host, or None. It would cut the hosts off from each other, or
-    from their operators."""
+    """Return an error message if the spec publishes a reserved port in ingress mode, else None. Such a port would cut
+    the hosts off from each other or from their operators."""
     cluster = next(iter(view.all(Cluster)), None)
     vxlan = (cluster.data_path_port if cluster is not None else 0) or 4789
     own = {("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", vxlan - 1), ("udp", vxlan), ("udp", vxlan + 1)}
@@ -81,8 +81,8 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
 
 
 def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str | None:
-    """Why the ports of a spec cannot be published, as Swarm words it, or None. `service_id`: the service that is
-    being updated."""
+    """Return Swarm's error message if a port of the spec conflicts with another service, else None. `service_id` is the
+    service being updated."""
     ports = spec.endpoint_spec.ports if spec.endpoint_spec is not None else ()
     wanted = [port for port in ports if port.published_port]
     for other in view.all(Service) if wanted else ():
@@ -96,7 +96,7 @@ def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str 
 
 
 def _conflict(port: PortConfig, addresses: Addresses, service: Service, theirs: PortConfig) -> str | None:
-    """The conflict of a port, bound to these addresses, with the same port of another service, if there is one."""
+    """The error message if this port, bound to `addresses`, conflicts with the other service's; else None."""
     if not _exclude(is_ingress(port), addresses, is_ingress(theirs), publish_addresses(service.spec.labels)):
         return None
     how = "an ingress port" if is_ingress(theirs) else "a host-published port"
@@ -117,7 +117,7 @@ def _exclude(ingress: bool, addresses: Addresses, other_ingress: bool, other_add
 
 
 class PortTable:
-    """Which services have which ports. It reads `services` when the first port is looked up; most have none."""
+    """Index of services by published port. Built on first use, because most services publish no ports."""
 
     def __init__(self, services: Iterable[Service]) -> None:
         self._services = services
@@ -131,12 +131,12 @@ class PortTable:
         return users
 
     def add(self, service: Service) -> None:
-        """The service has its ports, too. What it had before it keeps."""
+        """Add the service's ports. Its earlier ports stay reserved."""
         for key, port in published(service).items():
             self._users.setdefault(key, []).append((service, port))
 
     def conflicts(self, service: Service, port: PortConfig) -> Iterator[tuple[Service, str]]:
-        """Other services whose use of a port rules out that of this one, and the conflict in words."""
+        """Yield each other service that conflicts on this port, with the error message."""
         for other, theirs in self._users.get((protocol(port), port.published_port), ()):
             if other.id != service.id:
                 text = _conflict(port, publish_addresses(service.spec.labels), other, theirs)
@@ -152,7 +152,7 @@ class PortTable:
 
 
 def assign(service: Service, table: PortTable) -> list[PortConfig] | None:
-    """The service's ports with published ones chosen where none is given; None when the dynamic range is used up.
+    """Return the service's ports with missing published ports filled in; None if the dynamic range is exhausted.
 
     A port chosen before stays the same as long as protocol, container port and name do.
     """

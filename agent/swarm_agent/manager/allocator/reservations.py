@@ -1,11 +1,11 @@
-"""What each object of the store holds: addresses on networks, subnets and VNIs.
+"""Tracks the addresses, subnets and VNIs that each stored object holds.
 
 * A network holds its subnet and its VNI.
 * A service holds its VIPs.
 * A node holds its own address on each network in use on it.
-* A task holds its addresses, its service's VIPs, and subnet and VNI of its networks, until it is seen to have ended. So
-  what a container still uses is not given away when its service or network is removed, which is the cause of Swarm's
-  leaks and duplicates.
+* A task holds its addresses, its service's VIPs, and the subnet and VNI of its networks until it is observed to have
+  ended. So removing a service or network does not free resources that a container still uses. Freeing them early causes
+  Swarm's leaks and duplicates.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ Holder = Network | Service | Node | Task
 
 
 def addresses(obj: Holder) -> list[tuple[str, int]]:
-    """(network id, address) of everything that the object holds; the same twice counts twice. An IPv6 address is held
-    with the IPv4 address that it stands beside (model.dualstack)."""
+    """All (network id, address) pairs that the object holds; duplicates count twice. An IPv6 address is reserved
+    through the IPv4 address that it is derived from (model.dualstack)."""
     if isinstance(obj, Task):
         if obj.status.state.is_terminal:
             return []
@@ -58,7 +58,7 @@ def _networks(obj: Holder) -> list[Network]:
 
 
 def _holds_the_same(old: Holder | None, new: Holder) -> bool:
-    """Most changes of a task are of its status."""
+    """Whether a task update leaves its reservations unchanged. Most updates change only the status."""
     return (
         isinstance(old, Task)
         and isinstance(new, Task)
@@ -69,7 +69,7 @@ def _holds_the_same(old: Holder | None, new: Holder) -> bool:
 
 
 class Reservations:
-    """All pools, filled from objects. An object is held once; holding it again replaces what it held before."""
+    """All pools, built from objects. A new version of an object replaces the reservations of the old one."""
 
     def __init__(self) -> None:
         self.subnets = SubnetPool()
@@ -77,39 +77,39 @@ class Reservations:
         self._pools: dict[str, AddressPool] = {}
         self._held: dict[tuple[type[Holder], str], Holder] = {}
         self._expected: list[Holder] = []
-        # Addresses on networks that have no pool (yet, or any more), so that holders and pools may come in any order.
+        # Addresses on networks that currently have no pool. This lets holders and networks arrive in any order.
         self._homeless: dict[str, list[int]] = {}
 
     def pool(self, network_id: str) -> AddressPool | None:
-        """The addresses of a network, None when it is not there or not allocated."""
+        """The network's address pool; None if the network is unknown or not allocated."""
         return self._pools.get(network_id)
 
     def put(self, obj: Holder) -> bool:
-        """The object is stored and holds what it says; True if this freed something."""
+        """Record the reservations of a stored object. Returns True if this freed something."""
         key = type(obj), obj.id
         old = self._held.get(key)
         self._held[key] = obj
         if _holds_the_same(old, obj):
             return False
-        # The new is held before the old is released: what stays must not be free in between.
+        # Hold before releasing, so that resources in both versions are never free in between.
         self._hold(obj)
         return old is not None and self._release(old)
 
     def drop(self, kind: type[Holder], id_: str) -> bool:
-        """The object is gone; True if this freed something."""
+        """Release the reservations of a deleted object. Returns True if this freed something."""
         old = self._held.pop((kind, id_), None)
         if kind is Network:
             self._pools.pop(id_, None)
         return old is not None and self._release(old)
 
     def expect(self, obj: Holder) -> None:
-        """The object is to be stored like this. Until `settle` it holds both that and what it holds now: the write may
-        be refused."""
+        """Reserve the resources of a planned version. The object holds both versions' resources until `settle`, because
+        the write may be refused."""
         self._expected.append(obj)
         self._hold(obj)
 
     def settle(self) -> bool:
-        """All that was expected was stored or refused; True if this freed something."""
+        """Drop the `expect` reservations once their writes are stored or refused. True if this freed something."""
         expected, self._expected = self._expected, []
         freed = False
         for obj in expected:
@@ -117,7 +117,7 @@ class Reservations:
             if isinstance(obj, Network):
                 stored = self._held.get((Network, obj.id))
                 if not isinstance(stored, Network) or ipv4(stored) != ipv4(obj):
-                    self._pools.pop(obj.id, None)  # it came to nothing, and may get another subnet
+                    self._pools.pop(obj.id, None)  # the write was refused; the network may get another subnet
         return freed
 
     def _hold(self, obj: Holder) -> None:
@@ -167,7 +167,7 @@ class Reservations:
 
 
 def _beside_reserved(network: Network) -> list[str]:
-    """IPv4 addresses beside the IPv6 addresses that the user keeps for other things."""
+    """The IPv4 addresses that correspond to the IPv6 gateway and the auxiliary IPv6 addresses."""
     dual = dual_stack(network)
     if dual is None or network.ipam_options is None:
         return []
@@ -177,7 +177,7 @@ def _beside_reserved(network: Network) -> list[str]:
 
 
 def _hosts(obj: Holder) -> list[str]:
-    """A host's address as a subnet of its own: no overlay may cover it."""
+    """A node's host address as a /32 subnet. No overlay may cover it."""
     if not isinstance(obj, Node) or not obj.status.addr:
         return []
     try:
@@ -197,8 +197,8 @@ class NodeNetworks:
         return self._of_node.get(node_id, ())
 
     def put(self, task_id: str, node_id: str, networks: list[str]) -> list[str]:
-        """The task uses these networks on this node now, none when it has ended. Nodes whose networks changed are
-        returned."""
+        """Set the task's node and networks (empty once the task has ended). Returns the nodes whose set of networks
+        changed."""
         before, now = self._of_task.pop(task_id, ("", [])), (node_id if networks else "", networks)
         if networks:
             self._of_task[task_id] = now

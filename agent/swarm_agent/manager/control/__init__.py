@@ -1,6 +1,6 @@
-"""What users may change, and how Swarm answers when they may not.
+"""Validates and applies user requests, with the same errors as Swarm.
 
-Each function checks a request against the state that its store transaction sees, writes, and returns the new object.
-Every refusal is a `ClusterError` with Swarm's text and status (SwarmKit's manager/controlapi). Time and randomness are
-handed in, so a change can be evaluated again when its batch is full.
+Each function checks a request against the state in its store transaction, writes, and returns the new object. Every
+refusal is a `ClusterError` with Swarm's text and status (SwarmKit's manager/controlapi). Callers pass in time and
+randomness, so a change can be evaluated again when its batch is full.
 """

@@ -1,4 +1,4 @@
-"""The cluster's settings: what `swarm init` starts with, and what `swarm update` changes."""
+"""Cluster settings: the defaults for `swarm init` and the changes made by `swarm update`."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ def get_cluster(view: Reader) -> Cluster:
 
 
 def complete_spec(spec: SwarmSpec) -> SwarmSpec:
-    """The spec of a new cluster: what the client left out gets Swarm's defaults. Raises BadRequest, InvalidArgument."""
+    """Fill in Swarm's defaults for the spec of a new cluster. Raises BadRequest, InvalidArgument."""
     return _checked(spec, history_limit=HISTORY_LIMIT)
 
 
 def merged(present: Settings, asked: Settings) -> Settings:
-    """The present settings, replaced by those that the client gave. A zero value stands for one that it left out, as in
-    Swarm's init."""
+    """Override the current settings with those that the client gave. A zero value means "not given", as in Swarm's
+    init."""
     blank, changes = type(asked)(), {}
     for name in asked.__struct_fields__:
         old, new = getattr(present, name), getattr(asked, name)
@@ -90,13 +90,13 @@ def update_cluster(
 
 
 def next_unlock_key(locks: bool, rng: random.Random) -> str:
-    """A fresh unlock key, or nothing for managers that do not lock."""
+    """A new unlock key, or "" if autolock is off."""
     return format_unlock_key(rng.randbytes(KEY_SIZE)) if locks else ""
 
 
 def _checked(spec: SwarmSpec, *, history_limit: int) -> SwarmSpec:
-    """The spec with defaults for its zero values, and this limit when it has none. Raises when it cannot be
-    accepted."""
+    """Validate the spec and replace zero values with defaults. `history_limit` applies if the spec sets no limit.
+    Raises BadRequest, InvalidArgument."""
     if spec.name not in ("", "default"):
         raise BadRequest('swarm spec must be named "default"')
     if spec.labels.get(REBALANCE, "off") not in ("auto", "off"):

@@ -1,4 +1,4 @@
-"""Which object a client means: its id, else its name, else the beginning of its id."""
+"""Finds the object that a client refers to: by id, then by name, then by id prefix."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ def find(view: Reader, kind: type[T], term: str) -> T:
 
 
 def candidates(view: Reader, kind: type[T], term: str) -> list[T]:
-    """All objects that `term` may mean, by the first of the three rules that finds any."""
+    """All objects that match `term`, by the first rule (id, name, id prefix) that has a match."""
     exact = view.get(kind, term)
     if exact is not None:
         return [exact]
     if not term:
         return []
-    # Names are taken without regard to case, as the index has them, but asked for as they are written; only secrets
-    # and configs answer to any case, in Swarm as here.
+    # The name index ignores case, but a lookup must match the exact case. As in Swarm, only secrets and configs match
+    # in any case.
     held = view.all(kind) if kind is Task else view.find(kind, name=term.lower())
     named = [obj for obj in held if kind in (Secret, Config) or _name(obj) == term]
     return named or view.by_prefix(kind, term)
 
 
 def _name(obj: Any) -> str:
-    """A task has the name of its container, a node that of its host."""
+    """The object's name. A task uses its container's name, a node its hostname."""
     if isinstance(obj, Task):
         return obj.name
     return str(obj.description.hostname if isinstance(obj, Node) else obj.spec.name)

@@ -1,4 +1,4 @@
-"""Names: which are accepted, and names for services that were given none."""
+"""Name validation, and random names for unnamed services."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Cluster networks: create, remove. Subnet and VNI are the allocator's to choose."""
+"""Creates and removes cluster networks. The allocator chooses the subnet and VNI."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .lookup import find
 from .names import validate_name
 
 OVERLAY = "overlay"
-LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's own, for networks of one host
+LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's drivers for single-host networks
 NO_IPV4 = "networks without IPv4 are not supported: an IPv6 address follows from the IPv4 address beside it"
 NO_ENCRYPTION = "encrypted networks need hosts with WireGuard in their kernel, and no node of this cluster has it"
 
@@ -128,7 +128,7 @@ def _check_ipam(config: IPAMConfig) -> None:
 
 
 def _read(text: str, *, is_subnet: bool) -> ipaddress.IPv4Interface | ipaddress.IPv6Interface | None:
-    """An address, or one with a prefix length, whichever is asked for; None for anything else."""
+    """Parse an address, with a prefix length if and only if `is_subnet`. Returns None if it is invalid."""
     try:
         return ipaddress.ip_interface(text) if ("/" in text) is is_subnet else None
     except ValueError:
@@ -136,7 +136,7 @@ def _read(text: str, *, is_subnet: bool) -> ipaddress.IPv4Interface | ipaddress.
 
 
 def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMConfig]) -> None:
-    """IPv6 subnets: one, only with --ipv6, with room for what stands beside the IPv4 addresses, and not in use."""
+    """Check the IPv6 subnet: at most one, only with --ipv6, large enough to mirror the IPv4 subnet, and unused."""
     six = [config for config in configs if ":" in config.subnet]
     if not six:
         return
@@ -165,7 +165,7 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
 
 
 def remove_network(tx: Tx, term: str) -> Network:
-    """Remove a network that nothing uses; tasks that are on their way out do not count. Raises FailedPrecondition."""
+    """Remove an unused network. Tasks that are shutting down do not count. Raises FailedPrecondition."""
     network = find(tx, Network, term)
     if network.spec.labels.get(predefined.LABEL) == "true":
         raise FailedPrecondition(
@@ -197,7 +197,7 @@ def _user_of(tx: Tx, network_id: str) -> str:
 
 
 def _is_wanted(tx: Tx, task: Task) -> bool:
-    """False for tasks on their way out. When a service was just removed, its tasks may not have been told yet."""
+    """False for tasks that are shutting down or whose service is gone (their desired state may lag behind)."""
     running = TaskState.RUNNING.rank
     orphan = bool(task.service_id) and tx.get(Service, task.service_id) is None
     return not orphan and task.desired_state.rank <= running and task.status.state.rank <= running

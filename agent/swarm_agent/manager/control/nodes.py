@@ -16,7 +16,7 @@ from swarm_agent.store.tx import Tx
 from .lookup import find
 
 CERTIFICATE_GRACE = 7 * 24 * 3600 * times.SECOND
-"""Refused certificates are remembered this long after they have expired, as in Swarm."""
+"""How long a certificate stays blacklisted after it expires, as in Swarm."""
 
 REMOVED_TEXT = "Task belonged to a node that has been deleted"
 
@@ -25,7 +25,7 @@ AVAILABILITIES = ("active", "pause", "drain")
 
 
 def normalize_node(spec: NodeSpec) -> NodeSpec:
-    """The spec as it is stored. Raises BadRequest for words that Swarm does not know."""
+    """Return the spec in its stored form. Raises BadRequest for an unknown role or availability."""
     role, availability = spec.role.lower(), spec.availability.lower()
     if role not in ROLES:
         raise BadRequest(f'invalid Role: "{spec.role}"')
@@ -60,9 +60,9 @@ def remove_node(
 ) -> Node:
     """Remove a node that is down, or with `force` any worker; its certificate is refused from then on.
 
-    `is_member(node id)` says whether the node is a raft member; without it the node's manager status decides. Tasks
-    that the node still had become orphaned, so that their addresses are free and replacements need not wait; without
-    `with_tasks`, for tasks that do not fit into one transaction, the dispatcher sees to that.
+    `is_member(node id)` says whether the node is a raft member; without it, the node's manager status decides. The
+    node's unfinished tasks become orphaned, which frees their addresses and unblocks their replacements. If they do not
+    fit into one transaction, pass `with_tasks=False` and the dispatcher orphans them.
     Raises FailedPrecondition, NotFound, BadRequest (ambiguous).
     """
     node = find(tx, Node, term)
@@ -90,13 +90,13 @@ def remove_node(
 
 
 def _blacklist(cluster: Cluster, node_id: str, now: str) -> dict[str, str]:
-    """The refused certificates with this one, without those that have long expired."""
+    """The certificate blacklist with this node added and long-expired entries removed."""
     present = times.parse_rfc3339(now)
     kept = {
         id_: until
         for id_, until in cluster.blacklisted.items()
         if times.parse_rfc3339(until) + CERTIFICATE_GRACE > present
     }
-    # Its certificate may be from when they lived longer.
+    # The node's certificate may have been issued under a longer expiry setting.
     expiry = max(cluster.spec.ca_config.node_cert_expiry, 90 * 24 * 3600 * times.SECOND)
     return {**kept, node_id: times.rfc3339(present + expiry)}

@@ -1,8 +1,8 @@
-"""The shape in which a service spec is stored and echoed.
+"""Normalizes a service spec to the form that is stored and returned.
 
-Swarm's API keeps specs in protobuf. So enums that were left out come back as their zero value's word ("any", "pause",
-"stop-first", "vip", "tcp", "ingress", "default"), and nothing else is filled in. Tools that compare specs rest on
-exactly this. Words that the enums do not have are refused.
+Swarm stores specs in protobuf, so omitted enums come back as the name of their zero value ("any", "pause",
+"stop-first", "vip", "tcp", "ingress", "default"). Nothing else is filled in. Tools that compare specs rely on exactly
+this behavior. Most unknown enum values are refused.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ APPARMOR_MODES = ("", "default", "disabled")
 
 
 def normalize_service(spec: ServiceSpec, rng: random.Random) -> ServiceSpec:
-    """The spec as it is stored. Raises BadRequest for words that Swarm does not know and for contradictory modes."""
+    """Return the spec in its stored form. Raises BadRequest for unknown enum values and conflicting modes."""
     return replace(
         spec,
         name=spec.name or random_name(rng),
@@ -124,7 +124,7 @@ def _mount(mount: Mount) -> Mount:
     if options is not None:
         if options.propagation not in PROPAGATIONS:
             raise BadRequest(f'invalid MountPropagation: "{options.propagation}"')
-        # Options that say nothing are dropped; if they say anything, the propagation is said as well.
+        # Drop empty bind options. Non-empty ones get the default propagation if they have none.
         options = None if options == BindOptions() else replace(options, propagation=options.propagation or "rprivate")
     return replace(mount, type=kind or "bind", bind_options=options)
 
@@ -157,7 +157,7 @@ def _update(config: UpdateConfig | None) -> UpdateConfig | None:
 
 
 def normalize_endpoint(spec: EndpointSpec | None) -> EndpointSpec | None:
-    """The endpoint spec as it is stored. Raises BadRequest."""
+    """Return the endpoint spec in its stored form. Raises BadRequest."""
     if spec is None:
         return None
     if spec.mode not in ("", "vip", "dnsrr"):
@@ -169,7 +169,7 @@ def _port(port: PortConfig) -> PortConfig:
     for number in (port.target_port, port.published_port):
         if not 0 <= number <= 65535:
             raise BadRequest(f"invalid port number: {number}")
-    # Like protobuf's name tables, words that are not known fall back to the first one.
+    # As in protobuf's name tables, unknown values fall back to the first one.
     protocol, mode = port.protocol.lower(), port.publish_mode.lower()
     return replace(
         port,
@@ -209,7 +209,7 @@ def _known(word: str, words: Collection[str], message: str) -> None:
 
 
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with the defaults written out that the orchestrator would apply."""
+    """Return the spec with the orchestrator's defaults filled in."""
     task = spec.task_template
     container = task.container_spec
     if container is not None:

@@ -1,4 +1,4 @@
-"""Tokens for the web page: made, listed and revoked by name."""
+"""Creates, lists and revokes named tokens for the web page."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ _HASH = re.compile(r"[0-9a-f]{64}")
 
 
 def valid(view: Reader, now: int) -> list[PageToken]:
-    """The tokens that still sign in, at a moment in nanoseconds since the epoch."""
+    """The tokens that have not expired at `now` (nanoseconds since the epoch)."""
     tokens = [token for cluster in view.all(Cluster) for token in cluster.page_tokens]
     return [token for token in tokens if not token.expires_at or times.parse_rfc3339(token.expires_at) > now]
 
 
 def create(tx: Tx, token: PageToken) -> None:
-    """Add a token; expired ones are forgotten. Raises BadRequest, Conflict."""
+    """Add a token and drop expired ones. Raises BadRequest, Conflict."""
     now = times.parse_rfc3339(tx.now)
     if not _NAME.fullmatch(token.name):
         raise BadRequest(f"{token.name!r} is not a valid token name; use up to 64 letters, digits and _ . @ -")

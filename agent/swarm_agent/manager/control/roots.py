@@ -1,10 +1,10 @@
-"""The cluster's root certificate: which one an update asks for, and the steps from one to the next. Pure.
+"""Root certificate rotation: which root an update requests, and the steps to switch to it. Pure.
 
-    stable ──another root is asked for──▶ changing ──every node has a certificate by the next root──▶ stable
+    stable ──a new root is requested──▶ changing ──every node has a certificate from the next root──▶ stable
 
-While changing, nodes trust both roots, new certificates are signed by the next one, and come with that root's
-certificate as signed by the present one, so that a node that knows only one of them trusts all others. Join tokens name
-the present root until the end.
+During a rotation, nodes trust both roots and the next root signs new certificates. Each comes with the next root's
+certificate, cross-signed by the current root, so a node that knows only one root still trusts all other nodes. Join
+tokens refer to the current root until the rotation ends.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MIN_ROOT_LIFE = datetime.timedelta(days=365)
 
 
 def checked_root(ca: CAConfig, now: datetime.datetime) -> Authority | None:
-    """The root that a config brings, None when it brings none; its key may be empty. Raises InvalidArgument."""
+    """Validate and return the root in the config, or None. Its key may be empty. Raises InvalidArgument."""
     if not ca.signing_ca_cert.strip():
         if ca.signing_ca_key.strip():
             raise InvalidArgument("if a signing CA key is provided, the signing CA cert must also be provided")
@@ -48,7 +48,7 @@ def checked_root(ca: CAConfig, now: datetime.datetime) -> Authority | None:
 
 
 def no_external(which: str) -> InvalidArgument:
-    """Nobody outside signs for this root: the `current` one, the `next` one of a change, the one that is `desired`."""
+    """The error for a root that no external CA signs for. `which` is "current", "next" or "desired"."""
     return InvalidArgument(
         f"there must be at least one valid, reachable external CA corresponding to the {which} CA certificate"
     )
@@ -56,7 +56,7 @@ def no_external(which: str) -> InvalidArgument:
 
 @dataclass(frozen=True, slots=True)
 class Reliance:
-    """A root that only external CAs sign for: its certificate, where they are, which root it is (see `no_external`)."""
+    """A root that only external CAs can sign for: its certificate, their URLs, and its role (see `no_external`)."""
 
     root: str
     urls: list[str]
@@ -64,8 +64,8 @@ class Reliance:
 
 
 def new_reliance(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Reliance | None:
-    """Whom an update makes the cluster rely on: one of them should answer before it is made. An update that leaves this
-    as it is needs nobody, so tokens can be rotated while the external CA is away. Raises InvalidArgument."""
+    """The external CAs that an update makes the cluster depend on; one should respond before it is applied. None if
+    there is no new dependency, so tokens can be rotated while the external CA is down. Raises InvalidArgument."""
     desired = checked_root(ca, now)
     if desired is not None:
         return None if desired.key else Reliance(desired.cert, external_urls(ca, desired.cert, ""), "desired")
@@ -80,8 +80,8 @@ def _which(cluster: Cluster) -> str:
 
 
 def external_urls(ca: CAConfig, root: str, present: str) -> list[str]:
-    """Where to have certificates signed by a root. An external CA that does not say its root has the present one.
-    Raises InvalidArgument when a root certificate cannot be read."""
+    """URLs of the external CAs that sign for `root`. One without a CA certificate is assumed to sign for `present`.
+    Raises InvalidArgument if a root certificate cannot be parsed."""
     return [
         external.url
         for external in ca.external_cas
@@ -90,14 +90,14 @@ def external_urls(ca: CAConfig, root: str, present: str) -> list[str]:
 
 
 def public_ca(ca: CAConfig) -> CAConfig:
-    """The config as it is kept: without the root that it brought. A client that reads the spec and writes it back must
-    not ask for a root without its key."""
+    """The config in its stored form, without the signing certificate and key. Otherwise a client that reads the spec
+    and writes it back would request a root without its key."""
     return replace(ca, signing_ca_cert="", signing_ca_key="")
 
 
 def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Cluster:
-    """The cluster on its way to the root that an update asks for: one that it brings, or a new one when ForceRotate
-    was changed. Raises InvalidArgument."""
+    """Start a rotation to the root that an update requests: the supplied one, or a new one if ForceRotate changed.
+    Raises InvalidArgument."""
     root = checked_root(ca, now)
     if root is None:
         if ca.force_rotate == cluster.spec.ca_config.force_rotate:
@@ -105,7 +105,7 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
             return cluster
         root = Authority.create(now)
     if root.cert == cluster.ca_cert:
-        # Back to the present one: nodes that already went on return.
+        # Cancel any rotation. Nodes that have already switched return to the current root.
         return _settled(replace(cluster, ca_key=root.key, next_ca_cert="", next_ca_key="", cross_signed=""))
     if root.cert == cluster.next_ca_cert:
         return replace(cluster, next_ca_key=root.key)
@@ -123,14 +123,14 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
 
 
 def _check_signer(cluster: Cluster, ca: CAConfig) -> None:
-    """An update must not take away the only ones that can sign."""
+    """Refuse an update that removes the last external CA for a root whose key the cluster lacks."""
     root, key = cluster.wanted_root
     if cluster.spec.ca_config.external_cas and not key and not external_urls(ca, root, cluster.ca_cert):
         raise no_external(_which(cluster))
 
 
 def is_complete(cluster: Cluster, nodes: Iterable[Node]) -> bool:
-    """True when every node has reported a certificate by the next root."""
+    """True when every node has reported a certificate issued by the next root."""
     wanted = cluster.tls_info.cert_issuer_public_key
     return bool(cluster.next_ca_cert) and all(
         node.description.tls_info.cert_issuer_public_key == wanted for node in nodes
@@ -138,7 +138,7 @@ def is_complete(cluster: Cluster, nodes: Iterable[Node]) -> bool:
 
 
 def completed(cluster: Cluster, rng: random.Random) -> Cluster:
-    """The next root is the only one from now on, and join tokens name it."""
+    """Finish the rotation: make the next root the only one, and issue new join tokens for it."""
     cert, key = cluster.wanted_root
     tokens = JoinTokens(worker=new_token(cert, rng), manager=new_token(cert, rng))
     cluster = replace(cluster, ca_cert=cert, ca_key=key, next_ca_cert="", next_ca_key="", cross_signed="")
@@ -146,7 +146,7 @@ def completed(cluster: Cluster, rng: random.Random) -> Cluster:
 
 
 def tls_info(trusted: str, wanted: str) -> NodeTLSInfo:
-    """What GET /swarm shows: the trusted root, and who signs."""
+    """The TLS info for GET /swarm: the trusted root and the issuer."""
     subject, key = authority.issuer_info(wanted)
     return NodeTLSInfo(
         trust_root=trusted,
@@ -156,7 +156,7 @@ def tls_info(trusted: str, wanted: str) -> NodeTLSInfo:
 
 
 def _settled(cluster: Cluster) -> Cluster:
-    """With the fields that follow from the others."""
+    """Recompute the derived fields."""
     return replace(
         cluster,
         root_rotation_in_progress=bool(cluster.next_ca_cert),

@@ -1,4 +1,4 @@
-"""Secrets and configs: create, relabel, remove. They differ in a few limits and in what is shown."""
+"""Creates, relabels and removes secrets and configs. The two differ in a few limits and in what the API shows."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _LINE_BREAKS = b"\r\n"
 
 
 _LIMITS: dict[type[Any], int] = {Secret: 500 * 1024, Config: 1000 * 1024}
-"""Data must have fewer bytes."""
+"""Exclusive upper limits for the data size, in bytes."""
 
 
 def create(tx: Tx, kind: type[S], spec: SecretSpec | ConfigSpec, rng: random.Random) -> S:
@@ -38,7 +38,7 @@ def create(tx: Tx, kind: type[S], spec: SecretSpec | ConfigSpec, rng: random.Ran
     if isinstance(spec, SecretSpec) and spec.driver is not None:
         if not spec.driver.name:
             raise InvalidArgument("secret driver must have a name")
-        # There are no secret drivers here, and Swarm says of one that it cannot find:
+        # Secret drivers are not supported. This is Swarm's error for a missing one.
         raise UnknownError(f'plugin "{spec.driver.name}" not found')
     data = _decode(spec.data)
     if not 0 < len(data) < _LIMITS[kind]:
@@ -81,7 +81,7 @@ def _references(kind: type[Any], service: Service) -> set[str]:
 
 
 def _decode(data: str) -> bytes:
-    """Base64 as Go reads it: the standard alphabet, padded, with line breaks anywhere."""
+    """Decode base64 as Go does: standard alphabet, padded, with line breaks allowed anywhere."""
     text = data.encode(errors="surrogatepass")
     plain = text.translate(None, _LINE_BREAKS)
     if _BASE64.fullmatch(plain) is None:
@@ -90,7 +90,7 @@ def _decode(data: str) -> bytes:
 
 
 def _illegal_byte(text: bytes) -> int:
-    """The place that Go names in base64 that cannot be read."""
+    """The offset that Go reports for invalid base64."""
     count = 0  # characters since the last whole group of four
     for at, character in enumerate(text):
         if character in _LINE_BREAKS:
@@ -102,7 +102,7 @@ def _illegal_byte(text: bytes) -> int:
             return at
         rest = [place for place in range(at + 1, len(text)) if text[place] not in _LINE_BREAKS]
         if count == 3:
-            return rest[0]  # something behind the end
+            return rest[0]  # data after the padding
         if not rest:
             return len(text)  # the second "=" is missing
         return rest[0] - 1 if text[rest[0]] != ord("=") else rest[1]

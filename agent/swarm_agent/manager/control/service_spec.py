@@ -1,4 +1,4 @@
-"""What can be said of a service spec without looking at the cluster."""
+"""Service spec validation that needs no cluster state."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ def _container(container: ContainerSpec) -> None:
 
 
 def valid_image(image: str) -> bool:
-    """True for a name that an image may have: [HOST[:PORT]/]PATH[:TAG][@DIGEST], and not a bare image id."""
+    """True for a valid image reference: [HOST[:PORT]/]PATH[:TAG][@DIGEST], but not a bare image id."""
     return len(image) <= MAX_IMAGE and _IMAGE.fullmatch(image) is not None and not _IMAGE_ID.fullmatch(image)
 
 

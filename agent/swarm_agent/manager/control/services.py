@@ -1,7 +1,7 @@
 """Services: create, update, roll back, pause an update, remove.
 
-An update keeps the spec it replaces, so that it can be taken back, and moves the *spec version*. By that, not by
-`version`, the orchestrators tell which tasks are out of date. It clears the update status.
+An update saves the previous spec for rollback, advances the *spec version* and clears the update status. The
+orchestrators use the spec version, not `version`, to find outdated tasks.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def create_service(tx: Tx, spec: ServiceSpec, rng: random.Random, *, registry_au
         Service(
             id=new_id(rng),
             spec=spec,
-            endpoint=Endpoint(),  # the allocator's; it stays so for a service without ports and VIPs
+            endpoint=Endpoint(),  # set by the allocator; stays empty for a service without ports and VIPs
             job_status=_first_run(spec, tx.now) if mode_of(spec).is_job else None,
             scheduled_to=tx.now if CRON in spec.labels else "",
             registry_auth=registry_auth,
@@ -61,8 +61,8 @@ def update_service(
 ) -> Service:
     """Replace the spec of the service that `term` names, or with rollback="previous" swap it with the one before.
 
-    `version` is the one that the client has read; raises OutOfSequence when the spec has changed since, and otherwise
-    what `create_service` raises, and Unimplemented for what Swarm does not allow to change.
+    `version` is the version that the client read. Raises OutOfSequence if the spec has changed since, Unimplemented for
+    changes that Swarm does not allow, and the errors of `create_service`.
     """
     if rollback not in ("", "none", "previous"):
         raise BadRequest(f"unrecognized rollback option {rollback}")
@@ -101,15 +101,15 @@ _CONTINUES = {paused: active for active, paused in _PAUSES.items()}
 
 
 def pause_update(tx: Tx, term: str, *, pause: bool) -> Service:
-    """Pause the service's update or rollback, or continue a paused one. The spec stays as it is, and so does the one
-    before, so the update can still be rolled back. Raises NotFound, BadRequest (ambiguous), FailedPrecondition."""
+    """Pause the service's update or rollback, or resume a paused one. The current and previous specs do not change, so
+    the update can still be rolled back. Raises NotFound, BadRequest (ambiguous), FailedPrecondition."""
     service = find(tx, Service, term)
     old = service.update_status.state if service.update_status is not None else ""
     state = (_PAUSES if pause else _CONTINUES).get(old)
     if state is None:
         wanted = "update in progress" if pause else "paused update"
         raise FailedPrecondition(f"service {service.spec.name} has no {wanted}")
-    # Without a start time it counts as a new update: what failed before the pause does not pause it again.
+    # A resumed update has no start time, so it counts as new and earlier failures do not pause it again.
     word = "rollback" if state.startswith("rollback") else "update"
     status = UpdateStatus(state=state, message=f"{word} {'paused by a user' if pause else 'in progress'}")
     if pause and service.update_status is not None:
@@ -138,13 +138,13 @@ def _rolled_back(service: Service, now: str) -> Service:
 
 
 def _first_run(spec: ServiceSpec, now: str) -> JobStatus:
-    """A job's run counter at the start: a scheduled one has not run yet."""
+    """A job's initial status. A scheduled job has not run yet."""
     return JobStatus() if CRON in spec.labels else JobStatus(last_execution=now)
 
 
 def next_run(old: Service, new: Service, now: str) -> Service:
-    """What an update means for a job: it runs once more. A scheduled one does so only when it is forced; otherwise the
-    change waits for its time, and a new schedule counts from now."""
+    """Start a job's next iteration after an update. A scheduled job runs at once only if the update is forced.
+    Otherwise the change applies at the next scheduled run, and a new schedule counts from now."""
     if old.job_status is None:
         return new
     iteration = old.job_status.job_iteration.index
@@ -158,7 +158,7 @@ def next_run(old: Service, new: Service, now: str) -> Service:
 
 
 def _kept_auth(service: Service, source: str) -> str:
-    """The credentials stay when the client sends none. They are kept once per service, not once per spec."""
+    """The stored credentials, used when the client sends none. They are stored per service, not per spec."""
     if source == "previous-spec":
         if service.previous_spec is None:
             raise BadRequest("service does not have a previous spec")
@@ -171,7 +171,7 @@ def _kept_auth(service: Service, source: str) -> str:
 
 
 def _resolve_networks(view: Reader, spec: ServiceSpec) -> ServiceSpec:
-    """Names of networks become ids, as services keep them. Raises NotFound."""
+    """Replace network names with ids, the form that services store. Raises NotFound."""
     resolved = [_resolve(view, network) for network in spec.task_template.networks]
     return replace(spec, task_template=replace(spec.task_template, networks=resolved))
 
@@ -183,7 +183,7 @@ def _resolve(view: Reader, config: NetworkAttachmentConfig) -> NetworkAttachment
 
 
 def unknown_networks(view: Reader, spec: ServiceSpec) -> list[str]:
-    """Networks named in the spec that the cluster does not have; a host's own one among them is refused by the API."""
+    """Networks in the spec that the cluster does not have. The API refuses those that are local to a host."""
     return [
         network.target
         for network in spec.task_template.networks
@@ -200,7 +200,7 @@ def _check_networks(view: Reader, spec: ServiceSpec) -> None:
 
 
 def _check_alone(spec: ServiceSpec) -> None:
-    """A container on `host` or `none` can be on no other network; ingress is one, too."""
+    """A container on `host` or `none` cannot join any other network, including ingress."""
     targets = {config.target for config in spec.task_template.networks}
     alone = next((name for name in predefined.ALONE if name in targets), None)
     if alone is not None and len(targets) > 1:
@@ -241,7 +241,7 @@ def _check_references(view: Reader, spec: ServiceSpec) -> None:
 
 
 def _refuse_missing(view: Reader, kind: type[Secret] | type[Config], references: list[tuple[str, str]]) -> None:
-    """References are ids with names."""
+    """Raise InvalidArgument unless each (id, name) reference matches a stored object."""
     names = {obj.id: obj.spec.name for id_, _ in references if (obj := view.get(kind, id_)) is not None}
     missing = [name for id_, name in references if names.get(id_) != name]
     if missing:

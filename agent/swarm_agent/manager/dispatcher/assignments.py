@@ -1,11 +1,11 @@
-"""What a node has to be told: its tasks with the secrets and configs they name, and what it must know of the cluster.
+"""Builds the messages for a node: its tasks, their secrets and configs, and the cluster information that it needs.
 
-An `Outbox` remembers what its node was told and compares with the store: `next(view)` gives the messages that are
-missing. Marks say what to look at again.
+An `Outbox` remembers what it sent to its node. `next(view)` compares that with the store and returns the missing
+messages. The `mark_*` methods select what to compare again.
 
-A node is told of a task from its assignment until it is removed from the store, also after it has ended: the node keeps
-the container (for its logs) as long as the task is remembered. Two exceptions: an *orphaned* task is told as gone, so
-the node removes what is left of it; and a task of which only the status changed is not sent again.
+A task stays in a node's assignments until it is removed from the store, even after it has ended. The node keeps the
+container (for its logs) for that time. There are two exceptions. An *orphaned* task is sent as gone, so the node cleans
+it up. A task is not sent again if only its status changed.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from .liveness import BEATS_PER_PERIOD
 DEFAULT_HEARTBEAT = 5.0
 DEFAULT_DATA_PATH_PORT = 4789
 SEEDS = 5
-"""Members that a node is given to find the others through, when there are not more managers than that."""
+"""Number of gossip seeds that a node gets. It gets more if there are more managers."""
 
 File = TypeVar("File", Secret, Config)
 
@@ -58,8 +58,8 @@ def managers(view: Reader) -> list[ManagerPeer]:
 
 
 def gossip_seeds(view: Reader, node_id: str, port: int) -> list[str]:
-    """Where a node finds others to gossip with: the managers, and some nodes besides if these are few, ready ones
-    first."""
+    """Gossip seed addresses for a node: the managers, plus workers (ready ones first) if there are fewer than SEEDS
+    managers."""
     chosen = [node for node in view.find(Node, manages="yes") if _may_be_seed(node, node_id)]
     missing = max(0, SEEDS - len(chosen))
     if missing:
@@ -71,7 +71,7 @@ def gossip_seeds(view: Reader, node_id: str, port: int) -> list[str]:
 
 
 def _may_be_seed(node: Node, asking: str) -> bool:
-    """Others than who asks, and only where an address is known: a name could keep the asker from starting."""
+    """A seed must be another node with a known IP address. A hostname could keep the asking node from starting."""
     try:
         ipaddress.ip_address(node.status.addr)
     except ValueError:
@@ -80,13 +80,13 @@ def _may_be_seed(node: Node, asking: str) -> bool:
 
 
 def is_told(task: Task) -> bool:
-    """Whether the task's node is to know of it."""
+    """Whether the task belongs in its node's assignments."""
     state = task.status.state
     return state.rank >= TaskState.ASSIGNED.rank and state is not TaskState.ORPHANED
 
 
 def nodes_to_tell(old: Task | None, new: Task | None) -> set[str]:
-    """The nodes that have to hear of a task's change. None for most changes: they are what the node itself reported."""
+    """The nodes to notify of a task change. Usually empty, because most changes are the node's own reports."""
     nodes = {task.node_id for task in (old, new) if task is not None and is_told(task)}
     if not nodes or old is None or new is None or is_told(old) != is_told(new):
         return nodes
@@ -95,20 +95,20 @@ def nodes_to_tell(old: Task | None, new: Task | None) -> set[str]:
 
 
 class Outbox:
-    """What one node was told, and what it is to be told next. `gossip_port` is the same on all nodes."""
+    """Tracks what was sent to one node and computes the next messages. `gossip_port` is the same on all nodes."""
 
     def __init__(self, node_id: str, gossip_port: int) -> None:
         self._node_id = node_id
         self._gossip_port = gossip_port
         self._tasks: dict[str, Task] = {}
         self._files: dict[type[Secret | Config], dict[str, int]] = {}
-        """Versions of the secrets and configs that it has, by id."""
+        """Versions of the secrets and configs that the node has, by id."""
         self._named: dict[tuple[type[Secret | Config], str], None] = {}
-        """Secrets and configs that its unfinished tasks name, there or not."""
+        """Secrets and configs that the node's unfinished tasks refer to, whether or not they exist."""
         self._welcome: Welcome | None = None
         self._started = False
         self._row_key = ""
-        self.data_path: DataPath | None = None  # as the node said last
+        self.data_path: DataPath | None = None  # as last reported by the node
         self._marked: set[str] = set()
         self._files_marked = False
         self._welcome_marked = True
@@ -117,7 +117,7 @@ class Outbox:
         self._marked.add(task_id)
 
     def mark_welcome(self) -> None:
-        """Something that every node knows may have changed: the node, the cluster, the managers, the networks."""
+        """Check the Welcome again: the node, the cluster, the managers or the networks may have changed."""
         self._welcome_marked = True
 
     def mark_file(self, kind: type[Secret | Config], id_: str) -> None:
@@ -130,7 +130,7 @@ class Outbox:
             return []
         cluster = next(iter(view.all(Cluster)), None) or Cluster()
         if cluster.row_key != self._row_key:
-            self._row_key, self._started = cluster.row_key, False  # all tasks again, with signatures
+            self._row_key, self._started = cluster.row_key, False  # resend all tasks, with signatures
         assignments = self._assignments(view)
         messages: list[ToNode] = []
         if self._welcome_marked:
@@ -138,14 +138,14 @@ class Outbox:
             welcome = self._make_welcome(view, node, cluster)
             if self._welcome is None or _essence_of_welcome(welcome) != _essence_of_welcome(self._welcome):
                 self._welcome = welcome
-                # A walk over all nodes, so only for a welcome that is sent.
+                # Choosing seeds scans all nodes, so do it only when the Welcome is sent.
                 messages.append(replace(welcome, gossip_seeds=gossip_seeds(view, node.id, self._gossip_port)))
         if assignments is not None:
             messages.append(assignments)
         return messages
 
     def _assignments(self, view: Reader) -> Assignments | None:
-        """What changed of tasks, secrets and configs; the first time all of them."""
+        """The changes to tasks, secrets and configs; on the first call, the complete set."""
         complete = not self._started
         if complete:
             self._started = True
@@ -192,7 +192,7 @@ class Outbox:
         )
 
     def _changed_files(self, view: Reader, kind: type[File]) -> tuple[list[File], list[str]]:
-        """Secrets or configs that the node lacks in their present version, and ids of those that it needs no more."""
+        """New or changed secrets or configs for the node, and the ids of those that it no longer needs."""
         found = (view.get(kind, id_) for of_kind, id_ in self._named if of_kind is kind)
         files = [file for file in found if file is not None]
         known, now = self._files.get(kind, {}), {file.id: file.version.index for file in files}
@@ -209,7 +209,7 @@ class Outbox:
         }
 
     def _peers(self, node: Node) -> list[PeerRow]:
-        """The node's places on networks, as it is to tell the others of them."""
+        """The peer rows that the node announces in gossip, one for each of its network attachments."""
         if self.data_path is None:
             return []
         path = self.data_path
@@ -239,12 +239,12 @@ class Outbox:
         )
 
     def _networks(self, view: Reader, node: Node) -> list[Network]:
-        """Ingress, those of its tasks, and those on which it has an address of its own still."""
+        """The node's overlays: ingress, its tasks' networks, and those on which it still has an address."""
         found = {network.id: network for network in view.all(Network) if network.spec.ingress}
         for task in self._tasks.values():
             if not task.status.state.is_terminal:
                 for attachment in task.networks_attachments:
-                    # A network that was removed goes on to exist here until its last task has ended.
+                    # A removed network stays in this list until its last task has ended.
                     stored = view.get(Network, attachment.network.id)
                     found[attachment.network.id] = stored if stored is not None else attachment.network
         for network_id in node.attachments:
@@ -263,12 +263,12 @@ def _files_of(task: Task) -> Iterator[tuple[type[Secret | Config], str]]:
 
 
 def _essence(task: Task) -> Task:
-    """The task without what the node itself reported."""
+    """The task without the fields that the node's own reports change."""
     return replace(task, status=_NO_STATUS, version=_NO_VERSION, updated_at="")
 
 
 def _essence_of_welcome(welcome: Welcome) -> Welcome:
-    """A welcome is sent again only for what a node acts upon. Seeds are none of it: it needs them when it starts."""
+    """The Welcome without the fields that do not justify a resend. Seeds are not compared: only startup needs them."""
     node = replace(welcome.node, version=_NO_VERSION, updated_at="", status=_NO_NODE_STATUS)
     return replace(welcome, node=node)
 

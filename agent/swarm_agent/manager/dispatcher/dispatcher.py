@@ -1,12 +1,12 @@
-"""The leader's end of all nodes' sessions: who is there, what each has to run, what became of it.
+"""The leader's end of all node sessions: tracks nodes, sends assignments and receives task states.
 
-It owns three facts of the store: a node's status and description, the observed state of tasks on nodes, and which tasks
-are orphaned. What it tells nodes is in assignments.py, when nodes are taken for dead in liveness.py, and how reports
-become writes in task_reports.py.
+The dispatcher writes three things to the store: node status and description, the observed state of assigned tasks, and
+the ORPHANED state. See assignments.py for the messages to nodes, liveness.py for failure detection, and task_reports.py
+for the batching of reports.
 
-A node that is down may still run its tasks. The orchestrators replace them, and when the node returns it finds its old
-tasks with desired state SHUTDOWN. After ORPHAN_AFTER nobody waits for it any longer: its unfinished tasks become
-ORPHANED, which frees their addresses. Tasks of a node that was removed do so at once.
+A node that is down may still run its tasks. The orchestrators replace them, and a returning node finds its old tasks
+with desired state SHUTDOWN. After ORPHAN_AFTER, the node's unfinished tasks become ORPHANED, which frees their
+addresses. The tasks of a removed node become ORPHANED at once.
 """
 
 from __future__ import annotations
@@ -40,10 +40,10 @@ from .task_reports import Reports
 log = logging.getLogger(__name__)
 
 ORPHAN_AFTER = 24 * 3600 * SECOND
-"""Swarm's time after which tasks of a node that stays down are given up (nanoseconds)."""
+"""How long a node must be down before its tasks are orphaned, as in Swarm (nanoseconds)."""
 
 ORPHAN_CHECK = 60.0
-"""Seconds between two looks for nodes that have been down so long."""
+"""Seconds between checks for nodes that have been down for ORPHAN_AFTER."""
 
 RETRY = 0.5
 """Seconds before a write that failed is tried again."""
@@ -74,10 +74,10 @@ class Dispatcher:
         self._leads = False
         self._unsubscribe: Callable[[], None] = lambda: None
 
-    # --- life --------------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
-        """Begin to take sessions. Nodes keep the status they have until they report, or fail to."""
+        """Start accepting sessions. Nodes keep their status until they report or time out."""
         self._leads = True
         self._unsubscribe = self._store.subscribe(self._changed)
         view = self._store.view()
@@ -99,8 +99,8 @@ class Dispatcher:
             await loop.stop()
 
     async def session(self, node_id: str, channel: Channel) -> None:
-        """Serve a node's connection until it ends; returns at once when this manager does not lead. The caller has
-        made sure that it is this node, and closes the channel afterwards."""
+        """Serve a node's connection until it ends. Returns at once if this manager does not lead. The caller
+        authenticates the node first and closes the channel afterwards."""
         if not self._leads:
             return
         session = Session(node_id, channel, Outbox(node_id, self._gossip_port), self._store, self)
@@ -125,22 +125,22 @@ class Dispatcher:
         return True
 
     def all_know_signatures(self) -> bool:
-        """Whether the agents of all nodes that are not down can have their rows signed."""
+        """Whether every node that is not down runs an agent that supports signed rows."""
         found = (self._sessions.get(node.id) for node in self._store.view().all(Node) if node.status.state != "down")
         return all(session is not None and session.outbox.data_path is not None for session in found)
 
-    # --- what sessions tell ------------------------------------------------------------------------------------------
+    # --- calls from sessions -----------------------------------------------------------------------------------------
 
     def heard(self, node_id: str) -> None:
-        """A message came from a node. Only a member's counts; a node that is down counts again once it is
-        registered."""
+        """Record a message from a node. It counts only if the session is registered, so non-members are ignored and a
+        down node must register again."""
         session = self._sessions.get(node_id)
         if session is not None and session.registered:
             self._nodes.heard(node_id, self._now())
 
     async def register(self, node_id: str, hello: Hello) -> bool:
-        """The node is ready, at this address, and has this description; False when it is not a member. Raises
-        ValueError for what no honest node says."""
+        """Mark the node ready and store its address and description. Returns False if it is not a member. Raises
+        ValueError for invalid data."""
         addr = reported.address(hello.advertise)
         before = self._store.view().get(Node, node_id)
         status = NodeStatus(state="ready", addr=addr)
@@ -152,14 +152,14 @@ class Dispatcher:
         return known
 
     async def describe(self, node_id: str, description: NodeDescription) -> None:
-        """The node has this description now. Raises ValueError for one that no honest node has."""
+        """Store the node's new description. Raises ValueError if it is invalid."""
         await self._change_node(node_id, description, None)
 
     async def _change_node(
         self, node_id: str, description: NodeDescription, status: NodeStatus | None, agent: str | None = None
     ) -> bool:
-        """Store what a node says of itself; False when there is no such node. One that has changed its description too
-        often waits, in its own session and nobody else's."""
+        """Store a node's report about itself. Returns False if the node does not exist. Frequent description changes
+        are rate-limited; the delay affects only that node's session."""
         description = reported.description(description)
         node = self._store.view().get(Node, node_id)
         if node is not None and node.description != description:
@@ -178,14 +178,14 @@ class Dispatcher:
         return await self._store.update(write)
 
     def report(self, node_id: str, updates: list[TaskStatusUpdate]) -> None:
-        """What the node observed of its tasks. Raises ValueError for what no honest node says."""
+        """Queue the node's task status updates for writing. Raises ValueError for invalid data."""
         view, stamp = self._store.view(), rfc3339(self._clock())
         own = [update for update in updates if (task := view.get(Task, update.task_id)) and task.node_id == node_id]
         self._reports.add(
             node_id, [TaskStatusUpdate(update.task_id, reported.status(update.status, stamp)) for update in own]
         )
 
-    # --- what the store tells ----------------------------------------------------------------------------------------
+    # --- store changes -----------------------------------------------------------------------------------------------
 
     def _changed(self, changes: list[Change]) -> None:
         everybody = False
@@ -228,7 +228,7 @@ class Dispatcher:
             mark(session.outbox)
             session.wake()
 
-    # --- nodes that fall silent --------------------------------------------------------------------------------------
+    # --- silent nodes ------------------------------------------------------------------------------------------------
 
     def _expect(self, node: Node) -> None:
         if node.status.state != "down":
@@ -240,7 +240,7 @@ class Dispatcher:
         for node_id, message in dead:
             log.warning("node %s is down: %s", node_id, message)
             if node_id in self._sessions:
-                self._sessions[node_id].end("nothing was heard of it")  # a live node comes again and says Hello
+                self._sessions[node_id].end("nothing was heard of it")  # a live node reconnects and sends Hello
 
         def write(tx: Tx, part: Sequence[tuple[str, str]]) -> None:
             for node_id, message in part:
@@ -257,7 +257,7 @@ class Dispatcher:
                     self._expect(node)
             raise
 
-    # --- tasks that nobody will report on any more -------------------------------------------------------------------
+    # --- orphaned tasks ----------------------------------------------------------------------------------------------
 
     async def _orphan(self) -> None:
         for node_id in sorted(self._removed | self._long_down()):
@@ -267,7 +267,7 @@ class Dispatcher:
             self._removed.discard(node_id)
 
     def _long_down(self) -> set[str]:
-        """Nodes whose last change, at the latest the one to down, was so long ago."""
+        """Down nodes whose object has not changed for ORPHAN_AFTER. Going down counts as a change."""
         return {
             node.id
             for node in self._store.view().all(Node)
@@ -292,5 +292,5 @@ def _orphan(tx: Tx, task_ids: Iterable[str], *, node_id: str, stamp: str) -> Non
 
 
 def _as_manager(node: Node | None) -> str:
-    """What other nodes know of a manager."""
+    """The manager address that other nodes use; empty if the node is not a manager."""
     return node.manager_status.addr if node is not None and node.manager_status is not None else ""

@@ -1,20 +1,20 @@
-"""Which nodes have died, from two witnesses: the node's own session with the leader and gossip's view of it.
+"""Detects dead nodes from two sources: the node's session with the leader, and gossip.
 
-Sessions bring a beat a second, so silence shows early. But they only tell of the path to the leader. Gossip hears of a
-node from all sides, but takes its time to be sure. A node is down when it was silent for
+A session carries one beat per second, so silence shows early, but it covers only the path to the leader. Gossip checks
+a node from many peers, but is slower to decide. A node is down when it has been silent for
 
     1 beat                              and gossip says that it is dead
     3 beats                             and gossip does not say that it is alive
-    3 heartbeat periods (15 s)          whatever gossip says, as in Swarm: it cannot be told what to run
+    3 heartbeat periods (15 s)          whatever gossip says, as in Swarm: it cannot receive assignments
 
-A connection that was *closed* says that the host's kernel lives and its agent does not: it is being restarted or
-upgraded. Its containers run on, so it gets RESTART periods, whatever gossip says.
+A *closed* connection means that the host's kernel is alive but the agent is restarting or being upgraded. Its
+containers keep running, so the node gets RESTART periods, whatever gossip says.
 
-A node that has not reported to this leader yet may be on its way from the last one. It gets REGISTRATION periods where
-gossip has no opinion, and twice Swarm's time where gossip sees it alive.
+A node that has not reported to this leader yet may still be reconnecting after a leader change. It gets REGISTRATION
+periods if gossip has no verdict, and twice Swarm's timeout if gossip says that it is alive.
 
-If the leader itself was asleep (paused, starved), all nodes seem silent. `check` notices that it is called late and
-takes that time off.
+If the leader itself stalls (paused, starved of CPU), all nodes seem silent. `check` detects that it was called late and
+subtracts the delay.
 
 All times are seconds of one monotonic clock.
 """
@@ -25,7 +25,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 BEATS_PER_PERIOD = 5
-"""A node beats this often per heartbeat period of the cluster's settings (5 s by default, as in Swarm)."""
+"""Beats that a node sends per heartbeat period. The period is a cluster setting (5 s by default, as in Swarm)."""
 
 SILENT_BEATS = 3
 SILENT_PERIODS = 3
@@ -33,7 +33,7 @@ REGISTRATION = 2
 """Heartbeat periods that a node has to find a new leader."""
 
 RESTART = 3
-"""Heartbeat periods that an agent has to come back after its connection was closed: slow hosts start it in 10 s."""
+"""Heartbeat periods that an agent has to reconnect after it closed its connection. Slow hosts need 10 s to start it."""
 
 FAILED = "heartbeat failure"
 FAILED_UNKNOWN = 'heartbeat failure for node in "unknown" state'
@@ -50,7 +50,7 @@ class _Witness:
 
 
 class Liveness:
-    """When each node was last heard. Only nodes that are not known to be down are in here."""
+    """Tracks the time of each node's last message. Nodes that are known to be down are not tracked."""
 
     def __init__(self, period: float = 5.0) -> None:
         self._period = period
@@ -70,11 +70,11 @@ class Liveness:
         self._period = period
 
     def expect(self, node_id: str, now: float) -> None:
-        """The node is a member; it should report to this leader soon."""
+        """Start tracking a member that should report to this leader soon."""
         self._nodes.setdefault(node_id, _Witness(now, registered=False))
 
     def heard(self, node_id: str, now: float) -> None:
-        """Something came from the node."""
+        """Record a message from the node."""
         witness = self._nodes.get(node_id)
         if witness is None:
             self._nodes[node_id] = _Witness(now, registered=True)
@@ -84,7 +84,7 @@ class Liveness:
             witness.closed = False
 
     def closed(self, node_id: str, now: float) -> None:
-        """The node's side closed its session: its agent ended, its host did not."""
+        """Record that the node closed its session: its agent stopped, but its host is alive."""
         witness = self._nodes.get(node_id)
         if witness is not None:
             witness.heard = now
@@ -94,8 +94,8 @@ class Liveness:
         self._nodes.pop(node_id, None)
 
     def check(self, now: float, gossip: Gossip) -> list[tuple[str, str]]:
-        """Nodes that must be taken for dead, with the message for their status; they are forgotten until heard
-        again."""
+        """Return the nodes to mark as down, each with its status message. They are not tracked again until they send a
+        message."""
         self._forgive(now)
         dead = []
         for node_id, witness in self._nodes.items():

@@ -1,7 +1,7 @@
-"""What nodes say of themselves and their tasks, checked and bounded as it arrives.
+"""Validates and limits the data that nodes report about themselves and their tasks.
 
-It ends up in the store and in the leader's control loops, so a broken or hostile node must not bring anything there
-that others stumble over. Texts are cut. What no honest node says raises ValueError, which ends that node's session.
+This data reaches the store and the leader's control loops, so a broken or hostile node must not be able to disrupt
+them. Long texts are truncated. Invalid data raises ValueError, which ends that node's session.
 """
 
 from __future__ import annotations
@@ -17,30 +17,30 @@ from swarm_agent.model.session import DataPath
 from swarm_agent.model.specs import GenericResource
 
 MAX_TEXT = 2000
-"""Characters of a task's message or error that are kept."""
+"""Maximum length of a task's message or error, in characters."""
 
 MAX_DESCRIPTION = 128 * 1024
-"""Bytes of a node's description. One with a hundred plugins and labels has 20 KiB."""
+"""Maximum size of a node's description, in bytes. One with a hundred plugins and labels has 20 KiB."""
 
 MAX_PORTS = 1000
 MOST_CPUS = 1_000_000 * 10**9  # NanoCPUs
-MAX_AMOUNT = 2**60  # bytes of memory, or single things of a generic resource
+MAX_AMOUNT = 2**60  # bytes of memory, or units of a generic resource
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
 _INT32 = range(-(2**31), 2**31)
 
 
 BURST, PAUSE = 5, 2.0
-"""A node may change its description so often at once, and then every so many seconds."""
+"""A node may change its description BURST times at once, and then once every PAUSE seconds."""
 
 
 class RateLimit:
-    """Keeps nodes from filling the log with changes of themselves. Times are seconds of any clock."""
+    """Keeps nodes from flooding the raft log with description changes. Times are seconds of any clock."""
 
     def __init__(self) -> None:
         self._free_at: dict[str, float] = {}
 
     def wait(self, node_id: str, now: float) -> float:
-        """Note a change, and return for how many seconds it has to wait."""
+        """Record a change and return how many seconds it must wait."""
         free_at = max(self._free_at.get(node_id, now), now) + PAUSE
         self._free_at[node_id] = free_at
         return max(0.0, free_at - now - BURST * PAUSE)
@@ -50,7 +50,7 @@ class RateLimit:
 
 
 def status(told: TaskStatus, stamp: str) -> TaskStatus:
-    """A task's status with bounded texts and the leader's time, whatever the clock of the node says."""
+    """Return the status with truncated texts and the leader's timestamp in place of the node's."""
     return replace(
         told,
         timestamp=stamp,
@@ -62,7 +62,7 @@ def status(told: TaskStatus, stamp: str) -> TaskStatus:
 
 
 def description(told: NodeDescription) -> NodeDescription:
-    """The node's description. Raises ValueError when its size or a number is out of all reason."""
+    """Validate a node's description. Raises ValueError if it is too large or a number is out of range."""
     size = len(msgspec.msgpack.encode(told))
     if size > MAX_DESCRIPTION:
         raise ValueError(f"the node's description has {size} bytes, {MAX_DESCRIPTION} are allowed")
@@ -76,7 +76,7 @@ def description(told: NodeDescription) -> NodeDescription:
 
 
 def address(told: str) -> str:
-    """The node's address. Raises ValueError unless it is an IP address: names may mean another host elsewhere."""
+    """Validate a node's address. Raises ValueError unless it is an IP address: names may resolve differently."""
     try:
         return str(ipaddress.ip_address(told))
     except ValueError:
@@ -84,7 +84,7 @@ def address(told: str) -> str:
 
 
 def data_path(told: DataPath) -> DataPath:
-    """Where the node's data path is. Raises ValueError for no address, or no key of WireGuard."""
+    """Validate a node's data path. Raises ValueError for an invalid address or WireGuard key."""
     if not _KEY.fullmatch(told.key):
         raise ValueError(f"{_cut(told.key)!r} is not a WireGuard public key")
     return replace(told, address=address(told.address), source=address(told.source) if told.source else "")

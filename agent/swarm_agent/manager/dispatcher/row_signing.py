@@ -1,7 +1,7 @@
-"""Begins to sign gossiped rows in a cluster that older agents founded, without a moment in which rows are refused.
+"""Enables signed gossip rows in a cluster that older agents created, without refusing any valid row meanwhile.
 
-First all nodes must run an agent that knows signatures. Then the key is made, and nodes get their rows signed. Later
-they are told to believe signed rows alone. There is no way back, so an old or hostile agent cannot lower the bar.
+First, all nodes must run an agent that supports signatures. Then the leader creates the key and signs their rows.
+Later, nodes accept only signed rows. This is irreversible, so an old or hostile agent cannot force a downgrade.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from swarm_agent.store.tx import Tx
 log = logging.getLogger(__name__)
 
 GRACE = 60.0
-"""Seconds in which all nodes announce their rows with signatures."""
+"""Seconds that nodes get to announce their rows with signatures."""
 
 
 class RowSigning(SingleLoop):
-    """The loop on the leader. `ready()`: whether all nodes that are not down know signatures."""
+    """Runs on the leader. `ready()`: whether all nodes that are not down support signatures."""
 
     NAME = "row-signing"
     KINDS = (Cluster,)
@@ -39,7 +39,7 @@ class RowSigning(SingleLoop):
     async def reconcile(self) -> None:
         cluster = next(iter(self._store.view().all(Cluster)), None)
         if cluster is None or cluster.rows_signed:
-            self.every = None  # done for good
+            self.every = None  # no more periodic checks
             return
         now = asyncio.get_running_loop().time()
         if not self._ready():

@@ -1,11 +1,11 @@
 """One node's session with the leader: messages in both directions on one channel, until either side ends it.
 
-The node says Hello; the leader marks it ready, and answers with Welcome and the complete assignments. From then on a
-reader takes what comes, and a writer sends what the outbox (assignments.py) finds missing. Marks made while a message
-is being sent are served together afterwards, so a slow node gets fewer, larger messages and never a backlog.
+The node sends Hello. The leader marks it ready and replies with Welcome and the complete assignments. Then a reader
+handles incoming messages, and a writer sends the updates from the outbox (assignments.py). Changes that arrive during a
+send are merged, so a slow node gets fewer, larger messages and never a backlog.
 
-A message that cannot be understood ends this session and nothing else: the node will come again. A new session of the
-same node ends the old one, which may be a connection that died without a word.
+An invalid message ends only this session, and the node reconnects. A new session of the same node ends the old one,
+whose connection may have died silently.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 HELLO_TIMEOUT = 10.0
-"""Seconds in which a node must introduce itself after it has connected."""
+"""Seconds that a node has to send Hello after it connects."""
 
 
 class Channel(Protocol):
@@ -72,7 +72,7 @@ class Session:
         self._asides: list[ToNode] = []
 
     def say(self, message: ToNode) -> None:
-        """Send a message that is not part of the node's state, once it has been told that."""
+        """Queue a one-off message. It is sent after the pending outbox messages."""
         self._asides.append(message)
         self._wake.set()
 

@@ -1,10 +1,10 @@
-"""Task states as nodes report them, written into the store in batches.
+"""Writes the task states that nodes report to the store, in batches.
 
-The first report is written at once; what comes while it is on its way forms the next batch. So one report waits for
-nobody, and a thousand cost a few log entries.
+The first report is written after BATCH_DELAY. Reports that arrive during a write form the next batch. So a single
+report has little latency, and a thousand reports cost only a few log entries.
 
-The observed state only rises. A node speaks only for its own tasks, and only of states that a node can see. Within one
-state details may change (an error while it retries, ports that became known), but a task that has ended stays as it is.
+The observed state only advances. A node may report only its own tasks, and only states that a node can observe. Details
+may change within a state (an error during retries, newly known ports), but an ended task keeps its details.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
 BATCH_DELAY = 0.002
-"""Seconds between the first report and the write: containers of one service start at the same moment."""
+"""Seconds between the first report and the write. Containers of one service tend to start together."""
 
 RETRY = 0.2
 """Seconds before a write that failed is tried again."""
@@ -44,7 +44,7 @@ _REPORTABLE = frozenset(
 
 
 def advance(task: Task, node_id: str, status: TaskStatus) -> Task | None:
-    """The task with the status that a node reports, or None when that says nothing new or is not the node's to say."""
+    """Return the task with the reported status, or None if the report is stale, redundant or not allowed."""
     if task.node_id != node_id or status.state not in _REPORTABLE or task.status.state.rank < TaskState.ASSIGNED.rank:
         return None
     old = task.status
@@ -56,11 +56,11 @@ def advance(task: Task, node_id: str, status: TaskStatus) -> Task | None:
 
 
 Waiting = dict[tuple[str, str], TaskStatus]
-"""The newest report by node and task: nobody's report can displace another's."""
+"""The newest report by node and task. One node's report cannot displace another's."""
 
 
 class Reports(BackgroundLoop):
-    """Gathers reports and writes them. What could not be written is tried again."""
+    """Collects reports and writes them. Failed writes are retried."""
 
     NAME = "dispatcher-reports"
 
@@ -70,7 +70,7 @@ class Reports(BackgroundLoop):
         self._waiting: Waiting = {}
 
     def add(self, node_id: str, updates: Iterable[TaskStatusUpdate]) -> None:
-        """A node says this of tasks."""
+        """Queue a node's status updates."""
         for update in updates:
             key = node_id, update.task_id
             known = self._waiting.get(key)
@@ -84,7 +84,7 @@ class Reports(BackgroundLoop):
         try:
             await self._store.update_in_parts(list(batch.items()), _write)
         except ClusterError:
-            self._waiting = {**batch, **self._waiting}  # what came meanwhile is newer
+            self._waiting = {**batch, **self._waiting}  # reports that arrived meanwhile are newer
             await asyncio.sleep(RETRY)
             raise
 

@@ -1,1 +1,1 @@
-"""Which tasks there should be: modes of services, restarts, updates, jobs, history."""
+"""Decides which tasks should exist: service modes, restarts, updates, jobs and task history."""

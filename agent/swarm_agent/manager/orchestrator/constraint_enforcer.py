@@ -1,10 +1,10 @@
-"""The constraint enforcer: tasks whose node changed under them.
+"""The constraint enforcer: rejects tasks that no longer fit their node.
 
-When a node's labels, role, platform or resources change, tasks there that no longer suit it are set REJECTED, and the
-orchestrators replace them like any task that ended. Only on active nodes: a drained one is emptied anyway, and a paused
-one is left in peace.
+When a node's labels, role, platform or resources change, tasks that no longer fit become REJECTED. The orchestrators
+replace them like any ended task. Only active nodes are checked: a drained node is emptied anyway, and a paused node
+keeps its tasks.
 
-A task that an update is still to replace is held to its own constraints, all others to those of the service.
+A task that an update has yet to replace is checked against its own constraints, all others against the service's.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ERROR = "assigned node no longer meets constraints"
 
 
 def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
-    """The node's tasks that have to go, in their new state. `now` is RFC 3339."""
+    """Return the node's tasks that no longer fit, with state REJECTED. `now` is RFC 3339."""
     node = reader.get(Node, node_id)
     if node is None or not is_active(node):
         return []
@@ -71,7 +71,7 @@ def _is_settled(service: Service) -> bool:
 
 
 def _has_room(info: NodeInfo, task: Task) -> bool:
-    """What the task reserves is there beside the tasks that were counted, and the very resources that it was given."""
+    """Whether the task's reservations and its assigned generic resources fit next to the tasks counted so far."""
     wanted = task.spec.resources.reservations if task.spec.resources is not None else None
     return wanted is None or (
         wanted.nano_cpus <= info.cpus

@@ -1,13 +1,12 @@
-"""Scheduled jobs: a job service with the label `swarm.job.cron` runs when its time comes (moby #23880).
+"""Scheduled jobs: a job service with the label `swarm.job.cron` runs on that schedule (moby #23880).
 
-Each time that is due starts the job's next iteration, which then is like any job's. Two labels decide the doubtful
-cases:
+Each due time starts the job's next iteration, which then runs like any other job. Two labels decide the edge cases:
 
-    swarm.job.missed   a time passed while nobody led the cluster: `run` the last one late (the default), or `skip` it
-    swarm.job.overlap  the run before is still under way: `skip` this time (the default), or `replace` the old run
+    swarm.job.missed   a time passed while there was no leader: `run` the last one late (the default), or `skip` it
+    swarm.job.overlap  the previous run is still active: `skip` this time (the default), or `replace` the old run
 
-`Service.scheduled_to` is the time up to which the schedule was followed, so a new leader sees what was due since. An
-update of the service takes effect with the next run; a forced one runs at once.
+`Service.scheduled_to` records how far the schedule was processed, so a new leader finds the missed runs. A service
+update takes effect with the next run; a forced update runs at once.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from .service_plan import ServicePlan
 from .tasks import iteration_of
 
 ON_TIME = 60 * SECOND
-"""A run that starts at most so late was not missed: the leader may have changed just then."""
+"""A run that is at most this late does not count as missed. This allows for a leader change."""
 
 
 def what_is_due(
@@ -41,8 +40,8 @@ def what_is_due(
 
 
 def follow_schedule(plan: ServicePlan) -> bool:
-    """Start the run that is due, if one is. True when tasks of the present iteration may be made: always for a job
-    without a schedule."""
+    """Start the run that is due, if any. Returns True if tasks of the current iteration may be created, which is always
+    so for a job without a schedule."""
     service = plan.service
     cron = schedule(service.spec.labels)
     if cron is None:
@@ -65,5 +64,5 @@ def follow_schedule(plan: ServicePlan) -> bool:
 
 
 def is_under_way(task: Task) -> bool:
-    """A job's task on its way to completion."""
+    """Whether a job's task is live and has not ended."""
     return is_live(task) and not has_ended(task)

@@ -1,6 +1,6 @@
-"""Swarm's defaults for what a spec leaves out.
+"""Swarm's defaults for fields that a spec omits.
 
-Specs are stored as they were given; whoever acts on one reads it through these functions. Durations are nanoseconds.
+Specs are stored without these defaults, so read them through these functions. Durations are nanoseconds.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ RESTART_DELAY = 5 * SECOND
 MONITOR = 5 * SECOND
 TASK_HISTORY_LIMIT = 5
 STOP_TIMEOUT = 60 * SECOND
-"""How long a replacement waits for its predecessor to stop before it is started all the same (SwarmKit's figure)."""
+"""How long a replacement waits for its predecessor to stop before it starts anyway (SwarmKit's value)."""
 
 
 class Condition(enum.StrEnum):
@@ -45,7 +45,7 @@ class Order(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """A restart policy. `attempts` and `window` 0: without limit; over the whole history."""
+    """A restart policy. `attempts` 0 means no limit; `window` 0 means the whole history."""
 
     condition: Condition
     delay: int
@@ -74,8 +74,8 @@ E = TypeVar("E", bound=enum.StrEnum)
 
 
 def _known(kind: type[E], value: str, default: E) -> E:
-    """The member of this value. The API refuses unknown ones; if one is stored all the same, the default keeps the
-    loops going."""
+    """Convert a value to its enum member. The API refuses unknown values; if one is stored anyway, the default keeps
+    the loops running."""
     try:
         return kind(value)
     except ValueError:

@@ -1,8 +1,8 @@
 """Global services: one task on each node that is up, not drained, and meets the constraints.
 
-A slot is a node. A node that is drained, down or no longer meets the constraints has its task shut down; one that left
-the cluster has it removed. A paused node keeps its task, also when its labels change, but gets no new one and no
-update; only a change of the service's constraints can take the task away, as in SwarmKit.
+Each node is a slot. Its task is shut down when the node is drained, down or no longer meets the constraints, and
+removed when the node leaves the cluster. A paused node keeps its task even if its labels change, but gets no new task
+or update. Only a change of the service's constraints stops that task, as in SwarmKit.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .update import UpdateMemory, judge_update, plan_update
 
 
 def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
-    """Bring a global service closer to what is declared."""
+    """Plan one reconciliation step for a global service."""
     nodes: dict[str, Node] = {node.id: node for node in plan.reader.all(Node)}
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(str(key)))}
@@ -59,5 +59,5 @@ def _may_stay(service: Service, task: Task, node: Node) -> bool:
         return False
     if may_run_on(service, node):
         return True
-    # That it was made under the same constraints means that the node changed since, not the service.
+    # If the task has the service's current constraints, then the node changed, not the service.
     return is_paused(node) and constraints_of(task.spec) == constraints_of(service.spec.task_template)

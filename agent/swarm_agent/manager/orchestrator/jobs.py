@@ -25,7 +25,7 @@ from .tasks import Cause, iteration_of, may_run_on
 
 
 def plan_replicated_job(plan: ServicePlan) -> None:
-    """Bring a replicated job closer to all its completions."""
+    """Plan one reconciliation step for a replicated job."""
     mode = plan.service.spec.mode.replicated_job or ReplicatedJob()
     concurrent = 1 if mode.max_concurrent is None else mode.max_concurrent
     total = concurrent if mode.total_completions is None else mode.total_completions
@@ -50,7 +50,7 @@ def plan_replicated_job(plan: ServicePlan) -> None:
 
 
 def plan_global_job(plan: ServicePlan) -> None:
-    """Bring a global job closer to having run on every node."""
+    """Plan one reconciliation step for a global job."""
     released = follow_schedule(plan)
     _drop_old(plan)
     nodes: dict[str, Node] = {node.id: node for node in plan.reader.all(Node)}
@@ -77,7 +77,7 @@ def plan_global_job(plan: ServicePlan) -> None:
 
 
 def _drop_old(plan: ServicePlan) -> None:
-    """Tasks of earlier iterations are of no more interest."""
+    """Mark the tasks of earlier iterations for removal."""
     present = iteration_of(plan.service)
     for task in list(plan.tasks.values()):
         if task.job_iteration is not None and task.job_iteration.index != present:

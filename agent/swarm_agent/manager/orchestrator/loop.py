@@ -1,8 +1,7 @@
 """The driver of the orchestrators: watches the store, plans what changed, writes the plans.
 
-One service is planned as a whole, in one transaction: scale, restarts, update, history (see `plan_service`). That
-leaves no two loops that could work against each other on the same tasks. Nodes are looked at by the constraint
-enforcer.
+Each service is planned as a whole, in one transaction: scale, restarts, update, history (see `plan_service`). So no two
+loops can compete for the same tasks. The constraint enforcer checks the nodes.
 """
 
 from __future__ import annotations
@@ -33,16 +32,16 @@ log = logging.getLogger(__name__)
 
 REST_FROM = 1000
 REST_PER_TASK = 10_000
-"""Planning reads all tasks of a service. Above `REST_FROM` tasks a service rests this many ns a task after each plan,
-so that a service of 10,000 is planned at most ten times a second however fast its tasks report."""
+"""Planning reads all tasks of a service. Above `REST_FROM` tasks, a service pauses this many ns per task after each
+plan. So a service with 10,000 tasks is planned at most ten times a second, however fast its tasks report."""
 
 
 _FILLING = (Cause.SCALE, Cause.NODE, Cause.JOB)
-"""Tasks that replace nothing: nobody waits for them to run."""
+"""Causes of tasks that replace no other task, so nothing waits for them to run."""
 
 
 def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
-    """One step towards what is declared, for a service of any mode."""
+    """Plan one reconciliation step for a service of any mode."""
     reap_removed(plan)
     match plan.mode:
         case Mode.REPLICATED:
@@ -56,7 +55,7 @@ def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
 
 
 class Orchestrator:
-    """Keeps all services as they are declared, while this manager leads."""
+    """Reconciles all services with their specs while this manager leads."""
 
     def __init__(self, store: Store, *, clock: Clock, rng: random.Random) -> None:
         self._store = store
@@ -68,11 +67,11 @@ class Orchestrator:
         self._services = KeyLoop("service", self._plan_service, clock=clock)
         self._nodes = KeyLoop("node", self._enforce, clock=clock)
         self._held_back: set[str] = set()
-        """Nodes whose services are planned after the node was looked at."""
+        """Nodes whose services are planned only after the constraint enforcer has checked the node."""
         self._unsubscribe: Callable[[], None] = lambda: None
 
     async def start(self) -> None:
-        """Begin: everything is planned once, and from then on what changes."""
+        """Plan all services and nodes once, then plan on each change."""
         self._unsubscribe = self._store.subscribe(self._changed)
         view = self._store.view()
         self._services.mark_all(service.id for service in view.all(Service))
@@ -86,7 +85,7 @@ class Orchestrator:
         await self._services.stop()
         await self._nodes.stop()
 
-    # --- what changed ------------------------------------------------------------------------------------------------
+    # --- store changes -----------------------------------------------------------------------------------------------
 
     def _changed(self, changes: list[Change]) -> None:
         for change in changes:
@@ -105,8 +104,8 @@ class Orchestrator:
                 self._services.mark_all(service.id for service in self._store.view().all(Service))
 
     def _matters(self, old: Task, new: Task) -> bool:
-        """Whether a task's change can change the plan. Its way from ASSIGNED to RUNNING does not, except for
-        replacements."""
+        """Whether a task change can affect the plan. Progress from ASSIGNED to RUNNING matters only for replacement
+        tasks."""
         if old.desired_state is not new.desired_state:
             return True
         if old.node_id != new.node_id:
@@ -121,7 +120,7 @@ class Orchestrator:
         if new is not None and concerns(old, new):
             self._nodes.mark(node_id)
             if is_active(new):
-                # Its services are planned after that: a task that has to go is rejected and says why, and is no update.
+                # Enforce first, so that an unfit task is rejected with a reason instead of starting an update.
                 self._held_back.add(node_id)
                 return
         elif old is not None and new is not None and old.status.state == new.status.state:

@@ -1,10 +1,10 @@
-"""The task reaper: takes tasks out of the store that nobody needs.
+"""The task reaper: deletes tasks that are no longer needed from the store.
 
-* Tasks with desired REMOVE (scaled away, service removed, old runs of a job) go as soon as no node has anything of
-  them.
-* Each slot keeps a number of tasks (5 by default), the live one included. Beyond it the oldest that have ended go, but
-  not the newest task of a slot without a live one (it says that the slot is not to be filled again), nor tasks of an
-  update that is under way.
+* Tasks with desired state REMOVE (scaled down, service removed, old job runs) are deleted as soon as no node can still
+  be running them.
+* Each slot keeps a limited number of tasks (5 by default), including the live one. Beyond that, the oldest ended tasks
+  are deleted. Two kinds are kept: the newest task of a slot without a live task (it marks the slot as not to be
+  refilled), and the tasks of an update in progress.
 """
 
 from __future__ import annotations
@@ -59,5 +59,5 @@ def reap_history(plan: ServicePlan) -> None:
 def _may_go(task: Task) -> bool:
     if task.status.state is TaskState.COMPLETE and is_live(task):
         return False  # a job's finished run
-    # One that was given up before a node got it will never be reported on.
+    # A task that was stopped before its assignment will never get a status report.
     return has_ended(task) or not (is_live(task) or was_assigned(task))

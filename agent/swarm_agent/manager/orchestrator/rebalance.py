@@ -1,12 +1,12 @@
-"""Rebalancing: which task of a replicated service should stand elsewhere (moby #24103, swarmkit #310). Pure.
+"""Rebalancing: chooses which task of a replicated service to move (moby #24103, swarmkit #310). Pure.
 
-Swarm's scheduler never looks back: a new or returned node stays empty. Here one task after the other leaves the node
-that has most and is placed anew by the scheduler's own rules. It moves when the part of a placement preference, or the
-node, that it leaves has at least two more of the service's tasks than the one it goes to; or, with the service even,
-its node has at least two more tasks in all. Each move makes a sum of squares smaller, so moving ends.
+Swarm never moves running tasks, so a new or returning node stays empty. Here the scheduler's own rules place tasks from
+the busiest node again, one at a time. A task moves if its preference group or node has at least two more of the
+service's tasks than the target. If the service is balanced, it moves if its node has at least two more tasks in total.
+Each move reduces a sum of squares, so the process terminates.
 
-A service is left alone while it is not as declared. When its tasks keep data on their nodes, it moves only if it is
-named or says `swarm.rebalance=on`: a volume does not move along.
+A service is skipped until it has converged. Volumes do not move with a task, so a service that keeps data on its nodes
+moves only if the user names it or labels it `swarm.rebalance=on`.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ from .tasks import Cause, created_ns, is_waiting, replicas_of
 from .update import ACTIVE
 
 MIN_IMBALANCE = 2
-"""A difference of one is as even as it gets."""
+"""The smallest difference in task count that a move can reduce."""
 
 _SOURCES = 16
-"""Parts of a preference from which a move is tried; each try costs a look at the service's nodes."""
+"""Maximum number of preference groups to try a move from. Each try costs one node search."""
 
 MOST_MOVES = 1000
-"""Moves that one look ahead gives at most."""
+"""`look_ahead` stops after this many moves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +53,7 @@ class Move:
 
 
 def why_not(service: Service, tasks: Iterable[Task], *, named: bool) -> str:
-    """Why the service is left alone at present; empty when it may be moved. `named`: somebody asked for just it."""
+    """Why the service cannot be rebalanced now; empty if it can. `named`: the user asked for this service by name."""
     if mode_of(service.spec) is not Mode.REPLICATED:
         return "only replicated services are moved"
     if not named:
@@ -71,7 +71,7 @@ def why_not(service: Service, tasks: Iterable[Task], *, named: bool) -> str:
 
 
 def _keeps_data(service: Service) -> bool:
-    """Its tasks write to something that stays behind on their node."""
+    """Whether the service has a writable bind mount or local volume."""
     container = service.spec.task_template.container_spec
     return container is not None and any(
         mount.type in ("volume", "bind") and not mount.read_only and _is_local(mount.volume_options)
@@ -87,12 +87,12 @@ def _is_local(options: VolumeOptions | None) -> bool:
 def find_move(
     nodes: NodeSet, service: Service, tasks: Iterable[Task], *, now: int, moved: Collection[int] = ()
 ) -> Move | None:
-    """The best move of the service, None when it is even. `moved`: slots that have had their turn. The node set is as
-    it was when this returns."""
+    """The best move for the service, or None if it is balanced. `moved`: slots that were already moved and are skipped.
+    `nodes` has its original load again on return."""
     template = service.spec.task_template
     preferences = template.placement.preferences if template.placement is not None else []
     labels = descriptors(preferences)
-    # Only from nodes that take tasks: others are emptied (drain) or left in peace (pause) by others' rules.
+    # Move only from nodes that accept tasks. Other rules empty drained nodes and keep tasks on paused ones.
     parts = {info.id: part_of(info.node, labels) for info in nodes.nodes.values() if info.node and info.available}
     counts: Counter[Part] = Counter()
     for node_id, part in parts.items():
@@ -130,7 +130,7 @@ def _gain(
     source: NodeInfo,
     target: NodeInfo,
 ) -> str:
-    """What the move makes more even, in words; empty when it does not."""
+    """Describe the imbalance that the move reduces; empty if it reduces none."""
     for label, here, there in zip(labels, levels(parts[source.id]), levels(parts[target.id]), strict=True):
         if here != there:
             more, less = counts[here], counts[there]
@@ -152,8 +152,8 @@ def _name(info: NodeInfo) -> str:
 def look_ahead(
     nodes: Sequence[Node], tasks: Sequence[Task], services: Sequence[Service], *, named: bool, now: int
 ) -> tuple[list[Move], dict[str, str]]:
-    """All moves until everything is even, as they would follow if nothing else happened, and for each service that is
-    left alone the reason. Works on its own picture, so it may run in a thread."""
+    """Simulate rebalancing, assuming that nothing else changes. Returns the moves in order, and the reason for each
+    skipped service. Uses its own node set, so it can run in a thread."""
     core = SchedulerCore()
     core.apply(creations([*nodes, *tasks]), now)
     of_service: dict[str, list[Task]] = {service.id: [] for service in services}
@@ -166,7 +166,7 @@ def look_ahead(
     moves: list[Move] = []
     going = True
     while going and len(moves) < MOST_MOVES:
-        going = False  # a pass without a move ends it: what one service does may open the way for another
+        going = False  # stop after a pass without a move: one service's move may enable another's
         for service in movable:
             slots = standing[service.id]
             move = find_move(core.nodes, service, slots.values(), now=now)
@@ -181,5 +181,5 @@ def look_ahead(
 
 
 def moved_since(tasks: Iterable[Task], since: int) -> set[int]:
-    """Slots that were moved, or tried to be, after this time (ns)."""
+    """Slots with a completed or attempted move since this time (ns)."""
     return {task.slot for task in tasks if task.cause == Cause.REBALANCE and created_ns(task) >= since}

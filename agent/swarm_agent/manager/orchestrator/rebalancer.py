@@ -1,11 +1,11 @@
-"""The driver of rebalancing on the leader: asked for (`swarmctl rebalance`), or by itself (cluster label
+"""Runs rebalancing on the leader, either on request (`swarmctl rebalance`) or automatically (cluster label
 `swarm.rebalance=auto`).
 
-A request is a mark on the service (`Service.rebalance`), so it outlives a change of leader. The mark goes when the
-service is even. By itself only one task of the whole cluster is under way at a time, and only while the nodes stay the
-same, so a node that comes and goes does not drag tasks with it.
+A request is stored in `Service.rebalance`, so it survives a leader change. It is cleared when the service is balanced.
+Automatic mode moves only one task in the cluster at a time, and only while the set of nodes is stable, so a flapping
+node does not cause moves.
 
-A move is a replacement like that of a drain: the restart supervisor does the rest.
+A move replaces a task in the same way as a drain. The restart supervisor completes it.
 """
 
 from __future__ import annotations
@@ -37,16 +37,16 @@ from .tasks import Cause
 log = logging.getLogger(__name__)
 
 STABLE_PERIOD = 30 * SECOND
-"""By itself: how long the nodes must have been the same."""
+"""Automatic mode: how long the set of available nodes must be unchanged."""
 
 COOLDOWN = 600 * SECOND
-"""By itself: how long a slot stays where it was moved to."""
+"""Automatic mode: how long before a slot may move again."""
 
 PERIOD = 5 * SECOND
-"""By itself: time between two looks at all services. Looks take a tenth of the time at most."""
+"""Automatic mode: minimum time between scans of all services. Scans use at most a tenth of the time."""
 
 DEBOUNCE = 0.05
-SLICE = 1000  # objects taken into the picture between two looks at the event loop
+SLICE = 1000  # objects to load before yielding to the event loop
 
 
 class Rebalancer(SingleLoop):
@@ -59,10 +59,10 @@ class Rebalancer(SingleLoop):
         super().__init__(store)
         self._clock = clock
         self._rng = rng
-        self._active = True  # the last look found a request, or the label
+        self._active = True  # the last pass found a request or the auto label
         self._calm_from = clock() + STABLE_PERIOD
         self._next_look = 0
-        self._under_way = ""  # the task that was made by the last move by itself
+        self._under_way = ""  # id of the task that the last automatic move created
 
     def _changed(self, changes: list[Change]) -> None:
         if any(it.kind is Node and accepts_tasks(it.old) != accepts_tasks(it.new) for it in changes):
@@ -91,7 +91,7 @@ class Rebalancer(SingleLoop):
         return core.nodes
 
     async def _as_asked(self, view: View, services: list[Service]) -> None:
-        """One step of what was asked for."""
+        """Run one step of the requested rebalancing."""
         even, moving, ready = [], False, []
         for service in services:
             tasks = view.find(Task, service_id=service.id)
@@ -99,7 +99,7 @@ class Rebalancer(SingleLoop):
                 even.append(service.id)
             elif not why_not(service, tasks, named=True):
                 ready.append((service, tasks))
-            else:  # its next change shows
+            else:  # its next change triggers another pass
                 moving |= any(it.cause == Cause.REBALANCE and is_live(it) and not is_running(it) for it in tasks)
         picture = await self._picture(view) if ready else NodeSet()
         for service, tasks in ready:
@@ -110,7 +110,7 @@ class Rebalancer(SingleLoop):
             else:
                 await self._move(move)
                 moving = True
-        # Only when nothing moves: what one service does may open the way for another.
+        # Clear requests only when nothing is moving: one service's move may enable another's.
         if even and not moving:
             await self._store.update(lambda tx: _forget_requests(tx, even))
             log.info("balanced services: %s", ", ".join(even))
@@ -138,7 +138,7 @@ class Rebalancer(SingleLoop):
         self._next_look = max(self._next_look, now + 10 * (self._clock() - now))
 
     async def _move(self, move: Move) -> str:
-        """Begin it, unless things changed meanwhile; the id of the new task."""
+        """Start the move and return the new task's id; empty if the move is no longer valid."""
 
         def run(tx: Tx) -> str:
             service = tx.get(Service, move.service_id)
@@ -156,7 +156,7 @@ class Rebalancer(SingleLoop):
 
 
 def _plan_move(plan: ServicePlan, move: Move) -> str:
-    """Replace the task; the new one's id, empty when the move is no longer to be made."""
+    """Replace the task and return the new task's id; empty if the move is no longer valid."""
     task = plan.tasks.get(move.task_id)
     if task is None or not is_live(task) or task.node_id != move.source:
         return ""

@@ -1,7 +1,7 @@
 """Replicated services: slots 1..N, each with one live task.
 
-Scaling up fills the lowest free slot numbers. Scaling down takes slots from the nodes that hold most tasks of the
-service, of those the ones that do not run, then the highest numbers; victims get desired REMOVE with all their history.
+Scaling up fills the lowest free slots. Scaling down removes slots from the nodes with the most tasks of the service:
+non-running ones first, then the highest numbers. All tasks of a removed slot get desired state REMOVE.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .update import UpdateMemory, judge_update, plan_update
 
 
 def plan_replicated(plan: ServicePlan, memory: UpdateMemory) -> None:
-    """Bring a replicated service closer to what is declared."""
+    """Plan one reconciliation step for a replicated service."""
     judge_update(plan, lambda: _standing(plan), memory)
     _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
     if plan.full:
@@ -49,7 +49,7 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
         if plan.full:
             return
         plan.create(Cause.SCALE, slot=number)
-        slots.pop(number, None)  # it takes its history over
+        slots.pop(number, None)  # the new task inherits the slot's history
     for key, tasks in slots.items():
         if key in standing and key not in gone:
             continue
@@ -60,8 +60,8 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
 
 
 def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
-    """The slots to give up, the first to go first: those with several tasks, or one that is on no node yet, then those
-    of the nodes that have most. On each node running ones and low numbers stay longest."""
+    """The slots to remove, in order: first those with several tasks or an unassigned task, then those on the busiest
+    nodes. On each node, running tasks and low slot numbers stay longest."""
     order = sorted(slots, key=lambda key: (not any(is_running(task) for task in slots[key]), key))
     per_node: Counter[str] = Counter()
     rank: dict[SlotKey, float] = {}

@@ -1,13 +1,13 @@
 """The restart supervisor: keeps each slot at one live task.
 
-A task that ended, or whose node was lost or is being drained, is retired (desired SHUTDOWN). At once a new task takes
-its place with desired READY, so its image is fetched meanwhile. It is lifted to RUNNING when the restart delay is over
-and its predecessors have stopped, but waits for them at most a minute. Drain and node loss know no delay.
+When a task ends, or its node is lost or drained, the task gets desired state SHUTDOWN. Its replacement is created at
+once with desired state READY, so the node can pull the image. It advances to RUNNING when the restart delay is over and
+its predecessors have stopped (waiting at most a minute for them). Drain and node loss skip the delay.
 
-All of it is read from the store: the delay is in `Task.restart_after`, and attempts are counted from the slot's
-history. So a new leader goes on where the old one stopped.
+All state is in the store: the delay is in `Task.restart_after`, and attempts are counted from the slot's history. So a
+new leader continues where the old one stopped.
 
-Beyond Swarm: when the service updates start-first, so does a drain (moby #34139).
+Unlike in Swarm, a drain is start-first if the service's update order is start-first (moby #34139).
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ def is_rolling_back(service: Service) -> bool:
 
 
 def should_restart(task: Task, history: Iterable[Task]) -> bool:
-    """Whether the task's policy wants a replacement. `history`: all known tasks of its slot, oldest first. Attempts are
-    restarts with this version of the spec, with a window only those within it before the task ended. For jobs *any*
-    means *on-failure*."""
+    """Whether the restart policy allows a replacement. `history`: all known tasks of the slot, oldest first. Only
+    restarts with this spec version count as attempts; with a window, only those within it before the task ended. For
+    jobs, *any* means *on-failure*."""
     policy = restart_policy(task.spec)
     if policy.condition is Condition.NONE:
         return False
@@ -64,9 +64,9 @@ def should_restart(task: Task, history: Iterable[Task]) -> bool:
 
 
 def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
-    """The tasks that stand for a slot, oldest first: its live ones, or the newest one when that ended and is not to be
-    restarted, so that nothing fills the slot and an update reaches it. None: the slot is to be filled again. A rollback
-    always leads to a full service."""
+    """The tasks that represent a slot, oldest first: its live tasks, or else its newest task if that must not be
+    restarted. Such a slot is not refilled, but an update still reaches it. An empty list means that the slot must be
+    refilled. A rollback always refills all slots."""
     if len(tasks) == 1 and is_live(tasks[0]):
         return tasks
     live = [task for task in tasks if is_live(task)]
@@ -78,8 +78,8 @@ def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
 
 
 def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
-    """Retire what ended or is in the wrong place, replace it, and start replacements whose time has come. `tasks`: one
-    slot's, oldest first."""
+    """Replace tasks that ended or whose node is lost or drained, and start replacements that are due. `tasks`: the
+    tasks of one slot, oldest first."""
     if _is_settled(plan, tasks):
         return
     for task in tasks:
@@ -101,7 +101,7 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
 
 
 def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:
-    """Nothing to do, as nearly always: the only live task is the newest, is wanted to run, and is in a good place."""
+    """The common case: only the newest task is live, it should be running, and its node is not lost or drained."""
     last = tasks[-1]
     if has_ended(last) or is_waiting(last) or not is_live(last):
         return False
@@ -126,22 +126,22 @@ def lift(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
 
 
 def _still_stops(plan: ServicePlan, task: Task) -> bool:
-    """It was told to stop, and a node that is reachable has not yet said that it did."""
+    """Whether the task is still stopping on a node that is not lost."""
     if is_live(task) or has_ended(task) or not was_assigned(task):
         return False
     return not node_is_lost(plan.node_of(task))
 
 
 def _others(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
-    """Live tasks of the slot that can take the place of this one: from the present spec, and not in a wrong place
-    themselves."""
+    """The slot's other live tasks that can replace this one: they have the current spec, and their node is not lost or
+    drained."""
     live = [other for other in plan.current(tasks) if other.id != task.id and is_live(other) and not has_ended(other)]
     return [other for other in live if not _is_misplaced(plan, other) and not plan.is_outdated(other)]
 
 
 def _is_covered(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
-    """Another task takes this one's place, or will: one that failed while it was prepared is replaced after its
-    delay."""
+    """Whether another task replaces this one, or will. A replacement that failed during preparation counts, because it
+    is itself replaced after its delay."""
     if _others(plan, task, tasks):
         return True
     return any(
@@ -157,9 +157,9 @@ def _is_covered(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
 
 def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     if is_rolling_back(plan.service) and plan.is_outdated(task):
-        return  # the slot is the rollback's to fill, at once and without delay
+        return  # the rollback refills the slot without delay
     needed = not _is_covered(plan, task, tasks) and not _is_spare(plan, task, tasks)
-    # If it failed while it was prepared (a missing image), the delay it was to wait for stands, or there would be none.
+    # A task that failed during preparation (missing image) still waits out its delay, or retries would have no pause.
     if needed and is_waiting(task) and not plan.is_due(restart_ns(task)):
         return
     plan.desire(task, TaskState.SHUTDOWN)
@@ -167,14 +167,14 @@ def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         return
     node = plan.node_of(task)
     if plan.mode.is_per_node and (node_is_lost(node) or is_drained(node) or is_paused(node)):
-        return  # the node gets no new task; not yet, if it is only paused
+        return  # the node gets no new task; a paused node gets one later
     delay = 0 if _is_misplaced(plan, task) else restart_policy(task.spec).delay
     _replacement(plan, task, Cause.RESTART, delay)
 
 
 def _is_spare(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
-    """The new task of a start-first update that is now paused: the old one still serves the slot, and trying the new
-    one again and again is what the pause is to prevent."""
+    """Whether this is the new task of a paused start-first update. The old task still serves the slot, and the pause
+    must stop retries of the new one."""
     status = plan.service.update_status
     if status is None or status.state not in PAUSED_STATES or plan.is_outdated(task):
         return False
@@ -209,11 +209,11 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
             _replacement(plan, task, Cause.DRAIN, 0)
         return
     if not others:
-        # One that just ended is replaced with the usual delay by `_replace_ended`.
+        # `_replace_ended` handles a replacement that just ended, with the usual delay.
         if not any(is_live(other) and other.id != task.id for other in plan.current(tasks)):
             plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
         return
-    # `_shed` ends the old task once a replacement runs. One that finds no node must not hold up the drain for ever.
+    # `_shed` stops the old task once a replacement runs. An unschedulable replacement must not block the drain forever.
     if any(was_assigned(other) for other in others):
         return
     if plan.is_due(max(created_ns(other) for other in others) + STOP_TIMEOUT):
@@ -221,14 +221,14 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
 
 
 def _give_up_move(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
-    """The replacement of a start-first move for balance finds no node after all: the old task stays."""
+    """Cancel a start-first rebalancing move whose new task finds no node in time. The old task stays."""
     is_served = any(_serves(plan, other) for other in _others(plan, task, tasks))
     if is_served and plan.is_due(created_ns(task) + STOP_TIMEOUT):
         plan.desire(task, TaskState.SHUTDOWN)
 
 
 def _replacement(plan: ServicePlan, task: Task, cause: Cause, delay: int) -> None:
-    """Make the task that takes over, waiting. The delay that a still waiting task has to sit out is passed on."""
+    """Create a replacement with desired state READY. It inherits the remaining delay of a task that still waits."""
     due = plan.now + delay
     if is_waiting(task) and not has_ended(task):
         due = max(due, restart_ns(task))
@@ -243,8 +243,8 @@ def _replacement(plan: ServicePlan, task: Task, cause: Cause, delay: int) -> Non
 
 
 def _shed(plan: ServicePlan, tasks: Sequence[Task]) -> None:
-    """End what a slot with several live tasks does not need. It needs the newest that runs, is as declared and stands
-    where it may. Until there is one, an outdated task that runs may serve the slot beside the new one."""
+    """Stop surplus tasks in a slot with several live tasks. Keep the newest one that runs, has the current spec and is
+    on a usable node. Until there is one, a running outdated task may stay next to the new one."""
     live = [task for task in plan.current(tasks) if is_live(task)]
     if len(live) < 2 or plan.mode.is_job:
         return
@@ -252,12 +252,12 @@ def _shed(plan: ServicePlan, tasks: Sequence[Task]) -> None:
     serving = [task for task in live if _serves(plan, task)]
     keepers = [task for task in fresh if task in serving and not is_drained(plan.node_of(task))]
     if keepers:
-        # A move for balance begins beside a task that is good where it is, and takes over when it runs.
+        # A rebalancing move starts next to a healthy task and takes over once it runs.
         arriving = [it for it in live if it.cause == Cause.REBALANCE and not it.update and not has_ended(it)]
         kept = [*keepers[-1:], *(it for it in arriving[-1:] if it is live[-1] and not _serves(plan, it))]
     else:
         stale = [task for task in live if task not in fresh]
-        # On a good node rather than on a drained one, running rather than not, then the newest.
+        # Prefer a running task, then one on a node that is not drained, then the newest.
         stale.sort(key=lambda task: (task in serving, not is_drained(plan.node_of(task)), age_order(task)))
         kept = [*fresh, *(task for task in stale[-1:] if task in serving or not fresh)]
     for task in live:

@@ -1,11 +1,11 @@
-"""A service's tasks as a planner changes them: the pure middle of every orchestrator.
+"""A plan: a working copy of a service's tasks that every orchestrator edits without I/O.
 
-A plan is made from a consistent view and handed through steps: scale, heal, update, reap. Each step sees what those
-before it did. Then the plan is written in one transaction.
+A plan starts from a consistent view and passes through the steps scale, heal, update and reap. Each step sees the
+changes of the previous steps. The plan is then written in one transaction.
 
-Since a log entry is bounded, a plan has *room* for a number of changes. When it is used up, a step begins nothing new
-and sets `more`: the service is planned again at once. The room grows with the service, since each plan reads all of its
-tasks.
+A log entry has a size limit, so a plan has *room* for a limited number of changes. When the plan is full, steps stop
+and `more` is set, so the service is planned again at once. Larger services get more room, because each plan reads all
+of their tasks.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from swarm_agent.store.view import Reader
 from .tasks import Cause, SlotKey, age_order, is_dirty, new_task, slot_of
 
 BATCH_SIZE = 200
-"""Changes of one plan: SwarmKit's bound of a batch."""
+"""Default number of changes per plan: SwarmKit's batch limit."""
 
 MOST_ROOM = 1000
-"""Changes of one plan of a very large service: with tasks of the usual size about two thirds of a log entry."""
+"""Maximum changes per plan for a very large service. With typical tasks, this is about two thirds of a log entry."""
 
 MAX_BATCHES = 10
-"""A plan may change this part of a large service: one tenth."""
+"""A plan may change up to 1/MAX_BATCHES of a large service's tasks."""
 
 
 class TaskPlan:
-    """The tasks of one service, which may have been removed. `now` is in ns; `room`: at most so many changes."""
+    """The tasks of one service, which may have been removed. `now` is in ns; `room` limits the number of changes."""
 
     def __init__(self, reader: Reader, service_id: str, *, now: int, room: int = MOST_ROOM) -> None:
         self.reader = reader
@@ -56,7 +56,7 @@ class TaskPlan:
 
     @property
     def full(self) -> bool:
-        """No room for another step; asking also notes that more is to be done."""
+        """Whether the plan has no room left. If so, reading this property also sets `more`."""
         if len(self._touched) < self.room:
             return False
         self.more = True
@@ -69,7 +69,7 @@ class TaskPlan:
         return changed
 
     def desire(self, task: Task, state: TaskState) -> Task:
-        """Raise a task's desired state; lowering it is ignored, for desired states only rise."""
+        """Advance a task's desired state. An earlier state is ignored, because desired states only advance."""
         task = self.tasks[task.id]
         return self.change(task, desired_state=state) if state.rank > task.desired_state.rank else task
 
@@ -83,13 +83,13 @@ class TaskPlan:
             self.wake = when
 
     def is_due(self, when: int) -> bool:
-        """This time (ns) has come; if not, the service is planned again then."""
+        """Whether this time (ns) has come. If not, schedule another plan for that time."""
         if self.now < when:
             self.wake_at(when)
         return self.now >= when
 
     def write(self, tx: Tx) -> None:
-        """Put the plan into the transaction whose view it was made from."""
+        """Write the plan to the transaction that it was read from."""
         for id_ in self._touched:
             task, is_stored = self.tasks.get(id_), id_ in self._stored_tasks
             if task is not None:
@@ -116,8 +116,8 @@ class ServicePlan(TaskPlan):
         self._slots: dict[SlotKey, list[Task]] | None = None
 
     def slots(self) -> dict[SlotKey, list[Task]]:
-        """The tasks of each slot, oldest first, without those that are to be removed. Not to be changed by the
-        caller."""
+        """The tasks of each slot, oldest first, except those with desired state REMOVE. The caller must not modify the
+        result."""
         if self._slots is None:
             self._slots = {}
             for task in self.tasks.values():
@@ -129,7 +129,7 @@ class ServicePlan(TaskPlan):
         return self._slots
 
     def current(self, tasks: Iterable[Task]) -> list[Task]:
-        """These tasks of one slot as they are in the plan by now, and those made for the slot since."""
+        """The plan's current versions of these tasks of one slot, plus the tasks that it created in that slot."""
         found = [self.tasks[task.id] for task in tasks if task.id in self.tasks]
         if found:
             slot = slot_of(found[0], self.mode)
@@ -139,17 +139,17 @@ class ServicePlan(TaskPlan):
         return found
 
     def is_outdated(self, task: Task) -> bool:
-        """The task has to be replaced for the service to be as declared."""
+        """Whether the task must be replaced to match the service's spec."""
         return task.spec_version != self.service.spec_version and is_dirty(self.service, task, self.node_of(task))
 
     @property
     def new_status(self) -> UpdateStatus | None:
-        """The state that this plan brings the service's update to, or None when it does not change it."""
+        """The update status that this plan sets, or None if the plan does not change it."""
         status = self.service.update_status
         return status if status is not self._stored_service.update_status else None
 
     def create(self, cause: Cause, **fields: Any) -> Task:
-        """Add a task of the service as it is declared now, with some fields of its own."""
+        """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
         task = replace(task, cause=cause.value, **fields)
         self._touch(task.id)
@@ -161,7 +161,7 @@ class ServicePlan(TaskPlan):
         return self.service
 
     def write(self, tx: Tx) -> None:
-        """Put the plan into the transaction whose view it was made from."""
+        """Write the plan to the transaction that it was read from."""
         super().write(tx)
         if self.service is not self._stored_service:
             tx.update(self.service)

@@ -1,8 +1,8 @@
-"""Tasks as the orchestrators see them: making one, and what can be said of one.
+"""Task creation and task predicates for the orchestrators.
 
 A task belongs to a *slot*: a number for replicated services and jobs, a node for global ones. Over time a slot holds
-many tasks, each replacing the one before. Those with a desired state up to COMPLETE are *live*: somebody wants them to
-run (services want RUNNING, jobs COMPLETE, waiting replacements READY). The others are history, or on their way out.
+many tasks, each replacing the previous one. Tasks with a desired state up to COMPLETE are *live* (RUNNING for services,
+COMPLETE for jobs, READY for waiting replacements). The others have ended or are shutting down.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ SlotKey = int | str
 
 
 class Cause(enum.StrEnum):
-    """Why a task was made."""
+    """Why a task was created."""
 
     SCALE = "scale"  # the service wants more slots than it has
     NODE = "node"  # a global service reached a node
-    UPDATE = "update"  # an update's worker
+    UPDATE = "update"  # an update replaced its predecessor
     RESTART = "restart"  # its predecessor ended
     DRAIN = "drain"  # its predecessor's node is being drained
     NODE_LOST = "node-lost"  # its predecessor's node is down or gone
@@ -44,12 +44,12 @@ def replicas_of(service: Service) -> int:
 
 
 def iteration_of(service: Service) -> int:
-    """Which run of a job is the present one."""
+    """The job's current iteration."""
     return service.job_status.job_iteration.index if service.job_status is not None else 0
 
 
 def new_task(service: Service, task_id: str, now: str, cluster: Cluster | None = None) -> Task:
-    """A task of the service as it is declared now, in state NEW. `now` is RFC 3339."""
+    """Create a task in state NEW from the service's current spec. `now` is RFC 3339."""
     job = mode_of(service.spec).is_job
     spec = service.spec.task_template
     defaults = cluster.spec.task_defaults if cluster is not None else None
@@ -79,7 +79,7 @@ _WAITING = frozenset(state for state in TaskState if state.rank < TaskState.RUNN
 
 
 def is_waiting(task: Task) -> bool:
-    """A replacement that is prepared but not yet to be started."""
+    """Whether the task is a replacement that may be prepared but must not start yet."""
     return task.desired_state in _WAITING
 
 
@@ -99,9 +99,9 @@ def may_run_on(service: Service, node: Node) -> bool:
 
 
 def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
-    """Whether the task has to be replaced for the service to be as declared. A new placement does not matter when the
-    task's node suits it. New credentials matter to a task that has no image yet, or was rejected (it may be for want of
-    them)."""
+    """Whether the task must be replaced to match the service's spec. A placement change is ignored if the task's node
+    meets the new constraints. New registry credentials count only if the task has no image yet or was rejected
+    (possibly for lack of credentials)."""
     if task.spec_version == service.spec_version:
         return False
     wanted = service.spec.task_template
@@ -125,7 +125,7 @@ def _has_image(task: Task) -> bool:
 
 
 def _published(spec: EndpointSpec | None) -> tuple[str, list[PortConfig]]:
-    """What is published, with defaults filled in as the allocator does in its copy."""
+    """The endpoint mode and ports, with the same defaults that the allocator fills in."""
     return ("vip", []) if spec is None else (spec.mode or "vip", [complete(port) for port in spec.ports])
 
 
@@ -134,13 +134,13 @@ def _without_placement(spec: TaskSpec) -> TaskSpec:
 
 
 def created_ns(task: Task) -> int:
-    """When the task was made, by the managers' clock."""
+    """When the task was created, by the managers' clock."""
     return 0 if task.created_at == ZERO_TIME else parse_rfc3339(task.created_at)
 
 
 def changed_ns(task: Task) -> int:
-    """When the task was last written, by the managers' clock. For a task just seen to run or end: when that became
-    known."""
+    """When the task was last written, by the managers' clock. For a task that just started or ended, this is when the
+    leader learned of it."""
     return 0 if task.updated_at == ZERO_TIME else parse_rfc3339(task.updated_at)
 
 

@@ -1,24 +1,24 @@
 """The update supervisor: replaces a service's outdated tasks slot by slot.
 
-Each plan reads off the tasks how far the update is. A task made by an update has the update's id in `Task.update`: the
-time it started, `UpdateStatus.started_at`. So each slot is
+Each plan derives the update's progress from the tasks. A task created by an update has the update's id in
+`Task.update`. The id is the start time, `UpdateStatus.started_at`. Each slot is in one of three states:
 
-    waiting   when it has an outdated live task and none of this update; it starts when less than `parallelism` are busy
-    busy      when the task of this update does not run yet, or came to run, or ended, less than `delay` ago
+    waiting   it has an outdated live task and none from this update; it starts when fewer than `parallelism` are busy
+    busy      this update's task is not running yet, or it started or ended less than `delay` ago
     done      otherwise
 
-stop-first: the new task is made with desired READY, and the old one is told to stop. The restart supervisor lifts the
-new one when the old one is gone. start-first: the new task is to run at once. When it does, the restart supervisor
-ends the old one.
+stop-first: the new task is created with desired state READY, and the old one is stopped. The restart supervisor starts
+the new task when the old one has ended. start-first: the new task starts at once. When it runs, the restart supervisor
+stops the old one.
 
-A task of the update that ends by itself before the monitor period after its start is over is a failure. The update is
-complete when no slot waits or is busy and the last one was watched for the monitor period.
+A new task counts as a failure if it ends by itself before its monitor period is over. The update is complete when no
+slot is waiting or busy and the last slot has been monitored for that period.
 
-A new update has another id, so all slots wait again. Slots without a running task go first, so what a cancelled update
-left half-way is repaired first.
+A new update has a new id, so all slots wait again. Slots without a running task go first, which repairs the slots that
+a cancelled update left unfinished.
 
-Beyond Swarm: a task of the update that finds no node within a time (label `swarm.update.place_within`, 15 minutes) is a
-failure too. Swarm's update waits for ever.
+Unlike in Swarm, a new task also counts as a failure if it finds no node in time (label `swarm.update.place_within`, 15
+minutes by default). Swarm's update waits forever.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ Slots = Mapping[SlotKey, list[Task]]
 
 @dataclass(slots=True)
 class UpdateMemory:
-    """What a leader remembers of one service's update. Losing it makes a new leader more patient, never wrong. `since`:
-    when it began to watch. `running`: since when a task runs. `failed`: tasks of update `id` that failed, and why."""
+    """The leader's in-memory state for a service's update. Losing it only makes a new leader wait longer. `since`: when
+    monitoring began. `running`: each task's start time. `failed`: the failed tasks of update `id`, with reasons."""
 
     since: int
     id: str = ""
@@ -61,8 +61,8 @@ class UpdateMemory:
 
 
 def judge_update(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
-    """Pause the update or roll it back if too many of its tasks failed. To be asked before failed tasks are replaced,
-    since they are replaced by what the service wants then."""
+    """Pause the update or roll it back if too many of its tasks failed. Call this before replacing failed tasks,
+    because a rollback changes the spec of their replacements."""
     service = plan.service
     status = service.update_status
     if status is None or status.state not in ACTIVE or not status.started_at:
@@ -87,8 +87,8 @@ def judge_update(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMe
 
 
 def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
-    """One step of the update, if there is something to update. `slots`: the slots that may be updated, with the tasks
-    that stand for them (see `restart.updatable`)."""
+    """Plan one step of the update, if any. `slots`: the slots that may be updated, with the tasks that represent them
+    (see `restart.updatable`)."""
     status = plan.service.update_status
     dirty = [key for key, tasks in slots.items() if any(plan.is_outdated(task) for task in tasks)]
     if (status is None and not dirty) or (status is not None and status.state in PAUSED_STATES):
@@ -106,7 +106,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     waiting = [key for key in dirty if key not in made]
     waiting.sort(key=lambda key: (any(is_live(task) and is_running(task) for task in slots[key]), key))
     busy, last = _under_way(plan, made, config, memory)
-    # Slots that a cancelled update left half-way, but that are as wanted now: they come up all the same.
+    # Slots that are still starting a task from a cancelled update count as busy, even if that task is up to date.
     others = slots.keys() - made.keys() - set(dirty)
     busy += sum(any(_comes_up(task) for task in slots[key]) for key in others)
     parallelism = config.parallelism or max(len(made) + len(waiting), 1)
@@ -120,8 +120,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if made:
         done = last + config.watch
     else:
-        # Nothing had to be replaced. What a rollback comes back to is watched all the same, and people see why it
-        # happened.
+        # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
         done = parse_rfc3339(update_id) + config.watch if rollback else plan.now
     if not plan.is_due(done):
         return
@@ -138,8 +137,8 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
 def _under_way(
     plan: ServicePlan, made: Mapping[SlotKey, Task], config: Update, memory: UpdateMemory
 ) -> tuple[int, int]:
-    """How many of the slots with a task of this update are busy, and when the last event happened that is still to be
-    watched."""
+    """Return the number of busy slots with a task from this update, and the time from which the final monitor period
+    counts."""
     busy, last = 0, 0
     for task in made.values():
         since = _idle_since(plan, task, memory)
@@ -153,7 +152,7 @@ def _under_way(
 
 
 def _remember(plan: ServicePlan, update_id: str, memory: UpdateMemory) -> None:
-    """Note which tasks of this update run, and which have failed."""
+    """Record when the tasks of this update started running. A new update id resets the memory."""
     if memory.id != update_id:
         memory.id = update_id
         memory.running.clear()
@@ -180,23 +179,23 @@ def _made_by(plan: ServicePlan, update_id: str) -> dict[SlotKey, Task]:
 
 
 def _idle_since(plan: ServicePlan, task: Task, memory: UpdateMemory) -> int | None:
-    """When the slot's worker was done with it, or None when it is not yet. `task` is what the update made there
-    last."""
+    """When the update finished with this slot, or None if it has not yet. `task` is the update's newest task in the
+    slot."""
     if ended_by_itself(task):
         return min(changed_ns(task), plan.now)
     deadline = _placed_until(plan, task)
     if deadline is not None:
-        # With failure action "continue" the others are not held up by it; it comes up when there is room.
+        # With failure action "continue", an unschedulable task does not block others. It starts when there is room.
         return deadline if plan.is_due(deadline) else None
     if is_live(task):
         return memory.running.get(task.id) if is_running(task) and not is_waiting(task) else None
-    # It was taken away, and nothing came in its place (that would carry the update's id): nothing to wait for.
+    # The task was stopped without a replacement (which would carry the update's id), so there is nothing to wait for.
     return memory.running.get(task.id, min(changed_ns(task), plan.now))
 
 
 def _failed(task: Task, config: Update, memory: UpdateMemory) -> bool:
-    """Ended by itself before it ran, or within the monitor period after. Where nobody saw it come to run (a change of
-    leader), the time since it was made stands for it."""
+    """Whether the task ended by itself before it ran or within the monitor period. If it ended before this leader took
+    over, its creation time stands in for its start time."""
     if not ended_by_itself(task):
         return False
     ended = changed_ns(task)
@@ -209,7 +208,7 @@ def _failed(task: Task, config: Update, memory: UpdateMemory) -> bool:
 
 
 def _placed_until(plan: ServicePlan, task: Task) -> int | None:
-    """The time (ns) by which a task of the update must have found a node; None when it has, or may wait for ever."""
+    """The deadline (ns) for a new task to find a node; None if it has a node, is not live, or has no deadline."""
     if was_assigned(task) or not is_live(task):
         return None
     patience = place_within(plan.service.spec.labels)
@@ -222,13 +221,13 @@ def _not_placed(task: Task, deadline: int) -> str:
 
 
 def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
-    """React to too many failures as the service says: roll back, but never a rollback, or pause."""
+    """Apply the failure action: roll back or pause. A failed rollback is always paused."""
     service = plan.service
     rollback = status.state == ROLLBACK_STARTED
     if config.failure_action is FailureAction.ROLLBACK and not rollback and service.previous_spec is not None:
         plan.change_service(
             spec=service.previous_spec,
-            # Only the API sets specs, and with a version. Should one lack it, any version that no task has will do.
+            # The API always sets a spec version. If it is missing, any version that no task has will do.
             spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
             previous_spec=None,
             previous_spec_version=None,
@@ -248,12 +247,12 @@ def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) 
 
 
 def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: Order) -> None:
-    """Begin with one slot: have one task of the present spec come up in it, by the given order."""
+    """Start updating one slot: bring up a task with the current spec, in the given update order."""
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
     stop_first = order is Order.STOP_FIRST
     if ready:
-        # Made from the present spec for another reason (a restart): it is taken over, and starts when it is its time.
+        # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id)
     else:
         plan.create(

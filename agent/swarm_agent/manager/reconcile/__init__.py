@@ -1,1 +1,1 @@
-"""The control loops' common shapes. Each reads the store, decides, and writes the difference."""
+"""Base classes for control loops. Each loop reads the store, decides, and writes the difference."""

@@ -1,9 +1,8 @@
-"""The driver of a planning core: store changes in, decisions out, in slices (used by the scheduler and the allocator).
+"""Drives a planning core: feeds it store changes and writes its decisions in batches (scheduler and allocator).
 
-A core decides on its own picture of the store and assumes that its decisions will be stored. Here they are, in
-transactions that check that each object is still the one that was decided on, and what else the decision rests on.
-What does not hold any more is refused and goes back to the core, which decides anew. So nothing is ever written on an
-outdated picture, and two loops cannot overwrite each other.
+A core plans on its own copy of the state and assumes that its decisions will be stored. Each write transaction checks
+that the object's version and the decision's other inputs are unchanged. A stale decision is refused and returned to the
+core, which plans again. So no write is based on outdated state, and two loops cannot overwrite each other.
 """
 
 from __future__ import annotations
@@ -25,29 +24,29 @@ from .single_loop import SingleLoop
 log = logging.getLogger(__name__)
 
 DEBOUNCE = 0.002
-"""Seconds to wait for more after a change: enough to see a service's tasks together, too little to be felt."""
+"""Seconds to wait for more changes: enough to batch a service's tasks, too short to notice."""
 
 SLICE = 400
-"""Objects decided on between two looks at the event loop: some milliseconds of work."""
+"""Objects to plan before yielding to the event loop: a few milliseconds of work."""
 
 LOAD = 2000
-"""Objects read between two looks at the event loop."""
+"""Objects to load before yielding to the event loop."""
 
 RETRY = 0.5
-"""Seconds before a write that failed (no quorum, for one) is tried again."""
+"""Seconds before a failed write (for example, without quorum) is retried."""
 
 
 class PlanningCore(Protocol):
-    """What is driven. Times are nanoseconds since the epoch."""
+    """The planner that a `CoreLoop` drives. Times are nanoseconds since the epoch."""
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
-        """Changes of the store, in order. At the start all objects are new, kind by kind in the order of the loop's."""
+        """Apply store changes in order. At startup, all objects arrive as creations, in the order of `KINDS`."""
 
     def plan(self, limit: int, now: int) -> Sequence[Any]:
-        """New versions of about `limit` objects at most. All earlier decisions were stored, or given to `settle`."""
+        """Return new versions of up to about `limit` objects. Earlier decisions were stored or passed to `settle`."""
 
     def settle(self, refused: Iterable[Any], get: Callable[[type[Any], str], Any]) -> None:
-        """These decisions were not stored; `get` reads what is."""
+        """Undo decisions that were not stored. `get` reads the stored object."""
 
     @property
     def busy(self) -> bool:
@@ -55,7 +54,7 @@ class PlanningCore(Protocol):
 
     @property
     def wake_at(self) -> int | None:
-        """When `plan` should be called though nothing changed."""
+        """When to call `plan` even if nothing changes."""
 
 
 class CoreLoop(SingleLoop):
@@ -68,12 +67,12 @@ class CoreLoop(SingleLoop):
         self._clock = clock
         self._core: PlanningCore | None = None
         self._changes: list[Change] = []
-        # Objects that the core cannot take, with their versions: a new version is tried again.
+        # Ids and versions of objects that the core cannot process. A new version is tried again.
         self._aside: set[tuple[str, int]] = set()
 
     @abstractmethod
     def still_right(self, tx: Tx, obj: Any) -> bool:
-        """What the decision was derived from is still stored, apart from the object itself."""
+        """Whether the other objects that the decision depends on still allow it."""
 
     def _changed(self, changes: list[Change]) -> None:
         self._changes += [change for change in changes if change.kind in self.KINDS]
@@ -82,18 +81,18 @@ class CoreLoop(SingleLoop):
     async def reconcile(self) -> None:
         if self._core is not None:
             await asyncio.sleep(DEBOUNCE)
-        core, self._core = self._core, None  # one that failed is in an unknown state; a new one is made from the store
+        core, self._core = self._core, None  # after a failure the core's state is unknown, so it is rebuilt
         try:
             core = core or await self._load()
             await self._drive(core)
         except Exception:
-            await asyncio.sleep(RETRY)  # also when much changes meanwhile
+            await asyncio.sleep(RETRY)  # a minimum pause, even if changes keep arriving
             raise
         self._core = core
         self.every = None if core.wake_at is None else max(0.0, (core.wake_at - self._clock()) / 1e9)
 
     async def _load(self) -> PlanningCore:
-        """A core that knows what is stored."""
+        """Build a core from the store."""
         await self._settle_past()
         self._changes.clear()
         view, core = self._store.view(), self.CORE()
@@ -105,10 +104,9 @@ class CoreLoop(SingleLoop):
         return core
 
     async def _settle_past(self) -> None:
-        """Return when nothing written earlier can still take effect. A write whose fate is unknown (of an earlier run
-        of this loop, or one that failed) may be on its way to the log; deciding without it could give an address
-        twice."""
-        await self._store.update(lambda _: None)  # its turn comes when all before it is applied
+        """Wait until all earlier writes have been applied or can no longer take effect. A failed write, or one from an
+        earlier run of this loop, may still reach the log. Planning without it could allocate an address twice."""
+        await self._store.update(lambda _: None)  # runs after all earlier writes are applied
 
     async def _drive(self, core: PlanningCore) -> None:
         while True:
@@ -134,8 +132,8 @@ class CoreLoop(SingleLoop):
             raise
 
     def _set_aside(self, objects: Iterable[Any]) -> None:
-        """Ignore those of the objects on which an empty core fails, too: one must not keep all others from being
-        served."""
+        """Ignore from now on each object that also makes an empty core fail. One bad object must not block all the
+        others."""
         for obj in objects:
             try:
                 self.CORE().apply(creations([obj]), self._clock())
@@ -162,6 +160,6 @@ class CoreLoop(SingleLoop):
             await asyncio.sleep(RETRY)
             await self._settle_past()
             refused = {obj.id: obj for obj in decisions}
-        # What happened meanwhile first: `settle` reads the store as it is now.
+        # Apply pending changes first, because `settle` reads the current store.
         self._apply_new(core)
         core.settle(refused.values(), self._store.view().get)

@@ -1,9 +1,8 @@
-"""What drives a pure planner: keys that need planning, and the moments at which they will.
+"""A work queue for a pure planner: tracks which keys need planning, and when.
 
-A control loop plans *keys* (a service, a node). A key is marked when something about it changed, or planned at a set
-time; however often it was marked meanwhile, it is planned once. While plans are being written, marks gather: that is
-all the debouncing there is, so an idle loop answers at once and a busy one works in ever larger steps. A plan that
-fails is tried again after a growing pause.
+A control loop plans *keys* (a service, a node). A key is planned when a change marks it, or at a set time. Several
+marks cause only one plan. Marks accumulate while plans are written, and there is no other debouncing: an idle loop
+reacts at once, and a busy loop works in larger batches. A failed plan is retried with exponential backoff.
 """
 
 from __future__ import annotations
@@ -20,15 +19,15 @@ from .single_loop import BackgroundLoop
 log = logging.getLogger(__name__)
 
 Clock = Callable[[], int]
-"""Wall clock: nanoseconds since the epoch, `time.time_ns` outside simulations. Waiting itself is done by the event
-loop's timers."""
+"""Wall clock in nanoseconds since the epoch; `time.time_ns` outside simulations. Waiting uses the event loop's
+timers."""
 
 WIDTH = 64
-"""Keys planned at a time. Their transactions share log entries, so more would only lengthen the wait for the first."""
+"""Keys planned concurrently. Their transactions share log entries, so more keys would only delay the first."""
 
 RETRY_FIRST, RETRY_MOST = 0.1, 2.0
-"""Seconds before a failed plan is tried again, doubling. Failures come from a store that has no leader or quorum for a
-while."""
+"""First and maximum retry delay for a failed plan, in seconds; the delay doubles. Plans fail while the store has no
+leader or quorum."""
 
 LONGEST_SLEEP = 60.0
 
@@ -42,12 +41,12 @@ class KeyLoop(BackgroundLoop):
         self._work = work
         self._clock = clock
         self._due: dict[str, int] = {}
-        """When keys are to be planned (ns); 0: they are marked."""
+        """When each key is due (ns). 0 means marked: due now."""
         self._resting: dict[str, int] = {}
         self._failures: dict[str, int] = {}
 
     def mark(self, key: str) -> None:
-        """The key has to be planned. Cheap; may be called from a store subscriber."""
+        """Queue the key for planning. Cheap enough to call from a store subscriber."""
         self._due[key] = 0
         self.wake()
 
@@ -71,8 +70,8 @@ class KeyLoop(BackgroundLoop):
         self.every = None
         if self._due:
             first = min(max(when, self._resting.get(key, 0)) for key, when in self._due.items())
-            # At least a millisecond: the wall clock and the loop's timers need not agree exactly. At most a minute:
-            # when the wall clock is set, schedules follow it, and the timers do not.
+            # Sleep at least 1 ms, because the wall clock and the loop's timers may differ slightly. Sleep at most a
+            # minute, because schedules follow a wall clock adjustment and timers do not.
             self.every = min(max((first - self._clock()) / SECOND, 0.001), LONGEST_SLEEP)
 
     def _take(self) -> list[str]:

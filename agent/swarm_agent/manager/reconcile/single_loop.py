@@ -1,8 +1,8 @@
-"""A loop that keeps one thing as it should be: it looks, takes the step that is due, and waits for a reason to look
+"""The basic control loop: it checks the current state, takes the next step that is due, and waits for a trigger to run
 again.
 
-A reason is a change of an object of certain kinds, a call of `wake`, or time. Nothing need be remembered between two
-looks, so whatever was missed, interrupted or refused is found by the next. All control loops are made of this one.
+A trigger is a change to an object of a watched kind, a call of `wake`, or a timer. A pass needs no state from the
+previous one, so it picks up any missed, interrupted or refused work. All control loops build on this module.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ log = logging.getLogger(__name__)
 
 
 class BackgroundLoop(ABC):
-    """Implement `reconcile`. `every`: seconds until the next look when nothing wakes it, None for never; `retry`:
-    seconds after one that failed."""
+    """Subclasses implement `reconcile`. `every`: seconds between passes if nothing wakes the loop, None for no timer.
+    `retry`: seconds to wait after a failed pass."""
 
     NAME: str
 
@@ -35,18 +35,18 @@ class BackgroundLoop(ABC):
 
     @abstractmethod
     async def reconcile(self) -> None:
-        """Compare, and take the step that is due. May raise: then it is tried again."""
+        """Run one pass. If it raises, the loop retries it."""
 
     def wake(self) -> None:
-        """There is a reason to look."""
+        """Request another pass."""
         self._wake.set()
 
     async def start(self) -> None:
-        """Begin; the first look is now."""
+        """Start the loop. The first pass runs at once."""
         self._task = asyncio.create_task(self._run(), name=self.NAME)
 
     async def stop(self) -> None:
-        """Stop; a write under way may still take effect."""
+        """Stop the loop. A write in progress may still take effect."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
@@ -58,7 +58,7 @@ class BackgroundLoop(ABC):
             try:
                 await self.reconcile()
                 pause = self.every
-            except ClusterError as error:  # no quorum, not the leader any more: the next look finds the same
+            except ClusterError as error:  # no quorum, or no longer the leader: the next pass retries the work
                 log.info("%s: postponed: %s", self.NAME, error)
                 pause = self._retry
             except Exception:
@@ -71,7 +71,7 @@ class BackgroundLoop(ABC):
 
 
 class RepeatedCall(BackgroundLoop):
-    """A loop around one function."""
+    """A loop that calls one function."""
 
     def __init__(self, name: str, work: Callable[[], Awaitable[None]], *, every: float, retry: float) -> None:
         super().__init__(every=every, retry=retry)
@@ -83,7 +83,7 @@ class RepeatedCall(BackgroundLoop):
 
 
 class SingleLoop(BackgroundLoop):
-    """A loop that also looks when an object of its kinds changed."""
+    """A loop that also runs when an object of one of its `KINDS` changes."""
 
     KINDS: ClassVar[tuple[type[Any], ...]] = ()
 
@@ -93,12 +93,12 @@ class SingleLoop(BackgroundLoop):
         self._unsubscribe: Callable[[], None] = lambda: None
 
     async def start(self) -> None:
-        """Begin; the first look is now."""
+        """Start the loop. The first pass runs at once."""
         self._unsubscribe = self._store.subscribe(self._changed)
         await super().start()
 
     async def stop(self) -> None:
-        """Stop; a write under way may still take effect."""
+        """Stop the loop. A write in progress may still take effect."""
         self._unsubscribe()
         await super().stop()
 

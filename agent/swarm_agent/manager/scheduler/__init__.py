@@ -1,1 +1,1 @@
-"""Which node gets a task."""
+"""Chooses a node for each task."""

@@ -1,12 +1,12 @@
-"""The scheduler: tasks and nodes go in as changes, assigned tasks come out. Its core has neither store nor clock.
+"""The scheduler. Its core has no store or clock: it takes task and node changes and returns assigned tasks.
 
-A decision is charged to its node at once, so the next plan builds on it though it is not yet stored. What the store
-refused is set back to what the store holds (`settle`).
+An assignment is charged to its node at once, so the next plan includes it even before it is stored. `settle` reverts
+the decisions that the store refused.
 
-Tasks of one service and spec version are placed as a group. A group for which no node is left is *blocked*: its tasks
-carry the reason. It is tried again when something makes room: a node changed, or a task ended or is being stopped.
+Tasks of one service and spec version are placed as a group. A group with no suitable node is *blocked*, and its tasks
+show the reason. It is retried when a node changes, or when a task ends or is being stopped.
 
-Preassigned tasks (global services, attachments) bring their node. They go first and are only checked against it.
+Preassigned tasks (global services, attachments) already have a node. They go first and are only checked against it.
 """
 
 from __future__ import annotations
@@ -34,22 +34,22 @@ ASSIGNED = "scheduler assigned task to node"
 CONFIRMED = "scheduler confirmed task can run on preassigned node"
 
 SEARCH = 50
-"""Looking at so many nodes takes as long as placing one task."""
+"""Checking this many nodes takes as long as placing one task."""
 
 GroupKey = tuple[FailureKey, str]
 """Service and spec version; the task's id for one that has no spec version and is placed alone."""
 
 
 class SchedulerCore:
-    """What the scheduler knows. Times are nanoseconds since the epoch."""
+    """The scheduler's state and decisions. Times are nanoseconds since the epoch."""
 
     wake_at: int | None = None
-    """Time alone changes nothing here."""
+    """Always None: the scheduler needs no timer."""
 
     def __init__(self) -> None:
         self.nodes = NodeSet()
         self._tasks: dict[str, Task] = {}
-        # Ordered: they are taken from the front, which a plain dictionary finds by passing over all that was deleted.
+        # OrderedDict, because items are taken from the front. A plain dict would scan past all deleted entries.
         self._queued: OrderedDict[GroupKey, dict[str, Task]] = OrderedDict()
         self._blocked: dict[GroupKey, dict[str, Task]] = {}
         self._preassigned: OrderedDict[str, Task] = OrderedDict()
@@ -83,7 +83,7 @@ class SchedulerCore:
         self._put(task)
 
     def _put(self, task: Task) -> None:
-        """The task is now this, whatever it was before."""
+        """Record the task's new version, whatever its previous state."""
         state = task.status.state
         if occupies_node(task):
             self._unqueue(task)
@@ -140,8 +140,8 @@ class SchedulerCore:
     # --- output ------------------------------------------------------------------------------------------------------
 
     def plan(self, limit: int, now: int) -> list[Task]:
-        """Decide on about `limit` tasks: their new versions. Fewer than asked, or none, when nothing else can be
-        decided now."""
+        """Return new versions of up to about `limit` tasks. Returns fewer, or none, if nothing more can be decided
+        now."""
         if self._room:
             self._room = False
             self._retry()
@@ -149,7 +149,7 @@ class SchedulerCore:
         decisions: list[Task] = []
         considered = 0
         for task_id in list(itertools.islice(self._ended, limit)):
-            # No node ever heard of the task, so there is nobody else to say that it does not run.
+            # No node ever received the task, so the scheduler must set its final state.
             status = TaskStatus(timestamp=stamp, state=TaskState.SHUTDOWN, message="shutdown")
             decisions.append(replace(self._ended.pop(task_id), status=status))
             considered += 1
@@ -182,7 +182,7 @@ class SchedulerCore:
     def _check(self, task: Task, stamp: str, decisions: list[Task]) -> None:
         info = self.nodes.nodes.get(task.node_id)
         if info is None or info.node is None:
-            self._unfit[task.id] = task  # its node is gone; whoever named it will see that
+            self._unfit[task.id] = task  # its node is gone; the task's creator handles that
             return
         demand = Demand(task, self.nodes.verdicts)
         refusal = demand.refuses(info)
@@ -193,7 +193,7 @@ class SchedulerCore:
             _report(task, explain([refusal]), stamp, decisions)
 
     def _place(self, key: GroupKey, limit: int, now: int, stamp: str, decisions: list[Task]) -> int:
-        """Place up to `limit` tasks of a group; what it cost, in tasks."""
+        """Place up to `limit` tasks of a group. Returns the cost, measured in tasks."""
         group = self._queued[key]
         demand = Demand(next(iter(group.values())), self.nodes.verdicts)
         search = Search(self.nodes, demand, now)
@@ -234,7 +234,7 @@ def _differ(old: Node, new: Node) -> bool:
 
 
 def _report(task: Task, text: str, stamp: str, decisions: list[Task]) -> None:
-    """Tell why the task waits, unless that is known."""
+    """Set the task's error to the reason why it waits, unless it is already set."""
     if task.status.err != text:
         decisions.append(replace(task, status=replace(task.status, timestamp=stamp, err=text)))
 
@@ -251,5 +251,5 @@ class Scheduler(CoreLoop):
     CORE = SchedulerCore
 
     def still_right(self, tx: Tx, obj: Task) -> bool:
-        """A task is only given to a node that is there and takes tasks at the very moment of writing."""
+        """An assignment is valid only if the node exists and accepts tasks at the time of the write."""
         return obj.status.state is not TaskState.ASSIGNED or accepts_tasks(tx.get(Node, obj.node_id))

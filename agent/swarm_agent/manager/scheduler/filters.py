@@ -1,11 +1,11 @@
-"""Which nodes a task may run on: Swarm's filters, in Swarm's order and words.
+"""Filters that decide which nodes a task may run on, with Swarm's order and messages.
 
-A `Demand` is what the tasks of one group (same service, same spec version) ask of a node. `refuses(info)` gives the
-first filter that turns the node down, or None. `explain` says how often each filter did: `docker service ps` shows that
+A `Demand` holds the requirements of one task group (same service, same spec version). `refuses(info)` returns the first
+filter that rejects the node, or None. `explain` counts the rejections per filter; `docker service ps` shows the result
 as the error of a pending task.
 
-Plugins, encryption, constraints and platform depend on the spec and the node object alone. Their verdicts are kept
-until the node changes, since many services ask for the same.
+The plugin, encryption, constraint and platform filters depend only on the spec and the node object. Their verdicts are
+cached until the node changes, because many services have the same requirements.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports
 
 MAX_QUESTIONS = 256
-"""Different constraints and the like for which verdicts on nodes are kept."""
+"""Maximum number of distinct requirement sets in the verdict cache."""
 
 
 class Filter(enum.Enum):
-    """The filters in the order in which they are asked, each with what it says of the nodes that it refuses."""
+    """The filters in evaluation order, each with its rejection message."""
 
     READY = "{} not available for new tasks"
     RESOURCES = "insufficient resources on {}"
@@ -40,7 +40,7 @@ class Filter(enum.Enum):
 
 
 def explain(refusals: Iterable[Filter | None]) -> str:
-    """How many nodes each filter refused, most first, in Swarm's words. Empty when none did."""
+    """Summarize in Swarm's wording how many nodes each filter rejected, most first. Empty if none did."""
     counts = Counter(refusals)
     order = sorted((which for which in Filter if counts[which]), key=lambda which: -counts[which])
     return "; ".join(
@@ -52,7 +52,7 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 class Demand:
-    """What the tasks of one group ask of a node, made from any of them. `known` keeps verdicts for later demands."""
+    """The requirements of a task group, built from any of its tasks. `known` is the shared verdict cache."""
 
     def __init__(self, task: Task, known: Verdicts) -> None:
         self.key = failure_key(task)
@@ -73,7 +73,7 @@ class Demand:
         self._constraints = constraints.parsed(asked)
         self._platforms = tuple(placement.platforms)
         self._volumes = frozenset(map(_volume_plugin, container.mounts if container else ())) - {""}
-        # Overlays are this agent's own work on every node; the engine needs no plugin for them.
+        # The agent implements overlays itself, so the engine needs no plugin for them.
         self._networks = frozenset(network.driver_state.name for network in networks) - {"", "overlay"}
         self._log_driver = log.name if log is not None and log.name != "none" else ""
         self._encrypted = any(is_encrypted(network) for network in networks)
@@ -83,7 +83,7 @@ class Demand:
         self.verdicts = known.setdefault(question, {})
 
     def refuses(self, info: NodeInfo) -> Filter | None:
-        """The first filter that keeps the group's tasks off this node, None if it may take one (more)."""
+        """The first filter that rejects this node, or None if the node can take another task of the group."""
         if info.node is None or not info.available:
             return Filter.READY
         if self._reserves and not self._has_room(info):
@@ -106,12 +106,12 @@ class Demand:
         return not self.generic or generic_resources.has_enough(info.free_generic(), self.generic)
 
     def _judge(self, node: Node) -> Filter | None:
-        """What the filters say that depend on the node object alone."""
+        """Run the filters that depend only on the node object."""
         if not self._finds_plugins(node.description.engine.plugins):
             return Filter.PLUGINS
         if self._encrypted and node.description.engine.plugins and not can_encrypt(node):
             return Filter.ENCRYPTION
-        # A malformed constraint was refused when the service was declared; here it must not stop the scheduler.
+        # The API refuses malformed constraints. If one is stored anyway, it must not stop the scheduler.
         if self._constraints and not constraints.matches(self._constraints, node):
             return Filter.CONSTRAINTS
         platform = node.description.platform
@@ -121,10 +121,10 @@ class Demand:
 
     def _finds_plugins(self, plugins: Sequence[PluginDescription]) -> bool:
         wanted = [("Volume", name) for name in self._volumes] + [("Network", name) for name in self._networks]
-        # An engine that names no log drivers at all is taken to be one that does not report them.
+        # If an engine lists no log drivers at all, assume that it does not report them.
         if self._log_driver and any(plugin.type == "Log" for plugin in plugins):
             wanted.append(("Log", self._log_driver))
-        if not plugins or not wanted:  # without plugins: what this engine has is not known
+        if not plugins or not wanted:  # an empty list means that the engine's plugins are unknown
             return True
         found = {(plugin.type, plugin.name) for plugin in plugins}
         return all((type_, name) in found or (type_, f"{name}:latest") in found for type_, name in wanted)

@@ -1,8 +1,8 @@
-"""Generic resources: countable things that only their owner understands, e.g. "GPU".
+"""Generic resources: user-defined countable resources, such as "GPU".
 
 A node offers a kind either as a number (discrete, `SSD=3`) or as a set of names (`GPU=uuid1, GPU=uuid2`). A task always
-asks for a number; it is given either that number or that many of the names, and these are kept in
-`Task.generic_resources` until it ends. What is free is never stored, it is the offer less what the node's tasks hold.
+requests a number. It gets that number or that many names, and `Task.generic_resources` keeps them until it ends. Free
+resources are never stored: they are the node's offer minus what its tasks hold.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Iterable
 from swarm_agent.model.specs import DiscreteGenericResource, GenericResource, NamedGenericResource
 
 Free = dict[str, int | list[str]]
-"""What is free of each kind: a number, or names in the order in which the node offers them."""
+"""The free resources of each kind: a number, or names in the order in which the node offers them."""
 
 
 def free(offered: Iterable[GenericResource], held: Iterable[GenericResource]) -> Free:
-    """What is left of a node's offer when tasks hold `held`. Resources that the node no longer offers are ignored."""
+    """Subtract `held` from a node's offer. Resources that the node no longer offers are ignored."""
     left: Free = {}
     for resource in offered:
         if resource.named_resource_spec is not None:
@@ -38,7 +38,7 @@ def free(offered: Iterable[GenericResource], held: Iterable[GenericResource]) ->
 
 
 def has(left: Free, held: Iterable[GenericResource]) -> bool:
-    """Whether all that a task holds is there: each name, and of what is counted enough."""
+    """Whether `left` covers all that a task holds: every named resource, and enough of each discrete one."""
     for resource in held:
         if resource.named_resource_spec is not None:
             known = left.get(resource.named_resource_spec.kind)
@@ -52,7 +52,7 @@ def has(left: Free, held: Iterable[GenericResource]) -> bool:
 
 
 def wanted(reservations: Iterable[GenericResource]) -> dict[str, int] | None:
-    """How much of each kind a task asks for, or None if it asks in a form that nothing can satisfy (by name)."""
+    """The amount of each kind that a task requests; None if it requests one by name, which is unsupported."""
     demand: dict[str, int] = {}
     for resource in reservations:
         if resource.discrete_resource_spec is None:
@@ -63,7 +63,7 @@ def wanted(reservations: Iterable[GenericResource]) -> dict[str, int] | None:
 
 
 def has_enough(left: Free, demand: dict[str, int]) -> bool:
-    """Whether a node with this free can take a task with this demand. A kind that the node lacks is never enough."""
+    """Whether the free resources cover the demand. False if the node lacks a requested kind."""
     for kind, value in demand.items():
         available = left.get(kind)
         if available is None:
@@ -74,7 +74,7 @@ def has_enough(left: Free, demand: dict[str, int]) -> bool:
 
 
 def claim(left: Free, demand: dict[str, int]) -> list[GenericResource]:
-    """What a task with this demand is given. To be called when `has_enough`; `left` is not changed."""
+    """Choose the resources for a task with this demand. Requires `has_enough`; does not change `left`."""
     given: list[GenericResource] = []
     for kind, value in demand.items():
         available = left[kind]

@@ -1,7 +1,7 @@
-"""The nodes as the scheduler sees them: what runs where, and what is left. Kept up to date change by change.
+"""The scheduler's view of the nodes: their tasks and free resources, updated incrementally.
 
-A `NodeInfo` adds up its tasks once, when they come and go, so a pass over a thousand nodes reads sums, not tasks. Only
-live tasks count for spreading. A task that is being stopped keeps its reservations and host ports until it has ended.
+A `NodeInfo` updates its totals when tasks are added or removed, so a scan of a thousand nodes reads no tasks. Only live
+tasks count for spreading. A task that is being stopped keeps its reservations and host ports until it has ended.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from .filters import Filter
 
 MAX_FAILURES = 5
-"""A node on which a version of a service failed so often lately is chosen last for it."""
+"""A node ranks last for a service version after this many failures of it within FAILURE_WINDOW."""
 
 FAILURE_WINDOW = 300 * SECOND
-"""What "lately" means, in nanoseconds."""
+"""How long a failure counts, in nanoseconds."""
 
 HostPort = tuple[str, int]
 FailureKey = tuple[str, int]
@@ -44,12 +44,12 @@ def host_ports(task: Task) -> tuple[HostPort, ...]:
 
 
 def failure_key(task: Task) -> FailureKey:
-    """What failures of the task are counted under."""
+    """The key under which the task's failures are counted."""
     return task.service_id, task.spec_version.index if task.spec_version is not None else 0
 
 
 class NodeInfo:
-    """One node with the sums over its tasks. `node` is None while tasks name a node that is not in the store."""
+    """One node with totals over its tasks. `node` is None if tasks refer to a node that is not in the store."""
 
     def __init__(self, id_: str) -> None:
         self.id = id_
@@ -62,12 +62,12 @@ class NodeInfo:
         """Live tasks of each service."""
         self.cpus = 0
         self.memory = 0
-        """What is free of processors (NanoCPUs) and memory (bytes)."""
+        """Unreserved CPU (NanoCPUs) and memory (bytes)."""
         self.ports: Counter[HostPort] = Counter()
         self.turn = 0
-        """Number of the last change of its tasks: of equal nodes the one that waited longest gets the next task."""
+        """Sequence number of the node's last change. It breaks ties: the node unchanged for longest wins."""
         self.parts: dict[tuple[str, ...], tuple[str, ...]] = {}
-        """The node's values of labels, by those labels (placement.py)."""
+        """Cache of the node's label values, keyed by the label names (placement.py)."""
         self.failures: dict[FailureKey, list[int]] = {}
         self._free: generic_resources.Free | None = None
 
@@ -94,7 +94,7 @@ class NodeInfo:
             self._count(task, -1)
 
     def free_generic(self) -> generic_resources.Free:
-        """What is free of the node's generic resources."""
+        """The node's free generic resources."""
         if self._free is None:
             offered = self.node.description.resources.generic_resources if self.node is not None else []
             held = itertools.chain.from_iterable(task.generic_resources for task in self.tasks.values())
@@ -102,7 +102,7 @@ class NodeInfo:
         return self._free
 
     def penalty(self, key: FailureKey, now: int) -> int:
-        """How many recent failures speak against the node; 0 below the threshold."""
+        """The number of recent failures on the node, or 0 if it is below MAX_FAILURES."""
         if key not in self.failures:
             return 0
         recent = [when for when in self.failures[key] if now - when < FAILURE_WINDOW]
@@ -129,12 +129,12 @@ class NodeInfo:
 
 
 Verdicts = dict[tuple[object, ...], "dict[NodeInfo, Filter | None]"]
-"""What filters said of nodes that depends on the node object alone, by what was asked of it (filters.py)."""
+"""Cache of the filter verdicts that depend only on the node object, by requirement set and node (filters.py)."""
 
 
 class NodeSet:
-    """All nodes, and those that are gone but still named by tasks. A node that changes is taken out of the order of
-    load and put back where it belongs then."""
+    """All nodes, including removed ones that tasks still refer to. A node that changes is removed from `by_load` and
+    reinserted at its new position."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, NodeInfo] = {}
@@ -152,7 +152,7 @@ class NodeSet:
         self._put(info)
 
     def charge(self, task: Task) -> None:
-        """The task occupies the node that it names; charging it again with a newer version replaces it."""
+        """Count the task against its node. A newer version of the task replaces the older one."""
         before = self.nodes[task.node_id].tasks.get(task.id) if task.node_id in self.nodes else None
         if before is not None and _uses(before) == _uses(task):
             self.nodes[task.node_id].tasks[task.id] = task
@@ -163,13 +163,13 @@ class NodeSet:
         self._put(info)
 
     def release(self, task: Task) -> None:
-        """The task no longer occupies its node."""
+        """Stop counting the task against its node."""
         info = self._take(task.node_id)
         info.remove(task.id)
         self._put(info)
 
     def failed(self, task: Task, at: int) -> None:
-        """The task failed on its node at this time."""
+        """Record that the task failed on its node at this time."""
         info, key = self.nodes.get(task.node_id), failure_key(task)
         if info is not None and info.node is not None:
             recent = [when for when in info.failures.get(key, ()) if at - when < FAILURE_WINDOW]
@@ -195,5 +195,5 @@ _load = operator.attrgetter("active", "turn")
 
 
 def _uses(task: Task) -> tuple[object, ...]:
-    """What the sums over a node's tasks are made from. Most changes of a task are of its status alone."""
+    """The task fields that affect a node's totals. Most task updates change only the status."""
     return is_live(task), task.spec, task.generic_resources, task.endpoint

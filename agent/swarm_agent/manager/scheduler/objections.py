@@ -1,7 +1,7 @@
-"""Everything that speaks against a task on a node, in words: the filters of filters.py, asked to the end, with figures.
+"""Lists the reasons why a node cannot take a task: the checks of filters.py, with details and numbers.
 
-Where the scheduler stops at the first refusal and counts nodes, a person wants to know what to change: which
-constraint, how much memory is missing, who has the port.
+The scheduler stops at the first failed filter and only counts nodes. A user needs to know what to change: which
+constraint fails, how much memory is missing, which task holds the port.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from .node_set import NodeInfo, host_ports
 
 
 def objections(task: Task, info: NodeInfo) -> list[str]:
-    """Why the node cannot take this task now; nothing when it can."""
+    """The reasons why the node cannot take this task now; empty if it can."""
     if info.node is None:
         return ["the node is not in the cluster any more"]
     found = [*_not_available(info.node), *_no_room(task, info), *_constraints(task, info.node)]

@@ -1,11 +1,11 @@
-"""Spreading: which of the nodes that fit gets the next task of a group.
+"""Spreading: chooses which eligible node gets the next task of a group.
 
-Always the best one, one task at a time: nodes on which this version of the service failed often lately come last, then
-those with the fewest tasks of the service, then those with the fewest tasks at all.
+Tasks are placed one at a time on the best node. Nodes with many recent failures of this service version rank last.
+Among the rest, the node with the fewest tasks of the service wins, then the one with the fewest tasks in total.
 
-Placement preferences split the nodes into parts by the values of labels; a missing label is a value of its own. Each
-task goes to the part with the fewest tasks of the service, level by level, of those that have room. In the end this
-gives Swarm's equal branches.
+Placement preferences split the nodes into *parts* by label value; a missing label counts as a separate value. At each
+level, a task goes to the part that has room and the fewest tasks of the service. The result matches Swarm's evenly
+filled branches.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from .filters import Demand
 from .node_set import NodeInfo, NodeSet
 
 Part = tuple[str, ...]
-"""A node's values of the labels that preferences name."""
+"""A node's values for the labels in the placement preferences."""
 
 Entry = tuple[int, int, int, int, NodeInfo]
-"""Penalty for failures, tasks of the service, tasks, last change, the node: smaller is better. No two nodes have the
-same last change."""
+"""Heap entry, smaller is better: failure penalty, tasks of the service, total tasks, `turn`, node. `turn` is unique, so
+nodes are never compared."""
 
 _NODE_LABEL, _ENGINE_LABEL = "node.labels.", "engine.labels."
 
 
 def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
-    """The labels that preferences spread over, in order. Like Swarm, others than node and engine labels are ignored."""
+    """The labels to spread over, in order. As in Swarm, only node labels and engine labels count."""
     found = []
     for preference in preferences:
         text = preference.spread.spread_descriptor if preference.spread is not None else ""
@@ -53,15 +53,15 @@ def part_of(node: Node, labels: Iterable[str]) -> Part:
 
 
 def levels(part: Part) -> list[Part]:
-    """The parts that a part is in, from the largest to itself."""
+    """The part's ancestors from the top level down, followed by the part itself."""
     return [part[:length] for length in range(1, len(part) + 1)]
 
 
 class Search:
-    """The search of nodes for one group of tasks. Nothing else may change the node set while it goes on.
+    """Finds nodes for one group of tasks. Nothing else may change the node set during the search.
 
-    Nodes are looked at in order of load, and only until one fits that has no task of the service and no failures of it:
-    no other can be better. So most searches end after a few nodes.
+    Nodes are checked in order of load. The search stops at the first eligible node with no task of the service and no
+    failure penalty, because no later node can be better. So most searches check only a few nodes.
     """
 
     def __init__(self, nodes: NodeSet, demand: Demand, now: int) -> None:
@@ -70,20 +70,20 @@ class Search:
         self._tasks: Counter[Part] = Counter()
         """Tasks of the service in each part, on each level."""
         self.looked_at = 0
-        """How many nodes were looked at: the cost of the search."""
+        """Number of nodes checked: the cost of the search."""
         parts = self._split(nodes, descriptors(demand.preferences))
         self._rest = {part: itertools.filterfalse(demand.verdicts.get, infos) for part, infos in parts.items()}
-        """The nodes of each part that were not looked at yet, without those that are known to be unfit."""
+        """The unchecked nodes of each part, except those with a cached refusal."""
         self._nodes: dict[Part, list[Entry]] = {part: [] for part in self._rest}
         """Heaps of the nodes that may take a task."""
         self._parts: list[tuple[tuple[int, ...], Part]] = []
-        """A heap of the parts that have room. Weights only grow; an outdated one is noticed when its part is next."""
+        """A heap of the parts that have room. Weights only grow, so a stale weight is fixed when its part is popped."""
         for part in self._rest:
             self._offer(part)
 
     def __iter__(self) -> Iterator[NodeInfo]:
-        """The best node for one more task, again and again until no node takes one. The caller charges the node before
-        it asks for the next."""
+        """Yield the best node for each next task until no node fits. The caller must charge the task to the node before
+        it asks for the next one."""
         while self._parts:
             weight, part = heapq.heappop(self._parts)
             if weight != self._weight(part):
@@ -112,7 +112,7 @@ class Search:
         return found
 
     def _offer(self, part: Part) -> None:
-        """Find the part's best node, and let the part compete if it has one."""
+        """Find the part's best node. If there is one, push the part onto the heap of parts."""
         heap = self._nodes[part]
         for info in self._rest[part]:
             self.looked_at += 1

@@ -1,10 +1,10 @@
-"""Drops connection tracking entries that hold clients to endpoints which are gone.
+"""Deletes connection tracking entries that pin clients to removed endpoints.
 
-An entry keeps its target for as long as packets come. So entries of a removed task go, and so do entries of UDP clients
-that sent to a port before any task stood behind it.
+An entry keeps its target as long as packets arrive. So we delete the entries of removed tasks, and those of UDP clients
+that sent to a port before it had any task.
 
-The kernel selects IPv4 entries itself (CTA_FILTER, since Linux 5.8). Some kernels, such as Debian 12's 6.1, list but do
-not delete by selection; there each listed entry is deleted alone. Blocking; runs in a worker thread.
+The kernel filters IPv4 entries itself (CTA_FILTER, since Linux 5.8). Some kernels, such as Debian 12's 6.1, can list
+but not delete by filter; there we delete the entries one by one. Blocking; runs in a worker thread.
 Layout: linux/netfilter/nfnetlink_conntrack.h.
 """
 
@@ -37,7 +37,7 @@ PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 
 
 def drop(selections: list[Selection]) -> list[str]:
-    """Delete the selected entries; returns what went wrong. None to delete is fine."""
+    """Delete the selected entries and return the errors. A selection that matches nothing is not an error."""
     errors = []
     six = [one for one in selections if ":" in one.ip]
     for selection in (one for one in selections if one not in six):
@@ -70,7 +70,7 @@ def drop_each(selection: Selection) -> None:
 
 
 def _drop_six(selections: list[Selection]) -> None:
-    """Delete entries of IPv6 addresses, selected here: Linux 6.18 spares exactly those that CTA_FILTER selects
+    """Delete IPv6 entries. We filter them here, because Linux 6.18 inverts CTA_FILTER for IPv6 addresses
     (ctnetlink_filter_match_tuple). Raises OSError."""
     with NetfilterSocket() as link:
         _delete(link, [body for body in link.dump(_GET, _HEAD6) if any(matches(one, body) for one in selections)])
@@ -103,7 +103,7 @@ def selected(selection: Selection) -> bytes:
         proto += attribute(_PROTO_DST_PORT, struct.pack(">H", port))
     if proto:
         parts += attribute(_TUPLE_PROTO | _NESTED, proto)
-    # The kernel wants both flag words; the one that is 0 selects nothing.
+    # The kernel requires both flag words. A word of 0 adds no condition.
     words = {_FILTER_ORIG_FLAGS: 0, _FILTER_REPLY_FLAGS: 0, flags_kind: flags}
     filters = b"".join(attribute(kind, struct.pack("=I", word)) for kind, word in words.items())
     return _HEAD + attribute(direction | _NESTED, parts) + attribute(_FILTER | _NESTED, filters)
@@ -123,7 +123,7 @@ def _only_closed(selection: Selection) -> bool:
 
 
 def _state_fits(selection: Selection, entry: bytes) -> bool:
-    """The part of a selection that the kernel cannot test."""
+    """Check the conditions of a selection that the kernel cannot filter on."""
     if not _only_closed(selection):
         return True
     asked = _field(entry, _TUPLE_ORIG, _TUPLE_IP, _IP_V6_DST if ":" in selection.ip else _IP_V4_DST)
@@ -144,7 +144,7 @@ def _number(entry: bytes, *path: int) -> int:
 
 
 def deletion(entry: bytes) -> Message:
-    """The message that deletes an entry, as the kernel lists it: its reply tuple with zones, and its id.
+    """The message that deletes a listed entry, identified by its reply tuple, zones and id.
 
     The client may have reused its port since the listing, for a connection to another task. That entry has the same
     original tuple and often the same id, which is a hash of this tuple and a memory address. Only the reply differs.

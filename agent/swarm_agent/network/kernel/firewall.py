@@ -1,8 +1,8 @@
-"""Our chains in this host's iptables and ip6tables, changed in one transaction a table.
+"""Manages our chains in iptables and ip6tables, with one transaction per table.
 
-iptables prints rules in its own spelling, which differs between versions. So a print is compared with the one right
-after our own write: a difference shows that someone changed something. A fresh `Firewall` knows no prints and rewrites
-all. It prints again only when nftables' generation tells of a change. Blocking; runs in a worker thread.
+iptables normalizes rules differently in each version. To detect external changes, we compare its current output with
+its output right after our last write. A new `Firewall` has no saved output and rewrites all chains. It rereads the
+rules only when the nftables generation changes. Blocking; runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -19,35 +19,35 @@ from .netlink import Failure
 from .watch import firewall_generation
 from .xtables import Printed, is_first, ours, parse_save, restore_text
 
-FEW_CHAINS = 8  # up to so many changed chains are read back one by one
-FEW_RULES = 1000  # a table with no more rules is read back at once: one process instead of one a chain
-DAMAGED: Chain = ("(changed by someone else)",)  # stands for content that is not ours; equal to no planned chain
+FEW_CHAINS = 8  # up to this many changed chains are read back individually
+FEW_RULES = 1000  # a table up to this size is read back whole: one process instead of one per chain
+DAMAGED: Chain = ("(changed by someone else)",)  # marks an externally changed chain; equals no planned chain
 
 
 class Firewall:
-    """Reads and writes our part, and remembers what it wrote.
+    """Reads and writes our chains, and remembers what it wrote.
 
-    ip6tables is used only where a network has IPv6, or an earlier process has left something.
+    It uses ip6tables only if a network has IPv6 or an earlier process left IPv6 rules.
     """
 
     def __init__(self) -> None:
         self._written: dict[ChainKey, Chain] = {}  # as planned
-        self._printed: Printed = {}  # the same as iptables printed it afterwards
-        self._current: Printed | None = None  # all that was printed last
-        self._generation: int | None = None  # nftables' count of changes at that time
-        self._compared = False  # `observe` has seen all that others did before the last print
+        self._printed: Printed = {}  # the same chains as iptables printed them after the write
+        self._current: Printed | None = None  # all chains as last read
+        self._generation: int | None = None  # the nftables generation at that time
+        self._compared = False  # `observe` has checked the last read for external changes
         self._uses_six = True
         self._needs_six = False
 
     def undisturbed(self) -> bool:
-        """Whether nobody else has changed anything since the last `observe`; False when that cannot be told."""
+        """Whether no external change happened since the last `observe`. False if unknown."""
         return self._compared and self._is_current()
 
     def _is_current(self) -> bool:
         return self._current is not None and self._generation is not None and self._generation == self._count()
 
     def observe(self, wanted: KernelState) -> KernelState:
-        """Our chains (as planned where untouched, else `DAMAGED`), the wanted jumps that are in place, and old ones."""
+        """Read our chains (`DAMAGED` if changed externally), the wanted jumps that are in place, and obsolete jumps."""
         self._needs_six = any(table.endswith(IPV6) for table, _ in wanted.chains)
         if self._needs_six:
             self._use_six()
@@ -71,7 +71,7 @@ class Firewall:
         return KernelState(chains=chains, jumps=frozenset(jumps))
 
     def execute(self, operations: Iterable[Restore]) -> list[Failure]:
-        """Carry out transactions; returns those that failed, each of which changed nothing."""
+        """Run transactions and return the failures. A failed transaction changes nothing."""
         failures = []
         for operation in operations:
             if operation.table.endswith(IPV6):
@@ -88,7 +88,7 @@ class Firewall:
             small = len(operation.chains) <= FEW_CHAINS and not operation.jumps and not operation.removed_jumps
             self._generation = self._count()
             if before is None or self._generation != before + 1 or not small or not _reprint(operation, printed):
-                self._current = None  # something else changed too, or so much that all is printed anew
+                self._current = None  # an external or large change: reread everything
             self._remember(operation, self._look())
         return failures
 
@@ -97,21 +97,21 @@ class Firewall:
             self._uses_six, self._current = True, None
 
     def _count(self) -> int | None:
-        """Nftables' count of changes, or None where iptables is the legacy one, which has no such thing."""
+        """The nftables generation (change counter), or None with iptables-legacy, which has none."""
         counted = _is_counted("iptables") and (not self._uses_six or _is_counted("ip6tables"))
         return firewall_generation() if counted else None
 
     def _remember(self, operation: Restore, after: Printed) -> None:
         for chain, rules in operation.chains:
             printed = self._printed[operation.table, chain] = list(after.get((operation.table, chain), []))
-            # Somebody may have flushed the chain between the write and the print.
+            # Another program may have flushed the chain before we read it back.
             self._written[operation.table, chain] = rules if len(printed) == len(rules) else DAMAGED
         for chain in operation.removed:
             self._printed.pop((operation.table, chain), None)
             self._written.pop((operation.table, chain), None)
 
     def _look(self) -> Printed:
-        """All chains and rules as they are. Raises OSError."""
+        """All current chains and rules. Raises OSError."""
         if self._current is None or not self._is_current():
             self._compared = False
             self._generation = self._count()
@@ -140,7 +140,7 @@ def _is_counted(program: str) -> bool:
 
 
 def _reprint(operation: Restore, printed: Printed) -> bool:
-    """Bring what was printed up to date by asking for the changed table or chains alone. False when that failed."""
+    """Update `printed` by rereading only the changed table or chains. Returns False on failure."""
     program, name = _program(operation.table), operation.table.removesuffix(IPV6)
     if sum(len(rules) for (table, _), rules in printed.items() if table == operation.table) <= FEW_RULES:
         result = _output(f"{program}-save", "-t", name)
@@ -163,18 +163,18 @@ def _reprint(operation: Restore, printed: Printed) -> bool:
 
 
 def refusal(rules: str, family: str = "") -> str:
-    """Why iptables, or ip6tables (`family` IPV6), does not take these rules, or "": tried without changing anything."""
+    """Dry-run the rules in iptables, or in ip6tables if `family` is IPV6. Returns the error, or ""."""
     return _run(f"{_program(family)}-restore", "--noflush", "--test", "-w", "5", text=rules)[1]
 
 
 def _output(*command: str) -> str | None:
-    """What the command prints, or None when it fails."""
+    """The command's output, or None if it fails."""
     output, reason = _run(*command)
     return None if reason else output
 
 
 def _run(*command: str, text: str | None = None) -> tuple[str, str]:
-    """Run with `text` as input; returns the output, and what went wrong or ""."""
+    """Run a command with `text` as input. Returns (output, error); the error is "" on success."""
     try:
         result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:

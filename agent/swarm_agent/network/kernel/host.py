@@ -1,4 +1,4 @@
-"""Reads, changes and watches everything of ours in this host's kernel. Blocking; runs in a worker thread."""
+"""Reads, changes and watches all our state in this host's kernel. Blocking; runs in a worker thread."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from .netlink import Failure
 from .rtnetlink import open_hairpins
 from .watch import Watch
 
-LOOK_PERIOD = 60.0  # seconds between looks at everything
+LOOK_PERIOD = 60.0  # seconds between full checks
 
 
 class HostKernel:
-    """`known` is what is there as far as we know; None: look at everything in the next round."""
+    """`known` caches the kernel state. None makes the next round read the full state."""
 
     def __init__(self) -> None:
         self.known: KernelState | None = None
-        self.private_key = b""  # of WireGuard
+        self.private_key = b""  # WireGuard key
         self._looked = float("-inf")
         self._firewall = Firewall()
         self._ipvs = ipvs.IpvsWatch()
         self._watch = Watch()
-        self._links: frozenset[int] = frozenset()  # ours, by number
+        self._links: frozenset[int] = frozenset()  # interface indexes of our links
         self._tunnels: frozenset[int] = frozenset()
         self._bridge_netfilter = False
 
@@ -39,7 +39,7 @@ class HostKernel:
         self._watch.close()
 
     def undisturbed(self) -> bool:
-        """Whether all is as it was left, as far as can be told cheaply. False now and then, to look at everything."""
+        """Whether a cheap check finds no external change. Returns False after LOOK_PERIOD to force a full check."""
         known = self.known
         return (
             known is not None
@@ -55,7 +55,7 @@ class HostKernel:
     def apply(
         self, wanted: KernelState, networks: Mapping[str, EngineNetwork]
     ) -> tuple[list[op.Operation], list[Failure]]:
-        """Bring everything to the plan; returns the operations, and those that failed. `networks`: the engine's."""
+        """Apply the plan. Returns the operations and the failures. `networks`: the engine's current networks."""
         there = self.known or self._observe(wanted)
         operations = kernel_operations(replace(there, networks=networks), wanted)
         failures: list[Failure] = []
@@ -81,6 +81,6 @@ class HostKernel:
 
     def _observe(self, wanted: KernelState) -> KernelState:
         self._looked = time.monotonic()
-        self._watch.forget()  # what comes from here on may be missed below, and asks for another look
+        self._watch.forget()  # the reads below may miss later changes, so those trigger another check
         firewall = self._firewall.observe(wanted)
         return netlink.observe(wanted) | firewall | ipvs.observe() | wireguard.observe()

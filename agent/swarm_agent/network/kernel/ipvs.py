@@ -1,4 +1,4 @@
-"""IPVS services by packet mark, their destinations and timeouts, over generic netlink. Services of others are ignored.
+"""Manages IPVS services (by packet mark), destinations and timeouts over generic netlink. Ignores foreign services.
 
 Layout: linux/ip_vs.h. Blocking; runs in a worker thread.
 """
@@ -31,7 +31,7 @@ _D_ADDRESS, _D_PORT, _D_METHOD, _D_WEIGHT, _D_UPPER, _D_LOWER, _D_ACTIVE, _D_INA
 _D_FAMILY = 11
 _NESTED = 0x8000
 _REPLACE_CODES = {_NEW_SERVICE: _SET_SERVICE, _NEW_DEST: _SET_DEST}
-TABLES = ("services", "destinations", "timeouts")  # of KernelState
+TABLES = ("services", "destinations", "timeouts")  # fields of KernelState
 _TRIAL_MARK = VIP_BIT  # number 0, which no frontend has
 
 
@@ -64,7 +64,7 @@ def _destination(ip: str, port: int, weight: int = -1) -> bytes:
 
 
 def encoded(operation: op.Change) -> tuple[int, bytes]:
-    """(command, attributes) that carries the operation out, for things that are not there yet."""
+    """The (command, attributes) for an operation. A `Set` is encoded as a creation."""
     match operation:
         case op.Set("services", mark, scheduler):
             return _NEW_SERVICE, _service(mark, scheduler)
@@ -84,12 +84,12 @@ def encoded(operation: op.Change) -> tuple[int, bytes]:
 
 
 class IpvsSocket(GenericSocket):
-    """A generic netlink socket that has found the kernel's IPVS. Raises FileNotFoundError where there is none."""
+    """A generic netlink socket for IPVS. Raises FileNotFoundError if the kernel has no IPVS."""
 
     family = "IPVS"
 
     def execute(self, operations: Collection[op.Change]) -> list[Failure]:
-        """Carry out in order; those that failed. What is there already is changed, what is gone already is fine."""
+        """Run operations in order and return the failures. Creation and removal are idempotent."""
         commands = [encoded(operation) for operation in operations]
         codes = self.send([self.message(kind, body) for kind, body in commands])
         again = [
@@ -135,7 +135,7 @@ class IpvsSocket(GenericSocket):
 
 
 def available(load: bool = True) -> str:
-    """Why this kernel cannot balance by IPVS, or "": tried with a service. `load`: try to load the kernel's module."""
+    """Why IPVS is unusable, or "" if a test service can be created. `load`: try to load the kernel module."""
     try:
         ipvs = IpvsSocket()
     except FileNotFoundError:
@@ -155,7 +155,7 @@ def available(load: bool = True) -> str:
 
 
 def observe() -> KernelState:
-    """Our services and destinations, and the timeouts; nothing where the kernel has no IPVS (loaded)."""
+    """Read our services, their destinations and the timeouts. The state is empty if IPVS is not loaded."""
     try:
         ipvs = IpvsSocket()
     except OSError:
@@ -167,7 +167,7 @@ def observe() -> KernelState:
 
 
 def connections(marks: Iterable[int]) -> dict[Destination, int]:
-    """How many connections IPVS knows to each destination of these services; nothing when it cannot be asked."""
+    """The IPVS connection count of each destination of these services. Empty if the query fails."""
     try:
         with IpvsSocket() as ipvs:
             return {key: count for mark in marks for key, _, count in ipvs.destinations(mark)}
@@ -176,13 +176,13 @@ def connections(marks: Iterable[int]) -> dict[Destination, int]:
 
 
 class IpvsWatch:
-    """Notices that others changed our services. The kernel does not notify of that, so each look asks for all services
-    and for the destinations of `AT_ONCE` of them, in turn."""
+    """Detects external changes to our services. The kernel sends no notifications for IPVS, so each check reads all
+    services and the destinations of the next `AT_ONCE` services."""
 
     AT_ONCE = 200
 
     def __init__(self) -> None:
-        self._next = 0  # mark
+        self._next = 0  # the mark at which the next check starts
 
     def undisturbed(self, wanted: KernelState) -> bool:
         if not wanted.services:

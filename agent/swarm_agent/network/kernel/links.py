@@ -1,6 +1,6 @@
 """Links, their addresses, and routing rules of this network namespace.
 
-Everything raises OSError when the kernel refuses. Layout: linux/if_link.h, if_addr.h, fib_rules.h. Blocking;
+Functions raise OSError if the kernel rejects a request. Layout: linux/if_link.h, if_addr.h, fib_rules.h. Blocking;
 runs in a worker thread.
 """
 
@@ -28,12 +28,12 @@ _PORT_LEARNING = 8
 _VXLAN_ID, _VXLAN_LOCAL, _VXLAN_LEARNING, _VXLAN_PROXY, _VXLAN_PORT = 1, 4, 7, 11, 15
 
 _ADDRESS, _LOCAL, _BROADCAST = 1, 2, 4
-NO_CHECK, TENTATIVE = 0x02, 0x40  # flags of an address: not checked for duplicates; the check goes on
+NO_CHECK, TENTATIVE = 0x02, 0x40  # address flags: skip duplicate address detection; detection in progress
 SCOPE_LINK = 253
 
 _TO_TABLE = 1
 _IN_LINK, _PRIORITY, _MARK, _TABLE, _MASK, _PROTOCOL, _PORTS = 3, 6, 10, 15, 16, 22, 24
-_DESTINATION, _OUT_LINK = 1, 4  # of a route
+_DESTINATION, _OUT_LINK = 1, 4  # route attributes
 
 _LINK = struct.Struct("=BxHiII")
 _ADDRESS_HEAD = struct.Struct("=BBBBi")
@@ -49,11 +49,11 @@ class Link:
     loopback: bool
     mac: str
     mtu: int
-    master: int  # the bridge's number; 0 without
+    master: int  # the bridge's index; 0 if none
     kind: str
-    data: Mapping[int, bytes] = field(default_factory=dict)  # of its kind
-    peer: int = 0  # the number of a veth's other end
-    namespace: int | None = None  # where that is, as this namespace numbers others; None: here
+    data: Mapping[int, bytes] = field(default_factory=dict)  # attributes specific to `kind`
+    peer: int = 0  # the index of a veth's peer
+    namespace: int | None = None  # id of the peer's namespace, as seen from this one; None: this namespace
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,26 +84,26 @@ class Address:
 
 @dataclass(frozen=True, slots=True)
 class RoutingRule:
-    """What packets match, and the table that they use then."""
+    """A policy routing rule: the packets that it matches and the table that they use."""
 
     table: int
     priority: int
     mark: int = 0
     mask: int = 0
-    port: int = 0  # UDP packets that this host itself sends to this port
+    port: int = 0  # matches locally generated UDP packets to this port
 
 
 # --- links -----------------------------------------------------------------------------------------------------------
 
 
 def links(kernel: NetlinkSocket) -> list[Link]:
-    """All links, in the order of their numbers."""
+    """All links, sorted by index."""
     found = kernel.dump(_GET_LINK, _LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0))
     return sorted(map(_link, found), key=lambda link: link.index)
 
 
 def link(kernel: NetlinkSocket, index: int, namespace: int | None = None) -> Link:
-    """One link, here or in the namespace with that number."""
+    """One link, in this namespace or in the namespace with the given id."""
     there = b"" if namespace is None else attribute(_IN_NAMESPACE, struct.pack("=i", namespace))
     [body] = kernel.ask(Message(_GET_LINK, 0, _LINK.pack(socket.AF_UNSPEC, 0, index, 0, 0) + there))
     return _link(body)
@@ -131,7 +131,7 @@ def _link(body: bytes) -> Link:
 def add_link(
     kernel: NetlinkSocket, name: str, kind: str, *, mac: str = "", mtu: int = 0, vxlan: VxlanOptions | None = None
 ) -> int:
-    """Returns the new link's number."""
+    """Create a link and return its index."""
     info = attribute(_KIND, kind.encode())
     if vxlan is not None:
         data = (
@@ -152,7 +152,7 @@ def add_link(
 
 
 def vxlan_options(found: Link) -> VxlanOptions | None:
-    """None when the link is no VXLAN tunnel."""
+    """The link's VXLAN options, or None if it is not a VXLAN tunnel."""
     if found.kind != "vxlan":
         return None
     data = found.data
@@ -177,7 +177,7 @@ def join_bridge(kernel: NetlinkSocket, index: int, bridge: int) -> None:
 
 
 def stop_learning(kernel: NetlinkSocket, index: int) -> None:
-    """Let a bridge no longer learn MAC addresses from what comes by this port."""
+    """Disable the bridge's MAC address learning on this port."""
     port = attribute(_PORT | _NESTED, attribute(_PORT_LEARNING, b"\0"))
     kernel.ask(Message(_SET_LINK, 0, _LINK.pack(socket.AF_BRIDGE, 0, index, 0, 0) + port))
 
@@ -200,7 +200,7 @@ def addresses(kernel: NetlinkSocket, family: int = socket.AF_UNSPEC) -> Iterator
 
 
 def set_address(kernel: NetlinkSocket, address: Address, *, scope: int = 0, broadcast: str = "") -> None:
-    """Give a link an address, or change the flags of the one that it has."""
+    """Add an address to a link, or update its flags if it exists."""
     more = attribute(_BROADCAST, socket.inet_aton(broadcast)) if broadcast else b""
     kernel.ask(Message(_NEW_ADDRESS, _CREATE | _REPLACE, _address(address, scope) + more))
 
@@ -217,7 +217,7 @@ def _address(address: Address, scope: int = 0) -> bytes:
 
 
 def link_towards(kernel: NetlinkSocket, address: str) -> int:
-    """The number of the link by which packets to this IPv4 address leave."""
+    """The index of the outgoing link for this IPv4 address."""
     head = _ROUTE.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, 0, 0)
     [body] = kernel.ask(Message(_GET_ROUTE, 0, head + attribute(_DESTINATION, socket.inet_aton(address))))
     return _number(dict(attributes(body, _ROUTE.size)).get(_OUT_LINK))

@@ -1,7 +1,7 @@
-"""Links, forwarding entries, neighbours, routes, rules and sysctls of this network namespace: read and changed.
+"""Reads and changes the links, forwarding entries, neighbours, routes, rules and sysctls of this network namespace.
 
-Only links and tables with our own names and numbers (names.py) are looked at. An operation that fails does not stop the
-others. Blocking; runs in a worker thread.
+It considers only links and tables with our names and numbers (names.py). A failed operation does not stop the others.
+Blocking; runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ class Failure:
 
 
 def underlay_mtu(address: str, *, behind_nat: bool = False) -> int:
-    """The MTU of the link that has this address; behind NAT, where none has it, of the link that leads there. Raises
-    LookupError when there is no such link."""
+    """The MTU of the link that has this address. Behind NAT no link has it, so use the link that routes to it. Raises
+    LookupError if there is no such link."""
     with NetlinkSocket() as kernel:
         index = next((found.link for found in links.addresses(kernel, socket.AF_INET) if found.address == address), 0)
         if behind_nat and not index:
@@ -58,7 +58,7 @@ def underlay_mtu(address: str, *, behind_nat: bool = False) -> int:
 
 
 def numbers(links: Iterable[str]) -> frozenset[int]:
-    """The kernel's numbers of those links that exist."""
+    """The interface indexes of those links that exist."""
     found = set()
     for link in links:
         with suppress(OSError):
@@ -70,7 +70,7 @@ def numbers(links: Iterable[str]) -> frozenset[int]:
 
 
 def observe(wanted: KernelState) -> KernelState:
-    """Our links and entries. `wanted` tells which sysctls to read and which address of a bridge to look for."""
+    """Read our links and entries. `wanted` selects the sysctls to read and the bridge addresses to look for."""
     with NetlinkSocket() as kernel:
         there = links.links(kernel)
         addresses: dict[int, list[str]] = {}
@@ -90,7 +90,7 @@ def observe(wanted: KernelState) -> KernelState:
 
 
 def _bridge(link: Link, addresses: list[str], wanted: Bridge | None) -> Bridge:
-    """`wanted` tells which addresses count; without it, the first IPv4 address does."""
+    """Report the `wanted` addresses if the link has them, otherwise its first IPv4 address."""
     first = next((address for address in addresses if ":" not in address), "")
     address = wanted.address if wanted and wanted.address in addresses else first
     address6 = wanted.address6 if wanted and wanted.address6 in addresses else ""
@@ -132,7 +132,7 @@ def read_sysctls(paths: Iterable[str]) -> dict[str, str]:
 
 
 def execute(operations: Iterable[op.Change]) -> list[Failure]:
-    """Carry out operations in order; returns those that failed. Removing what is gone already is no failure."""
+    """Run operations in order and return the failures. Removing a missing entry is not a failure."""
     failures: list[Failure] = []
     with NetlinkSocket() as kernel:
         writer = _Writer(kernel)
@@ -161,7 +161,7 @@ def _send(kernel: NetlinkSocket, pending: list[tuple[op.Change, Message]]) -> li
 
 
 def bridge_netfilter() -> bool:
-    """Whether bridged packets pass iptables (absent without the kernel's br_netfilter)."""
+    """Whether bridged packets go through iptables. False if br_netfilter is not loaded."""
     paths = ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"]
     return "1" in read_sysctls(paths).values()
 
@@ -172,7 +172,7 @@ class _Writer:
         self._indexes: dict[str, int] = {}
 
     def index(self, name: str) -> int:
-        """A link's number. Raises LookupError."""
+        """A link's index. Raises LookupError."""
         if name not in self._indexes:
             try:
                 self._indexes[name] = socket.if_nametoindex(name)
@@ -221,8 +221,8 @@ class _Writer:
         subnet = ipaddress.IPv4Interface(bridge.address).network
         links.set_address(self._kernel, Address.parse(index, bridge.address), broadcast=str(subnet.broadcast_address))
         if bridge.address6:
-            # Nobody else can have this address, so it need not wait until the kernel has made sure of that. A check
-            # that the engine has begun ends only with the address.
+            # This address is unique, so skip duplicate address detection. If the engine has already started the
+            # detection, only removing the address stops it.
             address = Address.parse(index, bridge.address6)
             for found in list(links.addresses(self._kernel, socket.AF_INET6)):
                 if (found.link, found.cidr) == (index, address.cidr) and found.flags & links.TENTATIVE:
@@ -232,9 +232,9 @@ class _Writer:
             self._take_back(index, subnet)
 
     def _take_back(self, bridge: int, subnet: ipaddress.IPv4Network) -> None:
-        """Make the host's ends of containers' links ports of the new bridge.
+        """Attach the host ends of the containers' veth pairs to the recreated bridge.
 
-        The MAC of a link's other end, which is in the container, tells the container's address (model.addresses).
+        The MAC of the container's end encodes the container's address (model.addresses).
         """
         for link in links.links(self._kernel):
             if link.kind != "veth" or link.master or link.namespace is None or not link.peer:
@@ -251,7 +251,7 @@ def _routing_rule(rule: Rule) -> RoutingRule:
 
 @contextmanager
 def _fine_when_gone() -> Iterator[None]:
-    """Removing what is gone already is no failure."""
+    """Suppress the error from removing something that no longer exists."""
     try:
         yield
     except LookupError:

@@ -1,4 +1,4 @@
-"""Neighbours, forwarding entries, routes and bridges' ports, in netlink's own messages because there may be very many.
+"""Netlink messages for neighbours, forwarding entries, routes and bridge ports, which are changed in large batches.
 
 Layout: linux/neighbour.h, linux/rtnetlink.h, linux/if_link.h. Blocking; runs in a worker thread.
 """
@@ -41,7 +41,7 @@ _LINK = struct.Struct("=BxHiII")
 
 
 def entry_message(operation: op.Change, index: Callable[[str], int]) -> Message | None:
-    """The message for an operation on one entry of a table; None for all others. `index`: a link's number."""
+    """The message for an operation on a table entry, or None for other operations. `index`: link name → index."""
     match operation:
         case op.Set("neighbours", (link, ip), mac):
             return _set_neighbour(_family(ip), index(link), _NUD_PERMANENT, 0, _ip(_NDA_DST, ip) + _mac(mac))
@@ -60,7 +60,7 @@ def entry_message(operation: op.Change, index: Callable[[str], int]) -> Message 
             out = attribute(_RTA_OIF, struct.pack("=i", index(link)))
             if via == LOCAL:
                 body = _route(table, prefix, _RT_HOST, _RTN_LOCAL) + out
-            else:  # "onlink": whatever addresses the link has
+            else:  # "onlink": the gateway need not be in the link's subnet
                 body = _route(table, prefix, flags=_RTNH_ONLINK) + _ip(_RTA_GATEWAY, via) + out
             return Message(_NEW_ROUTE, _REPLACE | _CREATE, body)
         case op.Remove("routes", (table, prefix)):
@@ -70,7 +70,7 @@ def entry_message(operation: op.Change, index: Callable[[str], int]) -> Message 
 
 
 def is_failure(message: Message, code: int) -> bool:
-    """Whether the errno means that an entry is not as it should be. Removing what is gone already is no failure."""
+    """Whether the errno means failure. Removing a missing entry is not a failure."""
     return code != 0 and not (message.kind in (_DEL_NEIGHBOUR, _DEL_ROUTE) and code in ALREADY_GONE)
 
 
@@ -101,10 +101,10 @@ def _mac(mac: str) -> bytes:
 
 
 def open_hairpins(bridges: Container[int]) -> None:
-    """Let containers be answered through their own port of these bridges. Raises OSError.
+    """Enable hairpin mode on the container ports of these bridges. Raises OSError.
 
-    With bridge netfilter on, a packet to a VIP that is translated to a container of the same bridge is bridged, not
-    routed. When the sender itself is chosen, it must leave by the port that it came in by, which bridges refuse.
+    With bridge netfilter on, a packet to a VIP is bridged, not routed, if the chosen task is on the same bridge. If
+    that task is the sender, the packet must leave through the port where it entered. That requires hairpin mode.
     """
     mode = attribute(_IFLA_PROTINFO | _NESTED, attribute(_IFLA_BRPORT_MODE, b"\1"))
     with NetlinkSocket() as link:
@@ -118,7 +118,7 @@ def open_hairpins(bridges: Container[int]) -> None:
 
 
 def _closed_ports(link: NetlinkSocket, bridges: Container[int]) -> Iterator[int]:
-    """The containers' ports of these bridges that do not send out what they have received."""
+    """The container ports of these bridges that have hairpin mode off."""
     for body in link.dump(_GET_LINK, _LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0)):
         found = dict(attributes(body, _LINK.size))
         if _IFLA_MASTER not in found or struct.unpack("=i", found[_IFLA_MASTER])[0] not in bridges:
@@ -133,7 +133,7 @@ def _closed_ports(link: NetlinkSocket, bridges: Container[int]) -> Iterator[int]
 
 
 def observe_entries(names: Mapping[int, str], tunnels: Container[str]) -> KernelState:
-    """The entries of our tunnels and of our routing tables. `names`: all links by their numbers."""
+    """Read the entries of our tunnels and routing tables. `names`: link index → name, for all links."""
     fdb: dict[tuple[str, str], str] = {}
     port_fdb: set[tuple[str, str]] = set()
     neighbours: dict[tuple[str, str], str] = {}

@@ -1,7 +1,7 @@
-"""Notices cheaply that somebody else changed what is ours, so that only then everything is looked at.
+"""Detects external changes to our kernel state cheaply, so that a full check runs only when needed.
 
-The kernel notifies sockets of changes to links, addresses, neighbours, routes and rules. nftables, under iptables-nft,
-counts its changes. The kernel tells of our own changes too, so each is followed by one look that finds all in order.
+The kernel sends notifications for links, addresses, neighbours, routes and rules. With iptables-nft, nftables counts
+its changes. The kernel also reports our own changes, so each of them causes one full check that finds nothing.
 
 Blocking, but never for long; runs in a worker thread.
 """
@@ -20,7 +20,7 @@ _GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100  # links, neighbours, IPv4 addr
 _OF_LINKS = (16, 17, 21)  # link new or changed, link gone, address gone
 _OF_NEIGHBOURS = (28, 29)  # neighbour or forwarding entry new or changed, gone
 _OF_TABLES = (25, 33)  # route gone, rule gone
-_INDEX = 4  # where ifinfomsg, ifaddrmsg and ndmsg have the link's number
+_INDEX = 4  # offset of the link index in ifinfomsg, ifaddrmsg and ndmsg
 _TABLE_ATTRIBUTE = 15  # RTA_TABLE and FRA_TABLE
 _TABLE_HEADER = 12  # bytes of rtmsg and of fib_rule_hdr
 
@@ -28,7 +28,7 @@ _NFT_GET_GENERATION = (10 << 8) | 16
 
 
 def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> bool:
-    """Whether notifications tell of a change to these links, to these tunnels' entries, or to our routes and rules."""
+    """Whether notifications report a change to these links, these tunnels' entries, or our routes and rules."""
     for kind, _, body in split(data):
         if kind in _OF_LINKS or kind in _OF_NEIGHBOURS:
             if struct.unpack_from("=i", body, _INDEX)[0] in (links if kind in _OF_LINKS else tunnels):
@@ -41,7 +41,7 @@ def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> b
 
 
 class Watch:
-    """Notifications of this network namespace since they were last asked for."""
+    """Collects the netlink notifications of this network namespace between checks."""
 
     def __init__(self) -> None:
         self._link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
@@ -50,7 +50,7 @@ class Watch:
         self._link.setblocking(False)
 
     def disturbed(self, links: Collection[int], tunnels: Collection[int]) -> bool:
-        """Whether anything of ours was changed. Reads all notifications away."""
+        """Whether any of our state changed. Consumes all pending notifications."""
         found = False
         while True:
             try:
@@ -60,12 +60,12 @@ class Watch:
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                found = True  # so many that some were lost: no telling
+                found = True  # notifications were lost, so assume a change
                 continue
             found = found or disturbs(data, links, tunnels)
 
     def forget(self) -> None:
-        """Read all notifications away, just before everything is looked at."""
+        """Discard pending notifications before a full check."""
         self.disturbed((), ())
 
     def close(self) -> None:

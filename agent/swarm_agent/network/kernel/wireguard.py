@@ -1,7 +1,7 @@
-"""The WireGuard link of this network namespace: this host's key, the other hosts' keys and addresses.
+"""Manages the WireGuard link of this network namespace: this host's key, and the other hosts' keys and addresses.
 
-The first agent after boot makes the private key. It is in the kernel, in memory and in a file below /run, never on a
-disk. Layout: linux/wireguard.h. Blocking; runs in a worker thread.
+The first agent after boot generates the private key. The key is in the kernel, in memory and in a file under /run,
+never on disk. Layout: linux/wireguard.h. Blocking; runs in a worker thread.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ KEY_SIZE = 32
 
 
 class WireGuardSocket(GenericSocket):
-    """A generic netlink socket that has found the kernel's WireGuard. Raises FileNotFoundError where there is none."""
+    """A generic netlink socket for WireGuard. Raises FileNotFoundError if the kernel has no WireGuard."""
 
     family = "wireguard"
 
@@ -51,11 +51,11 @@ class WireGuardSocket(GenericSocket):
         self.ask(self.message(_SET_DEVICE, _name(link) + body))
 
     def get(self, link: str) -> tuple[str, int, dict[str, str]]:
-        """A link's public key and port, and its peers: public key → the one address that the peer may use, else "".
-        Raises OSError."""
+        """A link's public key, port and peers. Peers map a public key to its allowed address, or to "" unless there is
+        exactly one. Raises OSError."""
         key, port = b"", 0
         peers: dict[str, str] = {}
-        for answer in self.dump(self.number, self.head(_GET_DEVICE) + _name(link)):  # many peers come in many parts
+        for answer in self.dump(self.number, self.head(_GET_DEVICE) + _name(link)):  # long peer lists are split
             found = dict(attributes(answer, 4))
             key = found.get(_PUBLIC_KEY, key)
             (port,) = struct.unpack("=H", found[_LISTEN_PORT]) if _LISTEN_PORT in found else (port,)
@@ -79,7 +79,7 @@ def _text(key: bytes) -> str:
 
 
 def own_key(path: Path | None) -> bytes:
-    """This host's private key: from the file, else a new one, which is kept there."""
+    """Read this host's private key from the file, or generate one and save it there."""
     if path is not None:
         with suppress(FileNotFoundError):
             kept = path.read_bytes()
@@ -92,14 +92,14 @@ def own_key(path: Path | None) -> bytes:
 
 
 def public_key(private: bytes) -> str:
-    """The public half, base64."""
+    """The public key, in base64."""
     public = X25519PrivateKey.from_private_bytes(private).public_key()
     return _text(public.public_bytes(Encoding.Raw, PublicFormat.Raw))
 
 
 @functools.cache
 def available() -> str:
-    """Why this kernel cannot do WireGuard, or "" when it can: shown once by making a link and removing it again."""
+    """Why WireGuard is unusable, or "" if it works. Tests this once by creating and removing a link."""
     if _number_of(SEAL_LINK):
         return ""
     with NetlinkSocket() as kernel:
@@ -116,7 +116,7 @@ def available() -> str:
 
 
 def _number_of(link: str) -> int:
-    """0 when there is no such link."""
+    """The link's index, or 0 if it does not exist."""
     try:
         return socket.if_nametoindex(link)
     except OSError:

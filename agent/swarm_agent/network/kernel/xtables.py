@@ -1,6 +1,6 @@
-"""iptables-save is read and iptables-restore is written (pure).
+"""Parses iptables-save output and generates iptables-restore input (pure).
 
-iptables' and ip6tables' tables are told apart by their names: those of the latter have IPV6 ("6") behind them.
+The names of ip6tables tables have the suffix IPV6 ("6").
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ from swarm_agent.network.plan.names import CHAIN_PREFIX
 from swarm_agent.network.plan.operations import Restore
 from swarm_agent.network.plan.state import IPV6, ChainKey, Jump
 
-Printed = dict[ChainKey, list[str]]  # iptables-save as data: chains of all tables with their rules, in order
+Printed = dict[ChainKey, list[str]]  # parsed iptables-save output: each chain with its rules, in order
 
 
 def ours(printed: Printed) -> Printed:
-    """Our chains among all."""
+    """Only our chains."""
     return {key: rules for key, rules in printed.items() if key[1].startswith(CHAIN_PREFIX)}
 
 
 def parse_save(text: str, family: str = "") -> Printed:
-    """Read the output of iptables-save, all tables or one; `family` is put behind their names."""
+    """Parse iptables-save output for one table or all. `family` is appended to the table names."""
     printed: Printed = {}
     table = ""
     for line in text.splitlines():
@@ -36,9 +36,9 @@ def parse_save(text: str, family: str = "") -> Printed:
 
 
 def parent_of(jump: Jump, printed: Printed) -> str:
-    """The chain that holds the jump on this host: the parent if the fallback leads there, else the fallback.
+    """The chain that should hold the jump: the parent if the fallback jumps to it, otherwise the fallback.
 
-    DOCKER-USER stays when others flush FORWARD, but no packet reaches it then.
+    If another program flushes FORWARD, DOCKER-USER still exists but no packet reaches it.
     """
     leading = printed.get((jump.table, jump.fallback), [])
     if not jump.fallback or any(rule.endswith(f"-j {jump.parent}") for rule in leading):
@@ -47,12 +47,12 @@ def parent_of(jump: Jump, printed: Printed) -> str:
 
 
 def _places(printed: Printed, jump: Jump) -> set[str]:
-    """The chains that may hold the jump. A target that others lead to as well has more."""
+    """Which of the jump's parent and fallback contain it. Other chains may jump to the same target and are ignored."""
     return {jump.parent, jump.fallback} & jump_positions(printed, jump).keys()
 
 
 def jump_positions(printed: Printed, jump: Jump) -> dict[str, list[int]]:
-    """Chains not ours → positions (from 0) of rules there that lead to the jump's target."""
+    """Foreign chain → positions (from 0) of its rules that jump to the target."""
     found: dict[str, list[int]] = defaultdict(list)
     for (table, chain), rules in printed.items():
         if table == jump.table and not chain.startswith(CHAIN_PREFIX):
@@ -63,7 +63,7 @@ def jump_positions(printed: Printed, jump: Jump) -> dict[str, list[int]]:
 
 
 def is_first(printed: Printed, jump: Jump) -> bool:
-    """Whether the jump is where it belongs: once, before all rules but other jumps of ours."""
+    """Whether the jump exists exactly once, in the right chain, with only our other jumps before it."""
     parent = parent_of(jump, printed)
     positions = jump_positions(printed, jump)[parent]
     if _places(printed, jump) != {parent} or len(positions) != 1:
@@ -72,9 +72,9 @@ def is_first(printed: Printed, jump: Jump) -> bool:
 
 
 def restore_text(operation: Restore, printed: Printed, known: Iterable[str]) -> str:
-    """The input of `iptables-restore --noflush` for one table. `known`: our chains that are there now.
+    """The input of `iptables-restore --noflush` for one table. `known`: our existing chains.
 
-    All chains are declared first, which also empties them, so that rules may lead to any of them.
+    All chains are declared first, which also empties them, so that rules can jump to any of them.
     """
     lines = [f"*{operation.table.removesuffix(IPV6)}"]
     lines += [f":{chain} - [0:0]" for chain, _ in operation.chains]
@@ -89,7 +89,7 @@ def restore_text(operation: Restore, printed: Printed, known: Iterable[str]) -> 
         if jump in operation.removed_jumps or chain in _places(printed, jump)
         for position in positions
     }
-    # From the last to the first: a removal moves those behind it.
+    # Delete from last to first, because a deletion renumbers the rules after it.
     lines += [f"-D {chain} {position + 1}" for chain, position in sorted(doomed, reverse=True)]
     lines += [f"-I {parent_of(jump, printed)} 1 -j {jump.target}" for jump in operation.jumps]
     present = set(known)

@@ -1,1 +1,1 @@
-"""From the cluster's tables to what this host's kernel should hold, and the difference to what it holds. Pure."""
+"""Computes the desired kernel state from the cluster's tables, and its difference from the observed state. Pure."""

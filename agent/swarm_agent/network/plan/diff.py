@@ -1,7 +1,7 @@
-"""The operations that lead from what is there to what is planned (pure).
+"""Computes the operations that turn the observed state into the planned state (pure).
 
-Order matters. New things come first, from the bottom up: links, entries and routes, then the rules that send packets
-over them. Old things go last, from the top down, so no rule ever points at something missing.
+Order matters. Additions come first, bottom up: links, entries and routes, then the rules that send packets over them.
+Removals come last, top down, so no rule ever points at something missing.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from .state import IPV6, EngineNetwork, KernelState
 K = TypeVar("K")
 V = TypeVar("V")
 TABLES = tuple(table + family for family in ("", IPV6) for table in ("raw", "mangle", "nat", "filter"))
-# Tables of KernelState. What encrypted networks send must find no other way, not even for a moment: `sealed`, `routes`
-# and `rules` come before the entries of tunnels.
+# Fields of KernelState. Encrypted traffic must never take an unencrypted route, so `sealed`, `routes` and `rules` come
+# before the tunnel entries.
 NEW_FIRST = (
     "wireguards", "vxlans", "sysctls", "sealed", "routes", "rules", "port_fdb", "fdb", "neighbours", "services",
     "destinations",
 )  # fmt: skip
 OLD_LAST = ("destinations", "services", "rules", "routes", "neighbours", "fdb", "port_fdb", "sealed")
-NAME_TIMEOUT = 10.0  # seconds, the usual grace of a container that is stopped
-CHOSEN_ONCE = ("name", "mtu", "ip_range", "ip_range6")  # of engine networks
+NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
+CHOSEN_ONCE = ("name", "mtu", "ip_range", "ip_range6")  # a change in these does not recreate an engine network
 
 
 def changed(there: Mapping[K, V], wanted: Mapping[K, V]) -> list[tuple[K, V]]:
-    """What must be set: entries that are missing or different."""
-    if there == wanted:  # told several times quicker than what differs
+    """The entries that are missing or different."""
+    if there == wanted:  # several times faster than computing the difference
         return []
     get = there.get
     return [(key, value) for key, value in wanted.items() if get(key) != value]
 
 
 def gone(there: Mapping[K, object] | frozenset[K], wanted: Mapping[K, object] | frozenset[K]) -> list[K]:
-    """What must be removed, in the order in which it is there."""
+    """The keys to remove, in the order of `there`."""
     keys, kept = (item if isinstance(item, frozenset) else item.keys() for item in (there, wanted))
     return [] if keys <= kept else [key for key in there if key not in wanted]
 
@@ -46,8 +46,8 @@ def network_operations(
 ) -> tuple[list[op.NetworkOperation], list[op.NetworkOperation]]:
     """(creations, removals) of engine networks.
 
-    A network is made anew only where its subnet, gateway, bridge or isolation is wrong, because that disconnects its
-    containers. Removing one waits until its containers are gone, except when this host leaves its cluster.
+    Recreating a network disconnects its containers, so it happens only if the subnet, gateway, bridge or isolation is
+    wrong. A removal waits until the network has no containers, unless this host is leaving its cluster.
     """
     creations: list[op.NetworkOperation] = []
     for network_id, network in wanted.networks.items():
@@ -67,8 +67,8 @@ def network_operations(
 def in_turn(
     creations: Sequence[op.NetworkOperation], there: Mapping[str, EngineNetwork], since: Mapping[str, float], now: float
 ) -> tuple[list[op.NetworkOperation], dict[str, float]]:
-    """(what to do now, since when new networks wait for their name). A removed network keeps its name until its last
-    container has ended; after NAME_TIMEOUT the new one gets another name (engine.py)."""
+    """Postpone new networks whose name is in use. Returns (operations to run now, network id → start of its wait). A
+    removed network keeps its name until its last container ends. After NAME_TIMEOUT the new one uses its id."""
     names = {network.name: network.network_id for network in there.values()}
     waiting = {
         one.network.network_id: since.get(one.network.network_id, now)
@@ -81,10 +81,10 @@ def in_turn(
 
 
 def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operation]:
-    """Everything but engine networks.
+    """The operations for everything except engine networks.
 
-    A tunnel without its bridge waits for the next round. A lost bridge is made anew while the engine has its network.
-    The engine does not know that new bridge, so it is removed here when no network has it any more.
+    A tunnel without its bridge waits for the next round. A deleted bridge is recreated while its engine network exists.
+    The engine does not know the new bridge, so we remove it when no network uses it any more.
     """
     used = {network.bridge for network in there.networks.values()}
     ready = used | there.bridges.keys()
@@ -116,7 +116,7 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operat
 
 
 def additions(there: KernelState, wanted: KernelState, table: str) -> list[op.Set]:
-    """What must be made or changed in a table."""
+    """The operations that create or change entries in a table."""
     old, new = getattr(there, table), getattr(wanted, table)
     if isinstance(new, frozenset):
         return [op.Set(table, key) for key in sorted(new - old)]
@@ -126,7 +126,7 @@ def additions(there: KernelState, wanted: KernelState, table: str) -> list[op.Se
 
 
 def removals(there: KernelState, wanted: KernelState, table: str) -> list[op.Remove]:
-    """What must be removed from a table."""
+    """The operations that remove entries from a table."""
     return [op.Remove(table, key) for key in gone(getattr(there, table), getattr(wanted, table))]
 
 
@@ -148,7 +148,7 @@ def restores(there: KernelState, wanted: KernelState) -> list[op.Restore]:
 
 
 def without_links(state: KernelState, links: Set[str]) -> KernelState:
-    """The state after these links are gone: the kernel drops what hangs on them. The links themselves stay listed."""
+    """The state without the entries that the kernel deletes with these links. The links themselves stay listed."""
     if not links:
         return state
     return replace(

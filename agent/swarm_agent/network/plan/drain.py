@@ -1,7 +1,7 @@
-"""Endpoints that have left the tables stay reachable for a while, so that their connections can end (pure).
+"""Keeps withdrawn endpoints reachable for a while, so that their connections can finish (pure).
 
-The task of a withdrawn row answers until it stops, so its forwarding entries, routes and tracked connections must
-outlive the row. Rows of dead hosts go at once, and so do rows that were inactive before, as the worker makes them.
+A task keeps serving until it stops, so its forwarding entries, routes and tracked connections must outlive its row.
+Rows of dead hosts are dropped at once, and so are rows that the worker had already marked inactive.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from swarm_agent.model.rows import EndpointRow
 
 from .state import Answers, Selection, SentTo
 
-LINGER = 30.0  # seconds; a longer stop grace ends late connections early on other hosts
+LINGER = 30.0  # seconds; with a longer stop grace period, other hosts cut the remaining connections early
 
 NO_DUALS: Mapping[str, DualStack] = MappingProxyType({})
 
@@ -27,20 +27,20 @@ OwnedRow = tuple[str, EndpointRow]
 
 @dataclass(frozen=True, slots=True)
 class Draining:
-    """Rows seen last time, and withdrawn rows with the time when they are dropped."""
+    """The rows of the last round, and the withdrawn rows with their expiry times."""
 
     rows: Mapping[str, OwnedRow] = field(default_factory=dict)  # task id → row, as in the tables
     leaving: Mapping[str, tuple[float, OwnedRow]] = field(default_factory=dict)
 
     def next_wake(self) -> float:
-        """When the first leaving row is to be dropped."""
+        """When the next withdrawn row expires."""
         return min((deadline for deadline, _ in self.leaving.values()), default=float("inf"))
 
 
 def advance(
     before: Draining, endpoints: Sequence[OwnedRow], hosts: Mapping[str, str], now: float
 ) -> tuple[Draining, list[OwnedRow]]:
-    """The next state, and the rows to plan with: those of the tables, and those that are leaving, made inactive."""
+    """The next state and the rows to plan with: the current rows, plus the withdrawn rows marked inactive."""
     rows = {row.task_id: (owner, row) for owner, row in endpoints}
     withdrawn = {
         task_id: (now + LINGER, (owner, row))
@@ -48,12 +48,12 @@ def advance(
         if task_id not in rows and row.active
     }
     leaving = withdrawn | {task_id: entry for task_id, entry in before.leaving.items() if task_id not in rows}
-    # Only wanted when something leaves, and a walk over all rows.
+    # This scans all rows, so skip it unless a row is leaving.
     used = {address.ip for _, row in endpoints for address in row.addresses} if leaving else set()
     leaving = {
         task_id: (deadline, (owner, row))
         for task_id, (deadline, (owner, row)) in leaving.items()
-        # An address that serves another task already is that task's.
+        # Drop the row if another task already uses one of its addresses.
         if deadline > now and owner in hosts and not any(address.ip in used for address in row.addresses)
     }
     inactive = [(owner, msgspec.structs.replace(row, active=False)) for _, (owner, row) in leaving.values()]
@@ -65,11 +65,11 @@ def stale_connections(
 ) -> list[Selection]:
     """Connection tracking entries to drop when the planned rows change.
 
-    - An address that serves no more loses its UDP entries. One that is gone, or is another task's now, loses all.
+    - An address that becomes inactive loses its UDP entries. A removed or reassigned address loses all entries.
     - On its own host (`node_id`), it also loses its closed TCP connections. Otherwise the engine deletes them when
       the container ends, and with them new connections to other tasks (see kernel.conntrack.deletion).
-    - A UDP port or VIP that gets its first task loses the entries from the time when nobody answered.
-    - The same goes for the IPv6 addresses beside them, on the networks in `duals`.
+    - A UDP port or VIP that gets its first task loses the entries created while it had none.
+    - The same applies to the matching IPv6 addresses on the networks in `duals`.
     """
     old, new = _Served(before), _Served(after)
     gone = {ip for ip, tasks in old.tasks.items() if ip not in new.tasks or new.tasks[ip] - tasks}
@@ -95,7 +95,7 @@ def stale_connections(
 
 
 class _Served:
-    """What rows serve: each address with its tasks, and the addresses, VIPs and published UDP ports of active rows."""
+    """An index of rows: the tasks at each address, and the addresses, VIPs and published UDP ports of active rows."""
 
     def __init__(self, rows: Sequence[OwnedRow]) -> None:
         self.tasks: dict[str, set[str]] = defaultdict(set)

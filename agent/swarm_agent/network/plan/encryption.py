@@ -1,16 +1,16 @@
 """Encrypted networks send to other hosts through WireGuard, or not at all (pure).
 
-The way of a frame from host A to host B:
+The path of a frame from host A to host B:
 
     A  VXLAN         to B's UDP port sealed_port(), which no other network uses
     A  routing       a rule for packets to this port leads to table SEAL_TABLE: B is reached through SEAL_LINK
-    A  OUTPUT mangle what would leave by another link is dropped: routes or rules that others removed
+    A  OUTPUT mangle drops packets that would leave by another link (if a route or rule was removed externally)
     the wire         WireGuard, from and to seal_port()
-    B  SEAL_LINK     the key must be that of the host whose address is the source
-    B  PREROUTING    raw: what comes to this port by another link is dropped, and so is all else that SEAL_LINK brings
+    B  SEAL_LINK     the key must belong to the host that has the source address
+    B  PREROUTING    raw: drops packets to this port from other links, and all other packets from SEAL_LINK
 
-Each host makes a key pair when its agent first starts after boot, and gossips the public key with its places on
-networks (model.rows.PeerRow). WireGuard itself renews the keys of the traffic every two minutes.
+Each host generates a key pair when its agent first starts after boot, and gossips the public key in its peer rows
+(model.rows.PeerRow). WireGuard itself rotates the session keys every two minutes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LACKING = (
 
 
 def guards(port: int) -> tuple[Chain, Chain]:
-    """The rules of chains raw PREROUTING and mangle OUTPUT that let no packet pass in clear. `port`: of VXLAN."""
+    """The rules for raw PREROUTING and mangle OUTPUT that block unencrypted packets. `port`: the VXLAN port."""
     to_port = f"-p udp -m udp --dport {sealed_port(port)}"
     return (
         f"-i {SEAL_LINK} {to_port} -m addrtype --dst-type LOCAL -j RETURN",
@@ -40,9 +40,9 @@ def guards(port: int) -> tuple[Chain, Chain]:
 
 
 def seal(facts: HostFacts, peers: Iterable[tuple[str, PeerRow]], hosts: Mapping[str, str]) -> KernelState:
-    """This host's WireGuard link with the other hosts as peers; nothing where the host has no key.
+    """This host's WireGuard link, with the other hosts as peers. Empty if this host has no key.
 
-    peers: (owner, row) of other hosts' places on encrypted networks that are here too.
+    peers: (owner, row) of the other hosts on the encrypted networks that this host is also on.
     """
     if not facts.key:
         return KernelState()
@@ -53,5 +53,5 @@ def seal(facts: HostFacts, peers: Iterable[tuple[str, PeerRow]], hosts: Mapping[
         sealed={(SEAL_LINK, key): underlay for key, underlay in known.items()},
         routes={(SEAL_TABLE, f"{underlay}/32"): (underlay, SEAL_LINK) for underlay in known.values()},
         rules=frozenset({Rule(0, 0, SEAL_TABLE, sealed_port(facts.port))}),
-        sysctls={f"net/ipv4/conf/{SEAL_LINK}/rp_filter": "2"},  # the way back to a host is another link
+        sysctls={f"net/ipv4/conf/{SEAL_LINK}/rp_filter": "2"},  # the route back to a host uses another link
     )

@@ -20,7 +20,7 @@ from .state import KernelPlan
 
 @dataclass(frozen=True, slots=True, order=True)
 class Target:
-    """A task that answers: its address, and its port for published ports (0 for VIPs: any port)."""
+    """A backend task: its address, and its port for published ports (0 for VIPs: any port)."""
 
     ip: str
     port: int = 0
@@ -28,8 +28,8 @@ class Target:
 
 @dataclass(frozen=True, eq=False)
 class Published:
-    """A port of every address of this host, or of those in the networks `addresses`. `draining` tasks keep their
-    connections and get no new ones."""
+    """A published port on all addresses of this host, or only on those in the subnets `addresses`. `draining` tasks
+    keep their connections and get no new ones."""
 
     protocol: str
     port: int
@@ -70,7 +70,7 @@ class VirtualAddress:
     draining: tuple[Target, ...] = ()
 
 
-Door = tuple[str, str, int]  # protocol, address and port of a task, published somewhere in the cluster
+Door = tuple[str, str, int]  # protocol, address and target port of a task with a published port
 PublishedKey = tuple[str, int, tuple[str, ...]]  # protocol, port, addresses to which it is bound
 VirtualKey = tuple[str, str]  # network id, VIP
 K = TypeVar("K")
@@ -80,7 +80,7 @@ R = TypeVar("R")
 
 
 def kept(make: Callable[Concatenate[F, P], R]) -> Callable[Concatenate[F, P], R]:
-    """Keep the last result for each frontend.
+    """Cache the last result for each frontend.
 
     A frontend stays the same object while its service does not change (plan_cache.py), so most need no new rules.
     """
@@ -99,9 +99,9 @@ def kept(make: Callable[Concatenate[F, P], R]) -> Callable[Concatenate[F, P], R]
 class Balancer(Protocol):
     """Spreads new connections over targets.
 
-    It must make these chains, which other rules enter: SWARM-FRONT and SWARM-FRONT-OUT (mangle) for incoming packets
-    and those of this host, SWARM-PRE (nat) for the first packet of a connection, SWARM-REFUSE (filter) for VIPs without
-    targets. It marks what it balances (names.PUBLISHED_BIT, VIP_BIT, on packet and connection) and nothing else.
+    It must create these chains, which other rules jump to: SWARM-FRONT and SWARM-FRONT-OUT (mangle) for incoming and
+    locally generated packets, SWARM-PRE (nat) for the first packet of a connection, SWARM-REFUSE (filter) for VIPs
+    without targets. It marks only the packets and connections that it balances (names.PUBLISHED_BIT, VIP_BIT).
     """
 
     name: str
@@ -113,8 +113,8 @@ class Balancer(Protocol):
 
 
 def ingress_address(row: EndpointRow, ingress_id: str) -> AddressRow | None:
-    """The address through which a task's published ports are reached: the one that it answers from, else that on the
-    ingress network, else its first."""
+    """The task's address for published ports. In order of preference: its `answers_from` address, its address on the
+    ingress network, its first address."""
     by_preference = (
         *(address for address in row.addresses if address.ip == row.answers_from),
         *(address for address in row.addresses if address.network_id == ingress_id),
@@ -137,7 +137,7 @@ def published_ports(rows: Iterable[EndpointRow], ingress_id: str) -> dict[Publis
 
 
 def virtual_addresses(rows: Iterable[EndpointRow], network_ids: Container[str]) -> dict[VirtualKey, VirtualAddress]:
-    """VIPs on the given networks. A VIP known from inactive rows alone is there, without active targets."""
+    """The VIPs on the given networks. A VIP with only inactive rows is included, without active targets."""
     found: dict[VirtualKey, dict[Target, bool]] = defaultdict(dict)
     for row in rows:
         for address in row.addresses:
@@ -159,7 +159,7 @@ def _split(targets: Mapping[Target, bool]) -> tuple[tuple[Target, ...], tuple[Ta
 
 
 def merged(services: Iterable[Mapping[K, F]]) -> dict[K, F]:
-    """The frontends of all services. Two meet on one port only for moments, as it moves between them: both answer."""
+    """Merge the frontends of all services. While a port moves between two services, both briefly serve it."""
     found: dict[K, F] = {}
     for frontends in services:
         for key, frontend in frontends.items():
@@ -174,14 +174,14 @@ def _joined(one: F, other: F) -> F:
 
 
 def doors(rows: Iterable[EndpointRow]) -> frozenset[Door]:
-    """Where other hosts may send connections to published ports of the tasks in `rows`, at any of their addresses.
+    """The destinations that other hosts may use for these tasks' published ports, on any task address.
 
-    Rows of tasks that start or end count, so that nothing is closed too early.
+    Starting and stopping tasks are included, so that no port closes too early.
     """
     return frozenset(
         (port.protocol or "tcp", address.ip, port.target)
         for row in rows
         for port in row.ports
-        if port.mode != "host" and (port.published or port.nodes)  # perhaps published on other hosts alone
+        if port.mode != "host" and (port.published or port.nodes)  # may be published only on other hosts
         for address in row.addresses
     )

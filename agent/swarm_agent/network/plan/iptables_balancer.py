@@ -1,7 +1,7 @@
 """The balancer for kernels without IPVS: one chain of DNAT rules for each published port and each VIP (pure).
 
 A chain picks one of n targets with probabilities 1/n, 1/(n-1), …, 1, so each is chosen equally often. Only the first
-packet of a connection walks the chains (nat tables see no others), and a change of one service rewrites its own alone.
+packet of a connection traverses the nat chains. A change to a service rewrites only that service's chains.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def spread(targets: tuple[Target, ...], protocol: str = "") -> Chain:
 
 
 def refusals(vips: Iterable[VirtualAddress], family: str = "") -> Chain:
-    """Filter rules that answer for VIPs without a task."""
+    """Filter rules that reject packets to VIPs without an active task."""
     length, icmp = (128, "icmp6") if family else (32, "icmp")
     return tuple(
         f"-d {vip.vip}/{length} -j REJECT --reject-with {icmp}-port-unreachable" for vip in vips if not vip.targets
@@ -71,7 +71,7 @@ class IptablesBalancer:
 
 @kept
 def _port_rules(port: Published) -> tuple[Chain, Chain]:
-    """The rules that lead to its chain, and the chain's content."""
+    """The rules that jump to the port's chain, and the rules in that chain."""
     jumps = tuple(f"{match} -j {port.chain('P')}" for match in port.matches)
     marks = (_mark("CONNMARK", PUBLISHED_BIT), _mark("MARK", PUBLISHED_BIT))
     return jumps, (*marks, *spread(port.targets, port.protocol))
@@ -107,6 +107,6 @@ def virtual_chain(vip: str) -> str:
 
 @kept
 def _vip_rules(vip: VirtualAddress) -> Chain:
-    """Only the connection is marked. A packet's mark would go with it into the tunnel, and hosts where IPVS balances
-    the VIPs of IPv4 would route the tunnel's packet to themselves by that mark."""
+    """Mark only the connection. A packet mark would be copied to the outer VXLAN packet, and a host that balances IPv4
+    VIPs with IPVS would then route that packet to itself."""
     return _mark("CONNMARK", VIP_BIT), *spread(vip.targets)

@@ -1,9 +1,9 @@
-"""What networks with IPv6 need beside what every network needs (pure).
+"""The additional kernel state for networks with IPv6 (pure).
 
-IPv6 addresses and VIPs follow from the IPv4 ones (model.dualstack). ip6tables balances IPv6 VIPs on every host, also
-where IPVS balances IPv4. Published ports and the underlay have IPv4 only.
+IPv6 addresses and VIPs are derived from the IPv4 ones (model.dualstack). ip6tables balances IPv6 VIPs on every host,
+even if IPVS balances IPv4. Published ports and the underlay are IPv4 only.
 
-Engines before 27 have no rules for IPv6, and a host that forwards for one network forwards for all. So our own rules
+Engines before 27 create no IPv6 rules, and enabling forwarding for one network enables it for all. So our own rules
 decide what may reach a network (rules.guard).
 """
 
@@ -34,7 +34,7 @@ VIP_JUMPS = frozenset(
 
 
 def virtual_addresses(virtual: Iterable[VirtualAddress], duals: Mapping[str, DualStack]) -> list[VirtualAddress]:
-    """The IPv6 VIPs beside those of IPv4, on networks that have them."""
+    """The IPv6 VIPs that match these IPv4 VIPs, on networks with IPv6."""
     found = (_beside(vip, duals[vip.network_id]) for vip in virtual if vip.network_id in duals)
     return [vip for vip in found if vip.vip]
 
@@ -46,7 +46,7 @@ def _beside(vip: VirtualAddress, dual: DualStack) -> VirtualAddress:
 
 
 def additions(networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Lacking) -> KernelState:
-    """Settings and rules for these networks, those with IPv6, as far as the host can have them."""
+    """The sysctls and rules for these IPv6 networks, limited to what the host supports."""
     overlays = sorted(networks, key=lambda network: network.bridge)
     sysctls = {} if lacking.ipv6 else {f"net/ipv6/conf/{MESH_LINK}/disable_ipv6": "1"}
     for network in networks:
@@ -54,7 +54,7 @@ def additions(networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddr
             "net/ipv6/conf/all/forwarding": "1",
             f"net/ipv6/conf/{network.bridge}/disable_ipv6": "0",
             f"net/ipv6/conf/{network.bridge}/accept_ra": "0",
-            # Only with IPv6 switched on does the tunnel answer neighbour solicitations.
+            # The tunnel answers neighbour solicitations only if IPv6 is enabled on it.
             f"net/ipv6/conf/{vxlan_name(network.network_id)}/disable_ipv6": "0",
         }
     if not overlays or lacking.rules:

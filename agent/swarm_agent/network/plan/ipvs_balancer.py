@@ -1,24 +1,24 @@
 """The balancer for kernels with IPVS: one virtual service for each published port and each VIP (pure).
 
 Rules mark the first packet of a connection with the number of the port or VIP. IPVS has a service for each number and
-picks its tasks in turn. It takes packets that are *for this host* and sends them out as if they were its own, which
-shapes all rules here:
+picks its tasks in turn. It accepts only packets *addressed to this host* and resends them as locally generated packets.
+That determines the rules here:
 
-    PREROUTING mangle   NEW: the number as mark, kept in the connection's mark; later packets: mark restored
-    routing             a port's packets are for this host anyway; a VIP's mark leads to table VIP_TABLE: local
+    PREROUTING mangle   NEW: set the mark to the number and save it in the connection; later packets: restore it
+    routing             packets to a port are already local; a VIP's mark selects VIP_TABLE, which makes them local
     INPUT               accepted (filter); IPVS picks the task, changes the destination, looks up a route without mark
-    OUTPUT mangle       now for a task: of the mark only the bit is left that leads through the tunnel to the task's
-                        host, for the kernel looks for a route again when the destination was changed
-    POSTROUTING         the sources as with iptables; net.ipv4.vs.conntrack lets connection tracking follow
-    FORWARD             answers: IPVS gives them the port's or VIP's address as source again
+    OUTPUT mangle       now addressed to a task: keep only the mark bit that routes through the tunnel to the task's
+                        host, because the kernel repeats the route lookup after the destination changes
+    POSTROUTING         source NAT as with iptables; net.ipv4.vs.conntrack enables connection tracking for IPVS
+    FORWARD             replies: IPVS restores the port's or VIP's address as the source
 
-- IPVS knows connections by addresses alone, not by conntrack zone. A client that used one source port towards two
-  entry hosts would be confused on a host that is entry host and runs the task; so entry hosts give connections that go
-  through the tunnel a source port of their own from MESH_PORTS, below what clients commonly use (rules.py).
-- IPVS balances no ICMP. Who pings a VIP is answered by their own host, as by Swarm's load balancer.
-- IPVS sends nothing from 127.0.0.0/8 to others, so for 127.0.0.1 there are DNAT rules to a few tasks of each port.
-- A task that takes no new connections keeps its own with weight 0. UDP has no connections: there it goes at once, and
-  its clients are spread anew. VIPs therefore have one service for UDP and one for all else.
+- IPVS identifies connections by addresses and ports, not by conntrack zone. If a client uses one source port for two
+  entry hosts and one of them runs the task, the two connections collide there. So entry hosts give tunnelled
+  connections a source port from MESH_PORTS, below the range that clients commonly use (rules.py).
+- IPVS does not balance ICMP. The client's own host answers a ping to a VIP, as Swarm's load balancer does.
+- IPVS does not forward packets from 127.0.0.0/8, so 127.0.0.1 uses DNAT rules to a few tasks of each port.
+- A draining task gets weight 0 and keeps its connections. UDP has no connections, so the task is removed at once and
+  its clients are rebalanced. VIPs therefore have one service for UDP and one for all other protocols.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ from .state import Chain, ChainKey, Destination, Jump, KernelPlan, KernelState, 
 SCHEDULER = "rr"
 LOOPBACK_TASKS = 2  # tasks of a port that answer on 127.0.0.1
 TIMEOUTS = Timeouts(432_000, 120, 300)
-"""Conntrack's own for established connections (5 days), so that an idle connection is not lost after IPVS' 900 s."""
+"""The TCP timeout matches conntrack's (5 days). With the IPVS default, an idle connection is lost after 900 s."""
 
-_UDP_BIT = 0x2000  # of VIPs: the service for UDP
+_UDP_BIT = 0x2000  # set in the mark of a VIP's UDP service
 PORT_NUMBERS, VIP_NUMBERS = 0x3FFF, 0x1FFF
 SYSCTLS = {
     "net/ipv4/vs/conntrack": "1",
-    "net/ipv4/vs/expire_nodest_conn": "1",  # packets for a task that is gone are sent elsewhere or refused, not dropped
+    "net/ipv4/vs/expire_nodest_conn": "1",  # redirect or refuse packets for a removed task; do not drop them
     "net/ipv4/vs/expire_quiescent_template": "1",
 }
 _ANY_BIT = PUBLISHED_BIT | VIP_BIT
@@ -59,9 +59,9 @@ _ACCEPT: Chain = (f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -j ACCEPT",)
 
 
 def numbers(keys: Iterable[str], highest: int) -> dict[str, int]:
-    """A number from 1 to `highest` for each key while there are any left.
+    """Assign each key a number from 1 to `highest`, until the numbers run out.
 
-    Connections hold the numbers, so these seldom move when other keys come and go.
+    Connection marks store these numbers, so a key's number rarely changes when other keys are added or removed.
     """
     taken: dict[int, str] = {}
     for key in sorted(set(keys)):
@@ -95,7 +95,7 @@ class IpvsBalancer:
                 _NEW,
                 f"-d 127.0.0.0/8 {_PUBLISHED} -j SWARM-LOOPMARK",
             ),
-            # Here for the second time: the task is chosen. The nat hook behind this looks for a route again, by mark.
+            # Second pass: IPVS has chosen the task. The nat hook that follows repeats the route lookup, by mark.
             ("mangle", "SWARM-CHOSEN"): (
                 f"-j MARK --set-xmark 0x0/{BALANCED_MASK:#x}",
                 f"-m connmark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x} "
@@ -107,7 +107,7 @@ class IpvsBalancer:
             ("filter", "SWARM-BALANCED"): _ACCEPT,
             ("filter", "SWARM-INPUT"): (
                 f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
-                # A VIP serves its own network alone.
+                # A VIP is reachable only from its own network.
                 *(
                     f"! -i {bridge_name(network_id)} -d {subnet} {_VIRTUAL} -j DROP"
                     for network_id, subnet in sorted(subnets.items())
@@ -153,7 +153,7 @@ def _published(
         loopback += jumps
         if jumps:
             chains["nat", port.chain("L")] = content
-    chains["mangle", PUBLISH_CHAIN] = tuple(reversed(marks))  # the last one that fits counts
+    chains["mangle", PUBLISH_CHAIN] = tuple(reversed(marks))  # the last matching rule wins
     chains["nat", "SWARM-LOOPBACK"] = tuple(loopback)
     chains["nat", "SWARM-PRE"] = ("-d 127.0.0.0/8 -j SWARM-LOOPBACK", _ANSWER_PING)
     return problems
@@ -161,7 +161,7 @@ def _published(
 
 @kept
 def _port_part(port: Published, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
-    """Its destinations, the rules that mark its packets; for 127.0.0.1 the rules that lead to its chain, and that."""
+    """The port's destinations and marking rules, then the jumps and the chain for 127.0.0.1."""
     tasks = _weights(port, mark, udp=port.protocol == "udp")
     if not port.targets:
         return tasks, (), (), ()
@@ -202,7 +202,7 @@ def _virtual(
 
 @kept
 def _vip_part(vip: VirtualAddress, mark: int) -> tuple[dict[Destination, int], Chain]:
-    """Its destinations, and the rules that mark its packets."""
+    """The VIP's destinations, and the rules that mark its packets."""
     udp_mark = mark | _UDP_BIT
     tasks = _weights(vip, mark, udp=False) | _weights(vip, udp_mark, udp=True)
     rules = (_mark(f"-d {vip.vip}/32 ! -p udp", mark), _mark(f"-d {vip.vip}/32 -p udp", udp_mark))
@@ -210,11 +210,11 @@ def _vip_part(vip: VirtualAddress, mark: int) -> tuple[dict[Destination, int], C
 
 
 def _mark(match: str, mark: int) -> str:
-    """The whole mark is set: IPVS compares all of it."""
+    """A rule that sets all bits of the mark, because IPVS compares the whole mark."""
     return f"{match} -j MARK --set-xmark {mark:#x}/0xffffffff"
 
 
 def _weights(frontend: Published | VirtualAddress, mark: int, *, udp: bool) -> dict[Destination, int]:
-    """The destinations of one service. A draining task has weight 0; with UDP it goes at once."""
+    """The destinations of one service. A draining task has weight 0; with UDP it is removed at once."""
     weights = {} if udp else {(mark, target.ip, target.port): 0 for target in frontend.draining}
     return weights | {(mark, target.ip, target.port): 1 for target in frontend.targets}

@@ -1,7 +1,7 @@
 """Names and numbers of our links, chains, marks and routing tables. Nothing else on the host is changed or removed.
 
 Packet marks have 32 bits. The upper half is the number of the entry host of a mesh connection (0: none). Two bits of
-the lower half say what this host balanced itself. All rules match with masks and leave other bits alone.
+the lower half mark connections that this host balanced. All rules match with masks and leave other bits alone.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ MESH_VNI = 4096  # the manager numbers cluster networks from 4097
 BRIDGE_PREFIX = "swb-"
 VXLAN_PREFIX = "swv-"
 CHAIN_PREFIX = "SWARM-"
-NETWORK_LABEL = "com.docker.swarm.network.id"  # on engine networks that we made
+NETWORK_LABEL = "com.docker.swarm.network.id"  # on engine networks that we created
 
 HOST_MASK = 0xFFFF0000
 PUBLISHED_BIT = 0x8000  # this host sent the connection from a published port to a task
@@ -25,25 +25,25 @@ BALANCED_MASK = 0xFFFF  # the two bits above, and with IPVS the number of the po
 
 TABLE_BASE = 0x73770000  # "sw": our routing tables; + host index, or + 0 for the tasks of published ports
 PUBLISH_TABLE = TABLE_BASE
-VIP_TABLE = TABLE_BASE + 0x10000  # with IPVS: VIPs are addresses of this host
+VIP_TABLE = TABLE_BASE + 0x10000  # with IPVS: routes VIPs to this host
 LOCAL = "local"  # instead of a gateway: the route leads to this host itself
 RULE_PRIORITY = 1073  # after "local" (0), before "main" (32766)
 LAST_PRIORITY = 32800  # after "default" (32767)
 VXLAN_OVERHEAD = 50  # bytes that VXLAN over IPv4 adds to a packet: 20 IP, 8 UDP, 8 VXLAN, 14 Ethernet
 
-SEAL_LINK = "swseal"  # WireGuard: the way between hosts for encrypted networks
-SEAL_ADDRESS = "169.254.77.2/32"  # on every host: from a link without any, the kernel takes no packets of others
+SEAL_LINK = "swseal"  # the WireGuard link that carries encrypted networks between hosts
+SEAL_ADDRESS = "169.254.77.2/32"  # on every host; the kernel drops remote packets on a link without an address
 SEAL_TABLE = VIP_TABLE + 1  # host → SEAL_LINK, for VXLAN packets of encrypted networks
 SEAL_OVERHEAD = 60  # bytes that WireGuard over IPv4 adds to a packet: 20 IP, 8 UDP, 16 header, 16 tag
 
 
 def sealed_port(data_path_port: int) -> int:
-    """The UDP port of encrypted networks' VXLAN, which is never seen on a wire: its packets go through SEAL_LINK."""
+    """The VXLAN port of encrypted networks. It never appears on the wire, because its packets go through SEAL_LINK."""
     return data_path_port - 1
 
 
 def seal_port(data_path_port: int) -> int:
-    """The UDP port at which hosts speak WireGuard with each other."""
+    """The UDP port for WireGuard traffic between hosts."""
     return data_path_port + 1
 
 
@@ -62,7 +62,7 @@ def vxlan_name(network_id: str) -> str:
 
 
 def chain_name(kind: str, *parts: object) -> str:
-    """A chain's name from what it is for, short enough for iptables (28 characters) and stable over time."""
+    """A stable chain name derived from `kind` and `parts`. It fits the iptables limit of 28 characters."""
     digest = hashlib.blake2s("/".join(map(str, parts)).encode(), digest_size=8).hexdigest()
     return f"{CHAIN_PREFIX}{kind}-{digest}"
 
@@ -73,9 +73,9 @@ def mesh_mac(underlay: str) -> str:
 
 
 def host_indexes(underlays: Iterable[str]) -> dict[str, int]:
-    """A number from 1 to 65535 for each host, the same everywhere: the lower half of its address, or the next free one.
+    """Number each host from 1 to 65535, identically on all hosts: the low 16 bits of its address, or the next free one.
 
-    Marks of running connections hold it, so it does not move when other hosts come and go.
+    Connection marks store this number, so it should stay the same when other hosts join or leave.
     """
     taken: dict[int, str] = {}
     for address in sorted(set(underlays), key=lambda item: int(ipaddress.IPv4Address(item))):

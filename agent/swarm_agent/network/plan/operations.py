@@ -9,7 +9,7 @@ import msgspec
 
 from .state import Chain, EngineNetwork, Jump
 
-NAMED = 12  # links and chains that a log line names
+NAMED = 12  # most links and chains to name in one log line
 
 
 class CreateNetwork(msgspec.Struct, frozen=True):
@@ -17,14 +17,14 @@ class CreateNetwork(msgspec.Struct, frozen=True):
 
 
 class RemoveNetwork(msgspec.Struct, frozen=True):
-    """`force`: also when containers are on it, which are taken off; otherwise it waits until they are gone."""
+    """With `force`, disconnect the network's containers. Otherwise the removal waits until they are gone."""
 
     network: EngineNetwork
     force: bool = False
 
 
 class Set(msgspec.Struct, frozen=True):
-    """Make an entry of the kernel, or change it. `table` is a field of KernelState, whose keys and values these are.
+    """Create or change a kernel entry. `table` names a field of KernelState; `key` and `value` are an entry of it.
 
     The value of `sealed` also has the UDP port of the other host. `timeouts` has no key, and sets have no values.
     """

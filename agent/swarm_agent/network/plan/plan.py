@@ -1,6 +1,6 @@
-"""From the cluster's tables to everything this host should hold (pure). The order of the input does not matter.
+"""Computes this host's desired state from the cluster's tables (pure). The order of the input does not matter.
 
-A row or network that makes no sense is left out and named in `problems`.
+Invalid rows and networks are skipped and reported in `problems`.
 """
 
 from __future__ import annotations
@@ -45,9 +45,9 @@ _PROTOCOLS = ("", "tcp", "udp", "sctp")
 
 
 def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: PlanCache | None = None) -> KernelPlan:
-    """What this host should hold. Without networks (outside a cluster) that is nothing.
+    """The desired state of this host. It is empty if there are no networks (outside a cluster).
 
-    `cache` makes the next plan with it quicker, and no different.
+    `cache` speeds up later plans and does not change the result.
     """
     if not tables.networks:
         return KernelPlan(KernelState())
@@ -78,7 +78,7 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
         problems.append(
             f"VIPs of IPv6 on {names}: {facts.lacking.vips}; there names have tasks' addresses of IPv6 alone"
         )
-    # The tunnel answers ARP for a VIP with this host's own bridge, so the VIP needs to be nobody's address.
+    # The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address.
     own = {network_id: (vxlan_name(network_id), mac_of(network.gateway)) for network_id, network in networks.items()}
     for vip in (*virtual, *virtual6):
         link, mac = own[vip.network_id]
@@ -112,7 +112,7 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
 
 
 def _overlays(networks: Iterable[Network], made: Mapping[str, EngineNetwork], facts: HostFacts) -> KernelState:
-    """The bridges and tunnels of overlay networks. `made`: those that can be made here, by id."""
+    """The bridges and tunnels of overlay networks. `made`: the networks that this host can create, by id."""
     return KernelState(
         networks=made,
         bridges={
@@ -158,8 +158,8 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
         rules=frozenset(
             {
                 Rule(PUBLISHED_BIT, PUBLISHED_BIT, PUBLISH_TABLE),
-                # A host without a default route, and not on a task's network, would take the task's answers for forged:
-                # rp_filter asks for any route back, without the mark. And IPVS would not look for the way to the task.
+                # For hosts with no default route that are not on the task's network. Without this rule, rp_filter
+                # (which ignores the mark) would drop the task's replies, and IPVS would find no route to the task.
                 Rule(0, 0, PUBLISH_TABLE, last=True),
                 *(Rule(number << 16, HOST_MASK, TABLE_BASE + number) for number in others.values()),
             }
@@ -168,7 +168,7 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
 
 
 def _ways(parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext) -> Ways:
-    """The ways to other hosts' gateways (`places`) and tasks."""
+    """The forwarding entries, neighbours and routes for other hosts' gateways (`places`) and tasks."""
     ways = Ways()
     for owner, peer in places:
         ways.remote(around, peer.network_id, peer.gateway, peer.mac, around.hosts[owner])
@@ -189,14 +189,14 @@ def _without_clear(ways: Ways, links: set[str], sealing: KernelState) -> None:
 
 
 def _networks(tables: NetworkTables, facts: HostFacts, problems: list[str]) -> dict[str, EngineNetwork]:
-    """The overlay networks that can be made here now, by id."""
+    """The overlay networks that this host can create now, by id."""
     found: dict[str, EngineNetwork] = {}
     for network in sorted(tables.networks, key=lambda item: item.id):
         if not network.is_overlay:
             continue
         own = tables.own.get(network.id)
         if own is None or not vni_of(network):
-            continue  # the manager has not given them yet; attach() waits for them
+            continue  # the manager has not assigned the address or VXLAN id yet; attach() waits for them
         if network.spec.ipv6_enabled and facts.lacking.ipv6:
             problems.append(f"network {network.spec.name} ({network.id}) has IPv6: {facts.lacking.ipv6}")
             continue
@@ -216,7 +216,7 @@ def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwo
     reserved = reserved_range(interface.network)
     six: dict[str, str] = {}
     if dual is not None:
-        # Only addresses that the manager leaves alone; all of a subnet that is too small to have some.
+        # Use only the range that the manager never allocates, or the whole subnet if it is too small to have one.
         first, length = dual.beside(str(reserved.network_address)), 128 - (32 - reserved.prefixlen)
         six = {
             "subnet6": str(ipaddress.IPv6Network(dual.subnet6, strict=False)),
@@ -260,7 +260,7 @@ def _usable_peers(tables: NetworkTables, hosts: Mapping[str, str], problems: lis
 
 
 def endpoint_fault(row: EndpointRow) -> str:
-    """What is wrong with a row that came from the network, or "". Rules are made from it as text, so be strict."""
+    """Why a gossiped row is invalid, or "". The check is strict because the values are inserted into rule text."""
     for address in row.addresses:
         if not is_ipv4(address.ip):
             return f"address {address.ip!r} is not IPv4"
@@ -286,10 +286,9 @@ def _is_network(text: str) -> bool:
 
 
 def _sysctls(links: list[str]) -> dict[str, str]:
-    """rp_filter=2: answers may leave by another bridge than the question came by. 0 for the mesh's tunnel, because this
-    host need not have a route to its clients. send_redirects=0: a redirect would teach containers to pass a VIP by; the
-    setting of "all" is or-ed with the link's.
-    """
+    """rp_filter is 2 because a reply may use another bridge than its request, and 0 on the mesh tunnel because this
+    host may have no route to the clients. send_redirects is 0 because a redirect would make containers bypass a VIP.
+    The kernel ORs the link's value with that of "all", so both are set."""
     values = {"net/ipv4/ip_forward": "1", "net/ipv4/conf/all/send_redirects": "0"}
     for link in links:
         conf = f"net/ipv4/conf/{link}"

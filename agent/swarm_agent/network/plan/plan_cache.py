@@ -1,4 +1,4 @@
-"""What each service adds to a host's plan, kept while its rows stay the same: most plans follow a change of one task.
+"""Caches each service's part of the plan until its rows change. Most plans differ from the last by only one task.
 
 The cache never changes a plan. A property test compares with plans made from scratch.
 """
@@ -32,13 +32,13 @@ OwnedRow = tuple[str, EndpointRow]
 
 @dataclass(frozen=True, slots=True)
 class PlanContext:
-    """All that a service's part depends on besides its rows."""
+    """Everything that a service's part depends on besides its rows."""
 
     node_id: str
     ingress_id: str
     hosts: Mapping[str, str]  # node id → underlay address
-    networks: frozenset[str]  # ids of those that are on this host
-    duals: Mapping[str, DualStack]  # of those with IPv6
+    networks: frozenset[str]  # ids of the networks on this host
+    duals: Mapping[str, DualStack]  # for the networks with IPv6
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Ways:
     routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)
 
     def remote(self, around: PlanContext, network_id: str, ip: str, mac: str, underlay: str) -> None:
-        """The address is on that host."""
+        """Add the entries for an address on the host at `underlay`."""
         link = vxlan_name(network_id)
         self.fdb[link, mac] = underlay
         self.neighbours[link, ip] = mac
@@ -66,7 +66,7 @@ class Ways:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ServicePart:
-    """What a service adds. Ways of inactive rows are apart: an active row wins an address that both have."""
+    """One service's part of the plan. Inactive rows are kept separate, so that an active row wins a shared address."""
 
     problems: tuple[str, ...]
     inactive: Ways
@@ -77,18 +77,18 @@ class ServicePart:
 
 
 class PlanCache:
-    """The parts of the last plan. Not for two plans at a time."""
+    """The parts of the last plan. Not safe for concurrent use."""
 
     def __init__(self) -> None:
         self._around: PlanContext | None = None
         self._rows: dict[str, list[OwnedRow]] = {}
         self._parts: dict[str, ServicePart] = {}
-        self._faults: dict[str, dict[EndpointRow, str]] = {}  # of each service's rows
+        self._faults: dict[str, dict[EndpointRow, str]] = {}  # service id → row → validation error
 
     def parts(
         self, endpoints: Iterable[OwnedRow], around: PlanContext, fault: Callable[[EndpointRow], str]
     ) -> list[ServicePart]:
-        """The parts of all services, ordered by the services' ids. `fault`: what is wrong with a row, or ""."""
+        """The parts of all services, ordered by the services' ids. `fault` returns why a row is invalid, or ""."""
         rows: dict[str, list[OwnedRow]] = defaultdict(list)
         for item in endpoints:
             rows[item[1].service_id].append(item)
@@ -139,7 +139,7 @@ def _add_remote(ways: Ways, around: PlanContext, underlay: str, row: EndpointRow
 
 
 def all_published(parts: Iterable[ServicePart]) -> list[Published]:
-    """All ports, in a fixed order; of one port, those bound to addresses come first."""
+    """All ports, in a fixed order. For the same port, entries bound to addresses come first."""
     found = merged(part.published for part in parts)
     return [found[key] for key in sorted(found, key=lambda key: (key[0], key[1], not key[2], key[2]))]
 

@@ -1,22 +1,21 @@
 """The iptables rules around the balancer: marks, zones, source addresses, forwarding (pure).
 
-The way of a mesh connection, client C, entry host E, task T on host H:
+The path of a mesh connection from client C through entry host E to task T on host H:
 
-    E  the balancer       a published port: T instead of E, PUBLISHED_BIT on packet and connection
+    E  the balancer       a published port: changes the destination to T, sets PUBLISHED_BIT on packet and connection
     E  routing            marked packets to T go through the mesh tunnel to H (table PUBLISH_TABLE), source still C
-    H  PREROUTING raw     E's MAC: its own conntrack zone, so that C may use one source port towards two entry hosts
-    H  PREROUTING mangle  E's MAC: E's number in the connection's mark
-    H  bridge             to T; T answers C by whatever default route it has, which leads to a bridge of H
-    H  PREROUTING mangle  a reply: E's number from the connection's mark to the packet's
-    H  routing            that mark: through the tunnel to E, which undoes the DNAT and sends to C
+    H  PREROUTING raw     from E's MAC: uses E's conntrack zone, so that C can use one source port for two entry hosts
+    H  PREROUTING mangle  from E's MAC: stores E's number in the connection's mark
+    H  bridge             to T; T replies to C through its default route, which leads to a bridge of H
+    H  PREROUTING mangle  a reply: copies E's number from the connection's mark to the packet's
+    H  routing            that mark routes it through the tunnel to E, which undoes the DNAT and sends to C
 
-What the tunnel may bring is new connections to published ports of this host's tasks, and answers. The tunnel's packets
-themselves, as those of all overlay networks, are taken from the cluster's hosts alone.
+From the tunnel, a host accepts only replies and new connections to the published ports of its own tasks. It accepts
+VXLAN packets, for the mesh and for all overlay networks, only from the cluster's hosts.
 
-No source address is rewritten except where the answer would not come back this way: sources that belong to a host or
-to an overlay network. The tunnel has a link-local address that nobody talks to: from a link without any, the kernel
-takes no packets of foreign sources. For 127.0.0.1 the links have route_localnet=1; raw rules keep loopback closed to
-others.
+A source address is rewritten only if the reply would take another path, that is, if it belongs to a host or an overlay
+network. The tunnel has an unused link-local address, because the kernel drops remote packets on a link without an
+address. The links have route_localnet=1 so that ports work on 127.0.0.1; raw rules block outside access to loopback.
 """
 
 from __future__ import annotations
@@ -37,10 +36,10 @@ _VIRTUAL = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
 _KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
 _PORTED = ("tcp", "udp", "sctp")
 MESH_PORTS = "1024-32767"
-"""Source ports of connections in the tunnel: not those that clients commonly use (Linux from 32768, others from 49152).
+"""Source ports of tunnelled connections, below the usual client range (Linux from 32768, others from 49152).
 
-The task's host may be an entry host for the same client, and IPVS there knows connections by addresses and ports alone:
-it would take answers that belong into the tunnel for its own (ipvs_balancer.py).
+The task's host may also be an entry host for the same client. IPVS identifies connections only by addresses and ports,
+so it would otherwise capture replies that must go back through the tunnel (ipvs_balancer.py).
 """
 
 JUMPS = frozenset(
@@ -68,10 +67,10 @@ def surrounding_chains(
     *,
     encrypted: bool,
 ) -> dict[ChainKey, Chain]:
-    """The chains that do not depend on endpoints. They lead into a balancer's (frontends.Balancer).
+    """The chains that do not depend on endpoints. They jump to the balancer's chains (frontends.Balancer).
 
     others: underlay address of every other host → its number; networks: every overlay network here; doors: published
-    ports of the tasks here; sources: further addresses that VXLAN packets of other hosts may have; encrypted: whether
+    ports of the tasks here; sources: additional source addresses of other hosts' VXLAN packets; encrypted: whether
     the cluster has encrypted networks.
     """
     raw_guard, output_guard = guards(facts.port) if encrypted else ((), ())
@@ -97,8 +96,8 @@ def surrounding_chains(
             f"-i {MESH_LINK} -j SWARM-ZONES",
         ),
         ("raw", "SWARM-ZONES"): (*zones, "-j SWARM-LINKS"),
-        # Engines from 28 on drop packets for a container that enter by another link than its bridge, as those of the
-        # mesh and answers to plain containers do. SWARM-FORWARD decides about them.
+        # Engines from 28 on drop packets for a container that do not enter through its bridge. That would affect mesh
+        # packets and replies to plain containers. Accept them here; SWARM-FORWARD filters them.
         ("raw", "SWARM-LINKS"): ("-d 127.0.0.0/8 -j DROP", "-j ACCEPT"),
         ("raw", "SWARM-PATH"): _data_path(sorted({*others, *sources})),
         ("mangle", "SWARM-MARK"): (
@@ -116,7 +115,7 @@ def surrounding_chains(
             "-j DROP",
         ),
         ("mangle", "SWARM-MARK-OUT"): (*output_guard, "-j SWARM-FRONT-OUT"),
-        # The tunnel's own packets inherit the mark of what they carry, and would be routed into the tunnel again.
+        # Outer VXLAN packets inherit the inner packet's mark and would be routed into the tunnel again.
         ("mangle", "SWARM-UNMARK"): (f"-o {MESH_LINK} -j MARK --set-xmark 0x0/{HOST_MASK:#x}",),
         ("nat", "SWARM-POST"): (
             *(
@@ -135,11 +134,11 @@ def surrounding_chains(
             f"-o {MESH_LINK} {_FROM_HOST} -j ACCEPT",
             f"-j {REFUSE_CHAIN}",
             f"-i {MESH_LINK} -j DROP",
-            # Where tasks' addresses have no other route (plan.py), other networks' containers are led here.
+            # The fallback rule for task addresses (plan.py) can route other networks' containers here.
             f"-o {MESH_LINK} -j DROP",
             *guard(overlays),
         ),
-        # Containers ask this host for names, whatever else its firewall lets in.
+        # Always let containers reach this host's DNS server, regardless of the host's firewall.
         ("filter", "SWARM-NAMES"): (
             f"! -i {BRIDGES} -j RETURN",
             *(
@@ -152,8 +151,8 @@ def surrounding_chains(
 
 
 def _data_path(others: Iterable[str]) -> Chain:
-    """VXLAN packets must come from another host of the cluster, by the link that leads back to it. Containers cannot
-    send them: other hosts would see this host's address as source."""
+    """Accept VXLAN packets only from other cluster hosts, on the link that routes back to them. Block those sent by
+    containers, because other hosts would see this host's address as the source."""
     hosts = list(others)
     return (
         *(f"-s {address}/32 -m rpfilter -j RETURN" for address in hosts),
@@ -163,10 +162,10 @@ def _data_path(others: Iterable[str]) -> Chain:
 
 
 def guard(networks: Iterable[EngineNetwork]) -> Chain:
-    """What may reach the containers of overlay networks, and leave internal ones. For iptables and ip6tables.
+    """Rules that filter traffic into overlay networks and out of internal ones, for iptables and ip6tables.
 
-    New connections come from the same network, or to a port that the engine published and translates (DNAT). VIPs are
-    translated too, but serve their own network alone. The engine's own rules for our bridges do not matter.
+    A new connection must come from the same network or go to a port that the engine published (DNAT). VIPs also use
+    DNAT, but are reachable only from their own network. The engine's own rules for our bridges do not matter.
     """
     links = [(network.bridge, network.internal) for network in networks]
     internal = [link for link, is_internal in links if is_internal]

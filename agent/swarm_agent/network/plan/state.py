@@ -1,7 +1,7 @@
-"""What a host's engine and kernel hold for us, as plain data.
+"""Our state in a host's engine and kernel, as plain data.
 
-A plan is the `KernelState` that we want, an observation is the one that is there. Entries have the kernel's own keys,
-so a difference is a comparison of dictionaries. Links have names, because numbers change when a link is made anew.
+A plan is the desired `KernelState`, and an observation is the actual one. Entries use the kernel's own keys, so a diff
+is a comparison of dictionaries. Links are identified by name, because a recreated link gets a new index.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class EngineNetwork:
-    """A bridge network of the host's engine that stands for a cluster network. All but `name` must match."""
+    """The engine's bridge network for a cluster network. All fields except diff.CHOSEN_ONCE must match the plan."""
 
     network_id: str
     name: str
@@ -35,7 +35,7 @@ class Bridge:
     mac: str
     address: str
     address6: str = ""
-    mtu: int = field(default=0, compare=False)  # of a link that is made anew
+    mtu: int = field(default=0, compare=False)  # used only when the link is recreated
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,8 +64,8 @@ class WireGuard:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Rule:
-    """Packets with this mark use this routing table; with `port`, those that this host itself sends there over UDP;
-    with `last`, those that no other table has a route for."""
+    """A routing rule: packets with this mark use this table. With `port`, it matches locally generated UDP packets to
+    that port. With `last`, it matches packets that no other table routes."""
 
     mark: int
     mask: int
@@ -76,12 +76,12 @@ class Rule:
 
 Chain = tuple[str, ...]  # rules as iptables-save prints them, without "-A NAME "
 ChainKey = tuple[str, str]  # table, chain; tables of ip6tables end in IPV6
-IPV6 = "6"  # behind a table's name ("nat6"): it is ip6tables'
+IPV6 = "6"  # suffix of ip6tables table names ("nat6")
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Jump:
-    """A rule in a chain that is not ours, always its first, which leads into one of ours.
+    """A rule at the top of a foreign chain that jumps to one of our chains.
 
     When the host has no chain `parent`, `fallback` is used (DOCKER-USER, else FORWARD).
     """
@@ -94,14 +94,14 @@ class Jump:
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Seconds after which IPVS forgets a silent connection: established TCP, TCP being closed, UDP."""
+    """Seconds after which IPVS expires an idle connection: established TCP, closing TCP, UDP."""
 
     tcp: int
     tcp_fin: int
     udp: int
 
 
-Destination = tuple[int, str, int]  # IPVS service (its packet mark), address and port of a task (port 0: as asked for)
+Destination = tuple[int, str, int]  # IPVS service (its packet mark), task address, task port (0: unchanged)
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,7 @@ class KernelState:
     sealed: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (link, a host's public key) → its underlay
 
     def __or__(self, other: KernelState) -> KernelState:
-        """All entries of both states; where both have one, that of `other`."""
+        """The union of both states. On conflict, `other` wins."""
         values: dict[str, Any] = {}
         for one in fields(self):
             mine, others = getattr(self, one.name), getattr(other, one.name)
@@ -134,7 +134,7 @@ class KernelState:
 
 @dataclass(frozen=True, slots=True)
 class KernelPlan:
-    """What a host should hold, and why something could not be planned (for the log)."""
+    """A host's desired state, and the reasons why parts could not be planned (for the log)."""
 
     state: KernelState
     problems: tuple[str, ...] = ()
@@ -142,7 +142,7 @@ class KernelPlan:
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """Entries whose answers come from this address (a task's), of one protocol or of all ("").
+    """Selects conntrack entries whose replies come from this task address, for one protocol or all ("").
 
     `closed`: only TCP connections that this host has balanced to the address and that have ended.
     """
@@ -154,7 +154,7 @@ class Answers:
 
 @dataclass(frozen=True, slots=True)
 class SentTo:
-    """Entries of packets sent to this port of any IPv4 address (ip ""), or to this address (port 0)."""
+    """Selects conntrack entries for packets to this port on any IPv4 address (ip ""), or to this address (port 0)."""
 
     protocol: str
     port: int = 0

@@ -1,4 +1,4 @@
-"""What the data plane is made from: the cluster's tables as this host sees them, and facts of the host itself."""
+"""The inputs of the plan: the cluster's tables as this host sees them, and facts about the host itself."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class NetworkTables:
 
     networks   cluster networks that this host must have (model.session.Welcome.networks)
     own        network id → this host's own address on it, "10.0.0.2/24" (Node.attachments)
-    hosts      node id → underlay IPv4 address of every host that is thought alive, this one included
+    hosts      node id → underlay IPv4 address of every host that is considered alive, including this one
     endpoints  (owner's node id, row) of every visible endpoint row, own ones included
     peers      (owner's node id, row) of every visible peer row
     """
@@ -38,7 +38,7 @@ class NetworkTables:
 
 @dataclass(frozen=True, slots=True)
 class Lacking:
-    """Why a host can have no network with IPv6, no VIPs of IPv6, no rules for it at all; "" where it can."""
+    """Why a host does not support IPv6 networks, IPv6 VIPs or ip6tables rules. "" means supported."""
 
     ipv6: str = ""
     vips: str = ""
@@ -47,14 +47,14 @@ class Lacking:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """What the plan must know of its host."""
+    """The facts about this host that the plan depends on."""
 
     node_id: str
     underlay: str
     mtu: int = 1500  # of the link that has the underlay address
-    port: int = 4789  # of VXLAN
+    port: int = 4789  # VXLAN port
     lacking: Lacking = Lacking()
-    key: str = ""  # public, of WireGuard, base64; "" where it can have no encrypted networks
+    key: str = ""  # public WireGuard key, base64; "" if the host does not support encrypted networks
     behind_nat: bool = False  # the other hosts reach this one at `underlay`, but no link has it
 
     @property
@@ -64,17 +64,17 @@ class HostFacts:
 
 
 def own_peer_rows(own: Mapping[str, str], key: str = "") -> list[PeerRow]:
-    """The rows that this host must gossip about its own places on networks; `key` is its public WireGuard key."""
+    """The peer rows that this host gossips, one for each of its networks. `key` is its public WireGuard key."""
     return [PeerRow(network_id, ip_of(cidr), mac_of(cidr), key) for network_id, cidr in sorted(own.items())]
 
 
 def duals_of(networks: Iterable[Network]) -> dict[str, DualStack]:
-    """Those of the networks that have IPv6, by id."""
+    """The networks that have IPv6, by id."""
     return {network.id: dual for network in networks if (dual := dual_stack(network)) is not None}
 
 
 def vni_of(network: Network) -> int:
-    """The network's VXLAN number as the manager chose it, or 0 while it has not."""
+    """The VXLAN id that the manager assigned to the network, or 0 if it has none yet."""
     first = network.driver_state.options.get(VNI_OPTION, "").partition(",")[0]
     return int(first) if first.isdigit() and 0 < int(first) < 1 << 24 else 0
 

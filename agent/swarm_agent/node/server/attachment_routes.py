@@ -1,4 +1,4 @@
-"""The leader's part of plain containers on cluster networks (attachments.py).
+"""The leader's routes for attaching plain containers to cluster networks (node/attachments.py).
 
 | route | what |
 |---|---|
@@ -40,14 +40,14 @@ if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
 
 TIMEOUT = 15.0  # seconds for the allocator and the scheduler; Swarm's clients wait 20
-ADDRESS_TIMEOUT = 5.0  # seconds to wait for a certain address that another container has
-MAX_ATTACHMENTS = 100  # places that one node may have on a network, so that it cannot take all addresses
+ADDRESS_TIMEOUT = 5.0  # seconds to wait for a requested address that another container holds
+MAX_ATTACHMENTS = 100  # per node and network, so that one node cannot take all addresses
 
 _ID = re.compile(r"[0-9a-z]{25}")
 
 
 def create_attachment(tx: Tx, task_id: str, node_id: str, term: str, address: str = "") -> Task:
-    """The new task. Raises NotFound, BadRequest (ambiguous), PermissionDenied."""
+    """Create an attachment task. Raises NotFound, BadRequest (ambiguous), PermissionDenied."""
     network = find(tx, Network, term)
     if not network.spec.attachable or network.spec.ingress:
         raise PermissionDenied(f"network {network.spec.name} not manually attachable")
@@ -82,7 +82,7 @@ def own_attachment(tx: Tx, task_id: str, node_id: str) -> Task | None:
 
 
 def bind(tx: Tx, task_id: str, node_id: str, container_id: str) -> None:
-    """Note the container. Raises UnknownError when the task is gone."""
+    """Store the container id in the task. Raises UnknownError when the task is gone."""
     task = own_attachment(tx, task_id, node_id)
     if task is None:
         raise UnknownError(f"the network attachment (task {task_id}) was released")
@@ -97,7 +97,7 @@ def release(tx: Tx, task_id: str, node_id: str) -> None:
 
 
 class AttachmentRoutes:
-    """The handlers. Each takes members' requests on the leader, for the caller's own node only."""
+    """The handlers. They run on the leader and accept requests for the caller's own node only."""
 
     def __init__(self, manager: ManagerRole) -> None:
         self._manager = manager
@@ -136,7 +136,7 @@ class AttachmentRoutes:
 async def attach(store: Store, task_id: str, node_id: str, term: str, address: str = "") -> Task:
     """Create an attachment and wait until it has an address. Raises ClusterError when it gets none.
 
-    The wait for a certain `address` is shorter: its present user gives it up within moments, or not soon.
+    The wait for a requested `address` is shorter: its current holder releases it either within moments or much later.
     """
     changed = asyncio.Event()
     unsubscribe = store.subscribe(lambda changes: changed.set())

@@ -1,6 +1,6 @@
 """Byte streams from any manager to the engine, or the agent, of any node.
 
-Nobody connects to a node. Its only connection is its session with the leader, so a stream is opened backwards: the
+Managers do not connect to a node. The node only has its session with the leader, so a stream is opened in reverse: the
 leader sends `OpenStream(id)` in the session, the node opens the WebSocket GET /v1/stream/ID to the leader and connects
 it to its engine's socket. Another manager opens GET /v1/engine/NODE to the leader, which joins the two streams. The
 caller gets a connected socket and speaks the Engine API on it, upgrades included. With `agent`, the node connects its
@@ -28,11 +28,11 @@ from .peers import member_of, websocket
 if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
 
-SESSION_RETRY = 0.1  # seconds between looks for a session that is about to come, after a change of leader
+SESSION_RETRY = 0.1  # seconds between checks for the node's session, which may be reconnecting to a new leader
 
 
 class StreamBroker:
-    """The leader's end: asks nodes for streams, and takes the connections that they open for it."""
+    """The leader's end: requests streams from nodes, and accepts the connections that they open."""
 
     def __init__(self, manager: ManagerRole) -> None:
         self._manager = manager
@@ -50,7 +50,7 @@ class StreamBroker:
                 return await asyncio.shield(future)
         except BaseException as error:
             if future.done():
-                future.result().close()  # it came too late
+                future.result().close()  # the stream arrived too late
             if isinstance(error, TimeoutError):
                 raise unavailable(node_id) from None
             raise

@@ -2,8 +2,8 @@
 
 A node gets a ticket only for images that its tasks need, or that a manager has ordered for it (`ImageRoutes.order`).
 
-The image is found by asking engines. An id proves itself, so any node may have that image. What a tag or a registry's
-digest means is for managers to say, or for two nodes that agree. So no single worker can bring an image to others.
+The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. A tag or
+registry digest is resolved by managers, or by two nodes that agree. So no single worker can inject an image.
 """
 
 from __future__ import annotations
@@ -36,22 +36,22 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-TICKET_TTL = 3600  # seconds for which a ticket allows to begin a transfer
-LOOKUP_TTL = 10.0  # seconds for which the answer is used that no engine has an image
+TICKET_TTL = 3600  # seconds during which a ticket can start a transfer
+LOOKUP_TTL = 10.0  # seconds that the result of a lookup is cached
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
 
 
 class ImageRoutes:
-    """The leader's knowledge of images."""
+    """Tracks which nodes have which images, and issues tickets for transfers."""
 
     def __init__(self, manager: ManagerRole, streams: StreamBroker) -> None:
         self._manager = manager
         self._streams = streams
         self._sources = ImageSources()
         self._meant: dict[str, str] = {}  # reference → image id
-        self._why_not: dict[str, str] = {}  # reference → why there is none
+        self._why_not: dict[str, str] = {}  # reference → why no image was found
         self._looks: dict[tuple[str, bool], tuple[float, asyncio.Task[str]]] = {}
-        self._ordered: dict[tuple[str, str], str] = {}  # reference and node id → "", or how it ended
+        self._ordered: dict[tuple[str, str], str] = {}  # (reference, node id) → outcome; "" while pending
 
     def add_to(self, router: web.UrlDispatcher) -> None:
         router.add_post(ROUTE, self._image)
@@ -62,7 +62,7 @@ class ImageRoutes:
         return answer(await self.offer(node_id, await body_of(request, ImageRequest)))
 
     async def offer(self, node_id: str, asked: ImageRequest) -> ImageOffer:
-        """Where the node gets the image; with `done`, take note of how that ended. Raises Forbidden."""
+        """Offer the node sources for the image. With `asked.done`, record the outcome instead. Raises Forbidden."""
         view = self._manager.store.view()
         reference = asked.reference
         if (reference, node_id) not in self._ordered and not _is_needed(view.find(Task, node_id=node_id), reference):
@@ -100,7 +100,7 @@ class ImageRoutes:
     # --- who has it --------------------------------------------------------------------------------------------------
 
     async def _find(self, reference: str, everywhere: bool) -> str:
-        """The id of the image that a reference means; "" when nobody can say. Requests share a look at the engines."""
+        """Resolve a reference to an image id; "" if that fails. Concurrent requests share one lookup."""
         known = self._meant.get(reference)
         if known and not everywhere and digest_in(reference) and self._sources.known(known, self._ready()):
             return known
@@ -117,7 +117,7 @@ class ImageRoutes:
         return {node.id: node for node in self._manager.store.view().all(Node) if node.status.state == "ready"}
 
     async def _look(self, reference: str, everywhere: bool) -> str:
-        """Ask the managers' engines, and then all others."""
+        """Query the managers' engines. If that finds nothing and `everywhere` is set, query all others."""
         nodes = self._ready()
         managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
         asked, found = managers, await self._ask(managers, reference)
@@ -137,7 +137,7 @@ class ImageRoutes:
         return image
 
     async def _ask(self, node_ids: Iterable[str], reference: str) -> dict[str, ImageInfo]:
-        """What the reference means to the engines of these nodes. Those that do not answer are left out."""
+        """The image that each node's engine has for the reference. Omits engines that do not answer."""
         answers = await ask_engines(sorted(node_ids), self._streams.open, lambda engine: find(engine, reference))
         for node_id, info in answers.items():
             if isinstance(info, str):
@@ -147,14 +147,14 @@ class ImageRoutes:
     # --- orders ------------------------------------------------------------------------------------------------------
 
     def order(self, reference: str, node_ids: Iterable[str]) -> None:
-        """Have these nodes get an image. `outcome` says how that goes."""
+        """Order these nodes to fetch an image. `outcome` reports the results."""
         for node_id in node_ids:
             self._ordered[reference, node_id] = ""
             if not leading(self._manager).tell(node_id, GetImage(reference=reference)):
                 self._ordered[reference, node_id] = "the node has no session with the leader"
 
     def outcome(self, reference: str) -> dict[str, str]:
-        """How the order for this image ended, by node id: "done", an error, or "" as long as it goes on."""
+        """The outcome of the order for this image, by node id: "done", an error, or "" while pending."""
         return {node_id: end for (ordered, node_id), end in self._ordered.items() if ordered == reference}
 
 
@@ -167,7 +167,7 @@ def _is_needed(tasks: Iterable[Task], reference: str) -> bool:
 
 
 def _why_not(reference: str, nodes: Iterable[Node], found: Iterable[str]) -> str:
-    """Why no host may give the image, and what to do."""
+    """Why no host can supply the image, and what to do."""
     theirs = [_name(node) for node in nodes if node.id in found]
     if theirs:
         return (

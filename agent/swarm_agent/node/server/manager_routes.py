@@ -40,12 +40,12 @@ MAX_API_REQUEST = 32 * 1024 * 1024
 CATCH_UP_TIMEOUT = 15.0  # seconds for a new member to get the log before it may vote
 
 ApiHandler = Callable[["ManagerRole", bytes, str], Awaitable[bytes]]
-"""Carries out an encoded request to the cluster's API on a manager's store. The text names the node that sent it. The
-API is a layer above, so it comes in as an argument."""
+"""Executes an encoded API request on a manager's store. The string names the node that sent it. The API is a higher
+layer, so the handler is passed in as an argument."""
 
 
 class ManagerRoutes:
-    """The handlers."""
+    """The handlers of the manager-only routes."""
 
     def __init__(self, manager: ManagerRole, streams: StreamBroker) -> None:
         self._manager = manager

@@ -1,4 +1,4 @@
-"""What all routes of the management plane share: who asks, what the caller may do, request bodies and WebSockets."""
+"""Helpers for all routes of the management plane: authentication, authorization, request bodies and WebSockets."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ T = TypeVar("T")
 
 
 class Elsewhere(ClusterError):
-    """This manager does not lead; the text is the leader's address."""
+    """This manager does not lead; the message is the leader's address."""
 
     status = 421
 
 
 def peer_certificate(request: web.Request) -> bytes:
-    """The peer's certificate (DER). Raises Forbidden when it showed none."""
+    """The peer's certificate (DER). Raises Forbidden when it sent none."""
     transport = request.transport
     connection = transport.get_extra_info("ssl_object") if transport is not None else None
     der: bytes | None = connection.getpeercert(binary_form=True) if connection is not None else None
@@ -43,7 +43,7 @@ def peer_certificate(request: web.Request) -> bytes:
 
 
 def member_of(manager: ManagerRole, request: web.Request) -> Identity:
-    """The node that asks. Raises Forbidden for strangers and for removed nodes."""
+    """The calling node. Raises Forbidden for nodes of other clusters and for removed nodes."""
     identity = identity_of_der(peer_certificate(request))
     if identity.cluster_id != manager.cluster_id:
         raise Forbidden(f"node {identity.node_id} belongs to another cluster")
@@ -54,7 +54,7 @@ def member_of(manager: ManagerRole, request: web.Request) -> Identity:
 
 
 def manager_of(manager: ManagerRole, request: web.Request) -> Identity:
-    """The manager that asks. Raises Forbidden for workers too."""
+    """The calling manager. Raises Forbidden for workers too."""
     identity = member_of(manager, request)
     if identity.role != "manager":
         raise Forbidden(f"node {identity.node_id} is a worker; only managers may do this")
@@ -62,8 +62,8 @@ def manager_of(manager: ManagerRole, request: web.Request) -> Identity:
 
 
 def manager_of_leader(manager: ManagerRole, request: web.Request) -> Identity:
-    """The manager that asks the leader. The leader's store is current, so it also refuses managers that were demoted
-    after they got their certificate."""
+    """The calling manager, on a leader-only route. The leader's store is current, so it also refuses managers that were
+    demoted after they got their certificate."""
     identity = manager_of(manager, request)
     leading(manager)
     node = manager.store.view().get(Node, identity.node_id)
@@ -82,7 +82,7 @@ def leading(manager: ManagerRole) -> Dispatcher:
 
 
 def refusal(nodes: Iterable[Node], node_id: str, member: int, issued: datetime.datetime) -> str:
-    """Why a node may not speak as this raft member; "" when it may. `issued`: when its certificate was made. Pure.
+    """Why a node may not act as this raft member; "" when it may. `issued`: when its certificate was issued. Pure.
 
     A follower that lags must accept the manager that brings it up to date. So it refuses only what it knows to be
     wrong: the member belongs to another node, or the node was demoted after it got its certificate.
@@ -113,13 +113,13 @@ async def body_of(request: web.Request, kind: type[T]) -> T:
 
 
 def answer(message: object = None) -> web.Response:
-    """A message as JSON; an empty object without one."""
+    """A JSON response with the message, or with an empty object if there is none."""
     return web.json_response(body=msgspec.json.encode({} if message is None else message))
 
 
 @contextlib.asynccontextmanager
 async def websocket(request: web.Request, max_message: int) -> AsyncIterator[web.WebSocketResponse]:
-    """The request's WebSocket, which takes messages of `max_message` bytes."""
+    """Upgrade the request to a WebSocket that accepts messages of up to `max_message` bytes."""
     socket = web.WebSocketResponse(max_msg_size=max_message, compress=False)
     await socket.prepare(request)
     sockets = request.app[SOCKETS]

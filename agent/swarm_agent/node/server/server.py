@@ -4,11 +4,11 @@
 |---|---|---|
 | GET /v1/root | anyone | the root certificate; a joining node compares it with its token |
 | POST /v1/certificate | anyone with a join token | signs a new node's request and creates its node object |
-| POST /v1/renew | members | a new certificate for the same node, with its present role |
+| POST /v1/renew | members | a new certificate for the same node, with its current role |
 | GET /v1/session | members | WebSocket: the node's session with the dispatcher |
 | GET /v1/stream/ID | members | WebSocket: a byte stream that the leader asked for in the session (engine_streams.py) |
 | POST /v1/image | members | where to get an image from (image_routes.py) |
-| POST /v1/attach… | members | places on networks for plain containers (attachment_routes.py) |
+| POST /v1/attach… | members | network attachments for plain containers (attachment_routes.py) |
 | /v1/raft…, /v1/engine…, /v1/api | managers | manager_routes.py |
 
 The peer's certificate names its node id and role. Each route checks them (peers.py). A manager that does not lead
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-MAX_REPORT = 8 * 1024 * 1024  # what a node may say at once; ten thousand tasks have less
+MAX_REPORT = 8 * 1024 * 1024  # bytes per session message from a node; enough for ten thousand tasks
 HANDSHAKE_TIMEOUT = 10.0  # seconds for TLS
 FIRST_REQUEST = 10.0  # seconds after which a connection without any request is closed
 
@@ -97,7 +97,7 @@ class ManagementServer:
         self._runner = web.AppRunner(self._app, access_log=None, shutdown_timeout=1)
 
     async def start(self, host: str, port: int, context: ssl.SSLContext) -> None:
-        """Listen. Raises OSError when the address is taken."""
+        """Listen. Raises OSError when the address is in use."""
         await self._runner.setup()
         # Create first, then serve: if this task is cancelled while it starts, `stop` can still close the server.
         self._server = await asyncio.get_running_loop().create_server(
@@ -107,7 +107,7 @@ class ManagementServer:
         await self._server.start_serving()
 
     def _connection(self) -> asyncio.Protocol:
-        """The protocol of a new connection. aiohttp itself would wait for the first request without end."""
+        """The protocol of a new connection. aiohttp itself would wait for the first request forever."""
         assert self._runner.server is not None
         handler = self._runner.server()
         asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT + FIRST_REQUEST, self._close_silent, handler)
@@ -119,7 +119,7 @@ class ManagementServer:
 
     @property
     def port(self) -> int:
-        """The port that is listened on."""
+        """The listening port."""
         assert self._server is not None, "the server is not started"
         return int(self._server.sockets[0].getsockname()[1])
 
@@ -140,7 +140,7 @@ class ManagementServer:
         if request.method in audit.READING or request.path in (
             API,
             IMAGE,
-        ):  # one writes its own line, one changes nothing
+        ):  # API writes its own audit line, and IMAGE changes nothing
             return await handler(request)
         try:
             by = f"node {identity_of_der(peer_certificate(request)).node_id} at {request.remote}"
@@ -183,7 +183,7 @@ class ManagementServer:
         return await sign(cluster, csr, who, now, self._manager.external_context)
 
     async def _note_certificate(self, node_id: str, certificate: str) -> None:
-        """Keep until when a node's certificate is valid, for people."""
+        """Record the expiry of a node's certificate in its node object, for display."""
         until = valid_until(certificate)
 
         def write(tx: Tx) -> None:
@@ -201,7 +201,7 @@ class ManagementServer:
         node = self._manager.store.view().get(Node, identity.node_id)
         if node is None:
             raise Forbidden(f"node {identity.node_id} was removed from the cluster")
-        # A demoted manager stays one by its certificate until raft is rid of it.
+        # A demoted manager keeps a manager's certificate until it is removed from raft.
         role = "manager" if node.raft_id else node.spec.role
         cluster = self._cluster()
         certificate = await self._issue(cluster, asked.csr, Identity(node.id, role, cluster.id))
@@ -223,12 +223,12 @@ class ManagementServer:
 
 
 def valid_until(certificate: str) -> str:
-    """The end of a certificate's life as RFC 3339."""
+    """A certificate's expiry time in RFC 3339 format."""
     return rfc3339(int(validity(certificate)[1].timestamp()) * SECOND)
 
 
 def role_of_token(cluster: Cluster, text: str) -> str:
-    """Which role a join token admits to. Raises InvalidArgument with Swarm's text when it admits to none."""
+    """The role that a join token grants. Raises InvalidArgument with Swarm's message if it grants none."""
     parse_token(text)
     tokens = cluster.join_tokens
     if tokens is not None:
@@ -249,6 +249,6 @@ async def _errors_as_json(request: web.Request, handler: Callable[[web.Request],
             log.warning("%s %s from %s: %s", request.method, request.path, request.remote, error)
         return web.json_response({"message": str(error)}, status=error.status)
     except ConnectionError as error:
-        # Whoever asked is gone: nothing to answer, and nothing that an operator has to know.
+        # The client disconnected. It needs no response, and operators need no warning.
         log.debug("%s %s: %s went away: %s", request.method, request.path, request.remote, error)
         return web.Response(status=400)

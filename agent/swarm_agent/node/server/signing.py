@@ -1,8 +1,8 @@
 """Node certificates, signed by the cluster itself or by an external authority.
 
-As in Swarm, an external authority for the present root signs if there is one, else the key in the store. An external
-authority speaks cfssl's protocol: the manager posts request, subject and names as JSON to its URL, with the manager's
-own certificate. The first URL that answers well is taken. The root, subject and key of its answer are checked.
+As in Swarm, an external authority for the current root signs if one is configured. Otherwise the key in the store
+signs. An external authority uses cfssl's protocol: the manager posts request, subject and names as JSON, and
+authenticates with its own certificate. The first valid answer is used; its root, subject and key are checked.
 """
 
 from __future__ import annotations
@@ -26,22 +26,22 @@ from swarm_agent.pki.authority import ROLE_UNITS, Authority, Identity
 log = logging.getLogger(__name__)
 
 EXTERNAL_TIMEOUT = 10.0  # seconds for one URL
-REACH_TIMEOUT = 5.0  # seconds to answer a call, as in Swarm
+REACH_TIMEOUT = 5.0  # seconds for a reachability check, as in Swarm
 
 ExternalContext = Callable[[str], ssl.SSLContext]
 """Makes the TLS context for connections to an external authority under the given root (PEM)."""
 
 
 class SigningFailed(ClusterError):
-    """No authority signed. The text says which, and why."""
+    """No authority signed. The message says which, and why."""
 
 
 async def sign(
     cluster: Cluster, csr: str, identity: Identity, now: datetime.datetime, context: ExternalContext | None = None
 ) -> str:
-    """A certificate (PEM) for a request. While the root changes, the link to the present root follows it.
+    """Sign a request; returns the certificate (PEM). During a root rotation, the cross-signed root is appended.
 
-    Raises InvalidArgument for an unsound request, SigningFailed when no authority signs.
+    Raises InvalidArgument for an invalid request, SigningFailed when no authority signs.
     """
     root, key = cluster.wanted_root
     ca = cluster.spec.ca_config
@@ -104,7 +104,7 @@ async def _ask(url: str, csr: str, identity: Identity, context: ssl.SSLContext) 
 
 
 def check_external(cert: str, root: str, csr: str, identity: Identity) -> str:
-    """The certificate of an external authority, if it is what was asked for. Raises SigningFailed."""
+    """Verify that an external authority's certificate matches the request, and return it. Raises SigningFailed."""
     try:
         leaf = authority.certificates_in(cert)[0]
         if authority.identity_of_pem(leaf) != identity:

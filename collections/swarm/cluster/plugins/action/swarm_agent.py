@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Brings the agent's archive to hosts that lack the version, and to no others: one call asks, the next installs."""
+"""Copies the agent's archive only to hosts that lack the version. The first call checks, and the second installs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class ActionModule(ActionBase):
     TRANSFERS_FILES = True
 
     def run(self, tmp=None, task_vars=None):
-        """Ask the module; when it needs the archive, copy it and call again."""
+        """Run the module. If it needs the archive, copy the archive and run the module again."""
         super().run(tmp, task_vars)
         arguments = dict(self._task.args)
         asked = self._execute_module(module_args=arguments, task_vars=task_vars)
@@ -27,7 +27,7 @@ class ActionModule(ActionBase):
         try:
             folder = self._connection._shell.tmpdir
             copy = self._connection._shell.join_path(folder, "agent.tar.gz")
-            # A relative path is meant as it was typed, from where one stands; Ansible would look in the role.
+            # Resolve a relative path against the working directory. Ansible would search the role.
             archive = os.path.abspath(os.path.expanduser(arguments["archive"]))
             self._transfer_file(self._loader.get_real_file(archive), copy)
             self._fixup_perms2((folder, copy))

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Accepts what was written for community.docker; see plugin_utils/community_docker.py."""
+"""Accepts community.docker options; see plugin_utils/community_docker.py."""
 
 from __future__ import annotations
 

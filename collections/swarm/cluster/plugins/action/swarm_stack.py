@@ -1,9 +1,9 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Reads a stack's compose files and hands what they mean to the module on the host.
+"""Parses a stack's compose files and passes the result to the module on the host.
 
-`file` is on the controller. `compose`, an option of community.docker, has files on the host and definitions.
+`file` names files on the controller. `compose` (from community.docker) lists files on the host and inline definitions.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class ActionModule(Declaring):
     """Runs on the controller."""
 
     def options(self, task_vars):
-        """The task's options, with what the files mean."""
+        """Return the task's options plus the parsed compose files."""
         options = super().options(task_vars)
         compose = options.pop("compose", None)
         if options.get("state", "present") != "present":
@@ -31,7 +31,7 @@ class ActionModule(Declaring):
         parts = [self._find_needle("files", name) for name in ([files] if isinstance(files, str) else files)]
         if compose is not None:
             parts = listed(compose)
-            options.setdefault("definition", {})  # the module asks for one of its own options
+            options.setdefault("definition", {})  # the module requires `file` or `definition`
         if options.get("definition"):
             parts = [*parts, options["definition"]]
 
@@ -41,7 +41,7 @@ class ActionModule(Declaring):
         return {**options, **self._read(str(options.get("name")), parts, options.get("env") or {}, content)}
 
     def _read(self, stack, parts, variables, content):
-        """What files and definitions mean, later ones laid over earlier ones. `content` reads a file."""
+        """Merge and parse files and definitions. Later ones override earlier ones. `content` reads a file."""
         environment = {key: str(value) for key, value in variables.items()}
         folder, document = os.getcwd(), {}
         try:
@@ -61,7 +61,7 @@ class ActionModule(Declaring):
         return {"desired": desired, "contents": reader.contents}
 
     def _bytes(self, path):
-        """A file's content; files in a vault are opened."""
+        """Read a file on the controller, and decrypt it if it uses Ansible Vault."""
         if not os.path.isfile(path):
             raise ComposeError(f"there is no file {path}")
         with open(self._loader.get_real_file(path), "rb") as file:

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""How long each task took, at the end of a run."""
+"""Prints how long each task took at the end of a run."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.stopwatch import Sto
 
 
 class CallbackModule(CallbackBase):
-    """What Ansible calls."""
+    """The callback plugin's entry point."""
 
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
@@ -46,15 +46,15 @@ class CallbackModule(CallbackBase):
         self.watch = Stopwatch()
 
     def v2_playbook_on_task_start(self, task, is_conditional):
-        """A task begins."""
+        """Start timing a task."""
         self.watch.start(task.get_name().strip())
 
     def v2_playbook_on_handler_task_start(self, task):
-        """So does a handler."""
+        """Start timing a handler."""
         self.watch.start(task.get_name().strip())
 
     def v2_playbook_on_stats(self, stats):
-        """The run is over."""
+        """Print the times."""
         self._display.banner("TIMES")
         for line in self.watch.lines(self.get_option("show")):
             self._display.display(line)

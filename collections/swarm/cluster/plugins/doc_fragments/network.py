@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The documentation of a network's options, made from the table that the modules work by."""
+"""Documentation of the network options, generated from the modules' option table."""
 
 from __future__ import annotations
 
@@ -13,5 +13,5 @@ from ansible_collections.swarm.cluster.plugins.module_utils.networks import FIEL
 
 class ModuleDocFragment:
     # JSON is YAML, and needs no package.
-    # Annotated, since the yamllint of ansible-test reads plain assignments, and takes them for literal texts.
+    # The annotation hides this from ansible-test's yamllint, which expects a literal in a plain assignment.
     DOCUMENTATION: str = json.dumps({"options": documentation(FIELDS)})

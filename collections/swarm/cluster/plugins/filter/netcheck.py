@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Filters that read the reports of netcheck from all hosts together."""
+"""Filters that evaluate the netcheck reports of all hosts."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import judg
 
 
 class FilterModule:
-    """What Ansible asks for."""
+    """The filter plugin's entry point."""
 
     def filters(self):
-        """Names of the filters."""
+        """Return the filters by name."""
         return {"netcheck_findings": judge, "netcheck_text": report_text}

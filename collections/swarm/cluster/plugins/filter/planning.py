@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Filters that decide from the facts of all hosts together; the decisions are in module_utils, pure and tested."""
+"""Filters that evaluate the facts of all hosts together. The decision logic is in module_utils."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def findings_text(findings):
 
 
 def all_findings(facts, accepted=(), now=None):
-    """Findings on each host, and between hosts and the controller: facts by host in, findings by host out."""
+    """Combine each host's own findings with the cross-host ones. Takes facts by host, returns findings by host."""
     between = fleet_findings(facts, time.time() if now is None else now)
     joined = {
         name: [entry for entry in [*values["findings"], *between[name]] if entry["check"] not in accepted]
@@ -45,19 +45,19 @@ def all_findings(facts, accepted=(), now=None):
 
 
 def containers_text(facts):
-    """What happens to containers that run already, a line for each host that has any: facts by host in."""
+    """Describe the effect on running containers, one line per affected host. Takes facts by host."""
     notices = {name: containers_notice(values) for name, values in facts.items()}
     return [f"{name}: {notice}" for name, notice in notices.items() if notice]
 
 
 def public_text(facts):
-    """Which hosts have their containers' traffic on a public network, a line each: facts by host in."""
+    """Return one line per host whose container traffic uses a public network. Takes facts by host."""
     notices = {name: public_notice(values) for name, values in facts.items()}
     return [f"{name}: {notice}" for name, notice in notices.items() if notice]
 
 
 def cluster_text(info, host):
-    """A cluster in a few lines: nodes, services, and what to type next. `info` is a result of swarm_info on `host`."""
+    """Summarize a cluster's nodes and services, and suggest a next command. `info` is swarm_info's result on `host`."""
     if not info.get("nodes"):
         return (
             f"{host} is in no cluster" if not info.get("cluster_id") else f"cluster {info['cluster_id']} has no nodes"
@@ -89,7 +89,7 @@ def cluster_text(info, host):
 
 
 def named_node(nodes, name, hosts):
-    """The node that somebody means by a name, see module_utils.cluster.named_node."""
+    """Resolve a name to a node; see module_utils.cluster.named_node."""
     try:
         return cluster.named_node(nodes, name, hosts)
     except ClientError as error:
@@ -108,10 +108,10 @@ def adoption_text(plan):
 
 
 class FilterModule:
-    """What Ansible asks for."""
+    """The filter plugin's entry point."""
 
     def filters(self):
-        """Names of the filters."""
+        """Return the filters by name."""
         return {
             "adoption_text": adoption_text,
             "all_findings": all_findings,

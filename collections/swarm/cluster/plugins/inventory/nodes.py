@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The nodes of a cluster as an inventory. Several managers are asked, one after the other, until one answers."""
+"""Builds an inventory from a cluster's nodes. Tries the managers in turn until one answers."""
 
 from __future__ import annotations
 
@@ -84,16 +84,16 @@ from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_
 
 
 class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
-    """What Ansible asks for."""
+    """The inventory plugin's entry point."""
 
     NAME = "swarm.cluster.nodes"
 
     def verify_file(self, path):
-        """Files whose names say so."""
+        """Accept files whose names end in swarm.yml or swarm.yaml."""
         return super().verify_file(path) and path.endswith(("swarm.yml", "swarm.yaml"))
 
     def parse(self, inventory, loader, path, cache=True):
-        """Read the file, ask, fill the inventory."""
+        """Read the configuration, fetch the nodes and fill the inventory."""
         super().parse(inventory, loader, path, cache)
         self._read_config_data(path)
         self.load_cache_plugin()
@@ -142,7 +142,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             down = summary["state"] == "down"
             if down and not self.get_option("include_down"):
                 continue
-            # A host that was made anew leaves its old node behind, under the same hostname.
+            # A rebuilt host leaves behind its old node with the same hostname.
             twin = names.count(summary["hostname"]) > 1 and (down or not summary["hostname"])
             host = f"{summary['hostname']}-{summary['id']}" if twin or not summary["hostname"] else summary["hostname"]
             self.inventory.add_host(host, "managers" if summary["role"] == "manager" else "workers")

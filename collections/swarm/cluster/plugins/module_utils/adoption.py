@@ -1,11 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""What one cluster holds, in a form that another one can take: names instead of ids. Pure but for reading.
+"""Exports a cluster's objects for import into another cluster, with names instead of ids. Only `export` does I/O.
 
-An export has networks, configs with their content, secrets without (nobody can read them), and services whose specs
-name networks, secrets and configs. `localized` puts another cluster's ids in. Both clusters speak the same API, so a
-spec goes over whole; nothing is translated that a table would have to know.
+An export holds networks, configs with content, secrets without content (the API never returns it), and services that
+refer to them by name. `localized` inserts the target cluster's ids. Both clusters use the same API, so each spec is
+copied whole, without a table of fields.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ REFERENCES = (("Secrets", "Secret"), ("Configs", "Config"))
 
 
 def export(client):
-    """All that a manager tells. Raises ClientError."""
+    """Read the cluster's networks, secrets, configs and services from a manager. Raises ClientError."""
     networks = [
         network
         for network in client.get("/networks", filters={"scope": {"swarm": True}})
@@ -69,8 +69,7 @@ def _config(spec):
 
 
 def portable(spec, networks):
-    """A service's spec with names: of networks from `networks` (id to name), of secrets and configs from the spec
-    itself."""
+    """Copy a service spec with names instead of ids. `networks` maps network ids to names."""
     spec = copy.deepcopy(spec)
     task = spec.get("TaskTemplate") or {}
     for place in (spec, task):
@@ -83,13 +82,13 @@ def portable(spec, networks):
 
 
 def localized(spec, ids):
-    """A portable spec with the ids of another cluster. `ids` maps "network", "secret" and "config" to ids by name.
+    """Insert the target cluster's ids into a portable spec.
 
-    Returns the spec and what is missing, a phrase each.
+    `ids` maps "network", "secret" and "config" to ids by name. Returns the spec and a list of missing objects.
     """
     spec, missing = copy.deepcopy(spec), []
     task = spec.setdefault("TaskTemplate", {})
-    # Networks at the top are how clients wrote before 1.25; they mean the same.
+    # Clients before API 1.25 put networks at the top level. The meaning is the same.
     task["Networks"] = [*(task.get("Networks") or []), *(spec.pop("Networks", None) or [])]
     for entry in task["Networks"]:
         name = entry.get("Target")
@@ -106,10 +105,7 @@ def localized(spec, ids):
 
 
 def same_service(found, wanted):
-    """Whether two specs mean the same service.
-
-    What is empty does not count, nor how many tasks there are, nor how often an update was forced.
-    """
+    """Whether two specs describe the same service. Ignores empty values, the replica count and ForceUpdate."""
     return _essence(found) == _essence(wanted)
 
 
@@ -122,7 +118,7 @@ def _essence(spec):
     box["Image"] = image_name(box.get("Image"))
     if box.get("Isolation") == "default":
         box.pop("Isolation")
-    # An endpoint spec of no ports in the default mode is what no endpoint spec means.
+    # An endpoint spec with the default mode and no ports equals no endpoint spec.
     endpoint = spec.get("EndpointSpec") or {}
     if endpoint.get("Mode") == "vip":
         endpoint.pop("Mode")
@@ -131,7 +127,7 @@ def _essence(spec):
 
 
 def chosen(services, names):
-    """The services to take; all without names. Returns them and the names that there are none of."""
+    """Select services by name, or all if `names` is None. Returns them and the unknown names."""
     if names is None:
         return services, []
     known = {service["Name"] for service in services}

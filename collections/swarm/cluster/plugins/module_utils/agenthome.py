@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The folder that holds the agent's versions: one folder a version, `current` links to the one that runs."""
+"""The agent's installation folder. Each version has a subfolder, and `current` links to the active one."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ class Home:
             return ""
 
     def has(self, version):
-        """True when the version is installed whole: its marker is written last."""
+        """Whether the version is completely installed. `install` writes the marker file last."""
         return os.path.exists(os.path.join(self.path, version, MARKER))
 
     def install(self, version, archive, checksum=None):
-        """Make the version's virtual environment from its archive, without any package index and without pip.
+        """Create the version's virtual environment from its archive, without pip or a package index.
 
-        It has the Python that runs this module, which is the one that ansible_python_interpreter names: the archive was
-        built for that, and the host's python3 may be another one.
+        The environment uses the Python that runs this module (ansible_python_interpreter). The archive was built for
+        that Python, and the host's python3 may differ.
         """
         if checksum is not None:
             with open(archive, "rb") as file:
@@ -75,7 +75,7 @@ class Home:
             pass
 
     def _try(self, command):
-        """Run the new version once, before it takes over. This also compiles the packages that every agent loads."""
+        """Run the new version once before it is activated. This also compiles the packages that every agent loads."""
         code, output, errors = self.module.run_command([command, "--help"])
         if code:
             said = "\n".join((errors or output).strip().splitlines()[-8:])
@@ -86,8 +86,9 @@ class Home:
             )
 
     def _compile(self, python, packages):
-        """Write the bytecode that the archive lacks when the controller has another Python. The agent's sandbox cannot
-        write it, so a host would compile the managers' code whenever it becomes a manager or starts as one.
+        """Compile the bytecode, which the archive lacks if the controller has another Python.
+
+        The sandboxed agent cannot write bytecode, so it would recompile the manager code each time it loads it.
         """
         own = os.path.join(packages, "swarm_agent")
         if not os.path.isdir(os.path.join(own, "__pycache__")):
@@ -95,7 +96,7 @@ class Home:
             self.module.run_command([python, "-m", "compileall", "-q", own, os.path.join(packages, "aiohttp")])
 
     def _unpack(self, archive, folder):
-        """Regular files out of the archive, below the folder and nowhere else."""
+        """Extract the archive's regular files into `folder`. Skip paths that point outside it."""
         with tarfile.open(archive) as tar:
             for member in tar:
                 path = os.path.normpath(os.path.join(folder, member.name))
@@ -112,7 +113,7 @@ class Home:
         return {name: tuple(target.split(":")) for name, target in found.items()}
 
     def activate(self, version):
-        """Let `current` and the commands point to the version, each in one step."""
+        """Point `current` and the commands to the version. Each link is replaced atomically."""
         replace_link(version, self.link)
         for command, target in self._commands():
             replace_link(target, command)
@@ -138,7 +139,7 @@ class Home:
 
 
 def replace_link(target, path):
-    """Make `path` a link to `target` in one step."""
+    """Atomically make `path` a symlink to `target`."""
     if os.path.islink(path) and os.readlink(path) == target:
         return
     temporary = f"{path}.new"
@@ -149,7 +150,7 @@ def replace_link(target, path):
 
 
 def toml(settings):
-    """The text of a flat settings file. Raises ValueError for values that it cannot hold."""
+    """Render flat settings as TOML. Raises ValueError for values that are not strings, numbers or booleans."""
     lines = ["# Settings of the agent on this host. Written by the module swarm_agent."]
     for key, value in sorted(settings.items()):
         if isinstance(value, bool):

@@ -1,13 +1,13 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""How a controller asks a manager for the cluster's nodes by ssh, for the inventory plugin."""
+"""Fetches the cluster's nodes from a manager over ssh, for the inventory plugin."""
 
 from __future__ import annotations
 
 import shlex
 
-# Runs on the host with its own Python and nothing else.
+# Runs on the host and needs only the standard library.
 ASK = """
 import http.client, json, socket, sys
 path, timeout = sys.argv[1], float(sys.argv[2])
@@ -27,7 +27,7 @@ print(body)
 
 
 def ssh_command(manager, socket, ssh_args, become, timeout):
-    """The command that asks a manager by ssh. Raises ValueError."""
+    """Build the ssh command that runs ASK on a manager. Raises ValueError for an invalid address."""
     user_host, _colon, port = manager.removeprefix("ssh://").partition(":")
     if not user_host or (port and not port.isdigit()):
         raise ValueError(f"{manager!r} is not ssh://[USER@]HOST[:PORT] or unix:///PATH")

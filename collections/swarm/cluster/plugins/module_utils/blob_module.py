@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""All of swarm_secret and swarm_config but their documentation: they differ in the kind, and in what may be shown."""
+"""Shared implementation of swarm_secret and swarm_config, which differ in the kind and in what they may show."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ class Blob(Declaration):
         self.name = ""
 
     def work(self):
-        """Bring it to its state."""
+        """Create, update or remove the object."""
         self.name = declare(self, self.kind)
 
     def result(self):
-        """Which object holds the content."""
+        """Return the name and id of the object that holds the content."""
         found = self.named(f"/{self.kind}s", self.name) if self.name else None
         return {f"{self.kind}_name": self.name, f"{self.kind}_id": found["ID"] if found else ""}
 
 
 def run(kind, extra_spec=None):
-    """The whole of a module. The content of a secret is never shown."""
+    """Run swarm_secret or swarm_config. A secret's content is never shown."""
     shown = {"type": "str"} if kind == "config" else {"type": "str", "no_log": True}
     module = AnsibleModule(
         argument_spec={**CONNECTION_SPEC, **BLOB_SPEC, "data": shown, "data_base64": shown, **(extra_spec or {})},
@@ -64,7 +64,7 @@ def content(params, name):
 
 
 def declare(declaration, kind):
-    """What swarm_secret and swarm_config do. Returns the name of the object that holds the content, "" when absent."""
+    """Reconcile the secret or config. Returns the name of the object that holds the content, or "" if absent."""
     params = declaration.params
     blobs = Blobs(declaration, kind)
     if params["state"] == "absent":

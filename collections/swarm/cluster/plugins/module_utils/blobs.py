@@ -1,16 +1,16 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Secrets and configs: content that never changes under one name once it exists.
+"""Manages secrets and configs, whose content is immutable.
 
-The API lets nobody change the content, and never tells a secret's. Two consequences:
+The API cannot change content and never returns a secret's content. This has two consequences:
 
-* What a secret holds is known by a salted, slow hash of its content in a label. It takes an attacker who can list
-  secrets as long to guess a content by it as to guess a password. A secret without that label was made by somebody
-  else; its content counts as right unless the user says `force`.
-* Other content needs another object. Without `versioned` the object is replaced when no service uses it, and the
-  change is refused when one does. With `versioned` there are NAME_v1, NAME_v2, …: the newest is what is declared,
-  services are pointed to it one after the other, and old ones go when nothing uses them.
+* A label stores a slow, salted hash of a secret's content. An attacker who can list secrets needs as long to guess the
+  content as to crack a password. A secret without the label was created elsewhere, and its content counts as correct
+  unless `force` is set.
+* New content needs a new object. Without `versioned`, an unused object is replaced, and a change to a used one is
+  refused. With `versioned`, objects are named NAME_v1, NAME_v2, … and the newest holds the declared content. Services
+  switch to it one by one, and old versions are removed once they are unused.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ SAME, DIFFERENT, UNKNOWN = "same", "different", "unknown"
 
 
 def fingerprint(data, salt=""):
-    """What the label says of a content: a salt and a slow hash."""
+    """Return the value of the content label: a salt and a slow hash of `data`."""
     salt = salt or secrets.token_hex(8)
     digest = hashlib.pbkdf2_hmac("sha256", data, bytes.fromhex(salt), ROUNDS).hex()
     return f"{salt}:{digest}"
 
 
 def compare(kind, found, data):
-    """Whether an object of the API holds this content."""
+    """Compare an API object's content with `data`. Returns SAME, DIFFERENT or UNKNOWN."""
     if kind == "config":
         return SAME if base64.b64decode(read(found, "Spec.Data") or "") == data else DIFFERENT
     label = (read(found, "Spec.Labels") or {}).get(CONTENT_LABEL, "")
@@ -50,7 +50,7 @@ def compare(kind, found, data):
 
 
 def own_labels(found):
-    """The labels that people gave, without ours."""
+    """The user's labels, without the content label."""
     return {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key != CONTENT_LABEL}
 
 
@@ -62,7 +62,7 @@ def versions(name, objects):
 
 
 def users_of(kind, object_id, services):
-    """Names of the services that refer to it."""
+    """Names of the services that use the secret or config."""
     word = kind.capitalize()
     return sorted(
         service["Spec"]["Name"]
@@ -74,7 +74,7 @@ def users_of(kind, object_id, services):
 
 @dataclass(frozen=True)
 class Wanted:
-    """What is declared: a name, its content (bytes), labels (None: as they are), and how another content is treated."""
+    """A declared secret or config: name, content, labels (None keeps them), and how to handle changed content."""
 
     name: str
     data: bytes
@@ -85,7 +85,7 @@ class Wanted:
 
 
 class Blobs:
-    """Secrets or configs on a manager. `declaration` collects what is done."""
+    """The secrets or configs of a cluster. `declaration` records the changes."""
 
     def __init__(self, declaration, kind):
         self.declaration = declaration
@@ -97,7 +97,7 @@ class Blobs:
         return self.declaration.ask(self.path, [])
 
     def present(self, wanted):
-        """Have it. Returns the name of the object that holds the content now, for services to refer to."""
+        """Create or update the object. Returns the name that services must use for this content."""
         if not 1 <= len(wanted.data) <= LARGEST[self.kind]:
             raise ClientError(
                 f"{self.kind} {wanted.name}: {len(wanted.data)} bytes; a {self.kind} holds 1 to {LARGEST[self.kind]}"
@@ -128,7 +128,7 @@ class Blobs:
         return name
 
     def absent(self, name, versioned=False):
-        """Remove it; with `versioned` all its versions."""
+        """Remove the object or, with `versioned`, all its versions."""
         objects = self.listed()
         if versioned:
             gone = [item for _number, item in versions(name, objects)]
@@ -138,7 +138,7 @@ class Blobs:
             self._remove(item)
 
     def prune(self, name, keep):
-        """Remove versions beside the newest `keep` + 1 that no service uses."""
+        """Remove unused versions, except the newest `keep` + 1."""
         old = [item for _number, item in versions(name, self.listed())][: -(keep + 1)]
         services = self.declaration.ask("/services", []) if old else []
         for item in old:
@@ -204,7 +204,7 @@ class Blobs:
         )
 
     def _shown(self, data):
-        """A content for the diff: a config's text, and of a secret nothing."""
+        """Format content for the diff: a config's text, or a placeholder for a secret."""
         if self.kind == "secret":
             return "(secret)"
         try:

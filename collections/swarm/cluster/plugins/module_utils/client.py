@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The Engine API over a unix socket, with the standard library only, so that hosts need no packages for our modules.
+"""Engine API client for a unix socket. It uses only the standard library, so hosts need no extra packages.
 
-Traps: paths carry no API version, which makes the server use its newest; and an object's version must be the current
-one to update it, or the server answers 500 "update out of sequence" (a conflict: read again, decide again).
+Paths carry no API version, so the server uses its newest. An update needs the object's current version. Otherwise the
+server answers 500 "update out of sequence", and the caller must read the object again and retry.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SOCKET = "/run/swarm-agent/docker.sock"
 CONFLICT = "update out of sequence"
 OUTSIDE = 'Use "docker swarm init" or "docker swarm join"'
 PASSING = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
-PATIENCE = 15  # seconds in which a reading that meets an election is tried again
+PATIENCE = 15  # seconds to retry a GET during an election
 CONNECTION_SPEC = {
     "socket": {"type": "path", "default": SOCKET},
     "timeout": {"type": "int", "default": 60},
@@ -27,15 +27,15 @@ CONNECTION_SPEC = {
 
 
 class ClientError(Exception):
-    """A call did not give what was asked for; the text says which call and what came back."""
+    """A request failed. The message names the request and the response."""
 
 
 class Unreachable(ClientError):
-    """Nobody listens on the socket."""
+    """Nothing listens on the socket."""
 
 
 class ApiError(ClientError):
-    """The server refused. `status` is the HTTP code, `reason` the server's own sentence."""
+    """The server returned an error. `status` is the HTTP code and `reason` is the server's message."""
 
     def __init__(self, call, status, reason):
         super().__init__(f"{call}: {reason} (status {status})")
@@ -44,7 +44,7 @@ class ApiError(ClientError):
 
     @property
     def conflict(self):
-        """True when the object was changed by somebody else since it was read."""
+        """Whether another client changed the object after it was read."""
         return self.status in (409, 500) and CONFLICT in self.reason
 
     @property
@@ -54,7 +54,7 @@ class ApiError(ClientError):
 
     @property
     def passing(self):
-        """True when the managers are just electing a leader, or this one is just starting."""
+        """Whether the error is transient: the managers are electing a leader, or this manager is starting."""
         return self.status in (500, 503) and any(text in self.reason for text in PASSING)
 
 
@@ -70,14 +70,14 @@ class _UnixConnection(http.client.HTTPConnection):
 
 
 class Client:
-    """Calls on one socket. A new connection for each: they cost nothing on a unix socket and cannot be stale."""
+    """Sends requests to one socket. Each uses a new connection, which is cheap here and is never stale."""
 
     def __init__(self, path=SOCKET, timeout=60):
         self.path = path
         self.timeout = timeout
 
     def get(self, path, **query):
-        """GET; the decoded answer. An election that is under way is waited for."""
+        """Send a GET request and return the decoded response. Retries during an election."""
         deadline = time.monotonic() + PATIENCE
         while True:
             try:
@@ -88,11 +88,11 @@ class Client:
             time.sleep(0.2)
 
     def post(self, path, body=None, **query):
-        """POST with a JSON body; the decoded answer, None when it is empty."""
+        """Send a POST request with a JSON body. Returns the decoded response, or None if it is empty."""
         return self.call("POST", path, query, body)
 
     def delete(self, path, **query):
-        """DELETE."""
+        """Send a DELETE request."""
         return self.call("DELETE", path, query)
 
     def call(self, method, path, query=None, body=None):
@@ -133,5 +133,5 @@ def _decode(call, status, data):
 
 
 def by_name(value):
-    """A filter for an exact name or a prefix of it; the caller compares."""
+    """Build a name filter. It also matches prefixes, so the caller must compare the names."""
     return {"name": {value: True}}

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""What the API says of a cluster's objects, in few words."""
+"""Summaries of nodes, services and tasks, and node lookup by name."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 
 def node_summary(node):
-    """A node in the words that modules return."""
+    """Summarize a node in the format that modules return."""
     manager = node.get("ManagerStatus") or {}
     return {
         "id": node["ID"],
@@ -27,10 +27,10 @@ def node_summary(node):
 
 
 def find_node(nodes, name):
-    """The one node with this id or hostname, None when there is none.
+    """Return the node with this id or hostname, or None.
 
-    A host that was made anew leaves its old node behind under the same hostname, down; the one that is not down is
-    meant then. Raises ClientError when that does not settle it.
+    A rebuilt host leaves behind a down node with the same hostname, so a node that is not down takes precedence. Raises
+    ClientError if the name is still ambiguous.
     """
     for node in nodes:
         if node["ID"] == name:
@@ -46,11 +46,11 @@ def find_node(nodes, name):
 
 
 def named_node(nodes, name, hosts):
-    """The node that somebody means by a name: a host's name in the inventory, a hostname or a node's id.
+    """Resolve an inventory name, hostname or node id to a node.
 
-    `nodes` are the API's. `hosts` maps names of the inventory to what is known of each host: its node_id when the host
-    told it, and the addresses by which it may be reached. The result has the node's id and the host's name in the
-    inventory; each is empty when there is none. Raises ClientError when several nodes may be meant.
+    `nodes` come from the API. `hosts` maps each inventory name to the host's addresses and, if it reported one, its
+    node_id. Returns the node id and the inventory name; each is empty if there is no match. Raises ClientError if the
+    name is ambiguous.
     """
     if name in hosts:
         told, addresses = hosts[name].get("node_id"), hosts[name].get("addresses") or []
@@ -65,7 +65,7 @@ def named_node(nodes, name, hosts):
 
 
 def service_summary(service):
-    """A service in the words that modules return."""
+    """Summarize a service in the format that modules return."""
     spec = service["Spec"]
     mode = next(iter(spec.get("Mode") or {"Replicated": {}}))
     status = service.get("ServiceStatus") or {}
@@ -85,7 +85,7 @@ def service_summary(service):
 
 
 def task_summary(task, services, nodes):
-    """A task in the words that modules return. `services` and `nodes` map ids to names."""
+    """Summarize a task in the format that modules return. `services` and `nodes` map ids to names."""
     service = services.get(task.get("ServiceID"), task.get("ServiceID") or "")
     node = nodes.get(task.get("NodeID"), task.get("NodeID") or "")
     status = task.get("Status") or {}

@@ -1,11 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""A compose file as what a cluster shall hold, by the rules of `docker stack deploy`. Pure; reading files is handed in.
+"""Translates a compose file into cluster objects, as `docker stack deploy` does. The caller supplies file access.
 
-What comes out for each service are parameters of swarm_service, so that a stack's service and one that is declared by
-itself are planned by the same table. Objects are called STACK_NAME and bear the label com.docker.stack.namespace, as
-Docker's own command would have it. Keys that Docker ignores in a stack are ignored here, with its warning.
+Each service becomes parameters of swarm_service, so stack services and standalone services share one option table. As
+in Docker, objects are named STACK_NAME and carry the label com.docker.stack.namespace. Keys that Docker ignores in a
+stack are ignored here too, with a warning.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ VARIABLE = re.compile(
 
 
 def interpolate(value, environment, where="the file"):
-    """Values with $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message}, ${NAME:+other} filled in, at any depth."""
+    """Recursively substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}."""
     if isinstance(value, dict):
         return {key: interpolate(part, environment, f"{where}.{key}") for key, part in value.items()}
     if isinstance(value, list):
@@ -69,7 +69,7 @@ def interpolate(value, environment, where="the file"):
 
 
 def merge(base, other):
-    """A second file over the first: dicts by key, lists one after the other, everything else replaced."""
+    """Merge `other` over `base`: merge dicts by key, extend lists (except commands), and replace other values."""
     result = dict(base)
     for key, value in other.items():
         old = result.get(key)
@@ -83,7 +83,7 @@ def merge(base, other):
 
 
 class Reader:
-    """One stack out of its compose file. `read_file(path)` gives bytes; `folder` is where relative paths start."""
+    """Reads a stack from its compose file. `read_file(path)` returns bytes. Relative paths start at `folder`."""
 
     def __init__(self, stack, document, read_file, folder=".", environment=None):
         self.stack = stack
@@ -95,7 +95,7 @@ class Reader:
         self.contents = {}
 
     def read(self):
-        """services, networks, secrets, configs by their key in the file, each with the name that the object gets."""
+        """Return services, networks, secrets and configs by their key in the file, with their object names."""
         unknown = set(self.document) - {"version", "name", "services", "networks", "volumes", "secrets", "configs"}
         unknown = sorted(key for key in unknown if not key.startswith("x-"))
         if unknown:
@@ -115,11 +115,11 @@ class Reader:
     # --- top level ------------------------------------------------------------------------------------------------
 
     def scoped(self, name):
-        """What an object of the stack is called."""
+        """Prefix a name with the stack's name."""
         return f"{self.stack}_{name}"
 
     def labels(self, given=None, where="labels"):
-        """Labels with the one that says which stack it is."""
+        """Return the given labels plus the stack's namespace label."""
         return {**texts_of(given, where), NAMESPACE: self.stack}
 
     def _entry(self, kind, key):
@@ -129,7 +129,7 @@ class Reader:
         return mapping(declared[key], f"{kind}.{key}")
 
     def object_name(self, kind, key):
-        """The name of the network, volume, secret or config with this key, and whether somebody else makes it."""
+        """Return the name of the network, volume, secret or config with this key, and whether it is external."""
         entry = self._entry(kind, key)
         external = entry.get("external")
         if isinstance(external, dict):
@@ -190,13 +190,13 @@ class Reader:
         raise ComposeError(f"{kind}.{key}: say where the content comes from (file, environment, or external: true)")
 
     def path(self, text):
-        """A path of the file, made absolute."""
+        """Resolve a path from the compose file against `folder`."""
         return os.path.normpath(os.path.join(self.folder, os.path.expanduser(text)))
 
     # --- services -------------------------------------------------------------------------------------------------
 
     def _named(self, service):
-        """The service with the names of its networks."""
+        """Replace the service's network keys with network names."""
         networks = []
         for item in service["networks"]:
             key = item["key"]
@@ -368,7 +368,7 @@ def _deployment(deploy, restart, where):
         if deploy.get(key) is not None:
             words_of = ("parallelism", "delay", "failure_action", "monitor", "max_failure_ratio", "order")
             given = {word: deploy[key].get(word) for word in words_of}
-            # One by one is what a file means that says how to update, but not how many at once.
+            # In a compose file, parallelism defaults to 1.
             params[key] = {**given, "parallelism": 1 if given["parallelism"] is None else given["parallelism"]}
     return params
 

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Short and long forms of a compose file's parts: ports, volumes, networks, references to secrets and configs. Pure."""
+"""Parses the short and long compose syntax of ports, volumes, networks, secrets and configs. No I/O."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")
 
 
 class ComposeError(ValueError):
-    """The file says something that cannot be; the text says where, what, and what to do."""
+    """The compose file is invalid. The message gives the location, the problem and the fix."""
 
 
 def mapping(value, where):
-    """A dict, {} for nothing."""
+    """Return `value`, or {} for None. Raises ComposeError if it is not a dict."""
     if value is None:
         return {}
     if not isinstance(value, dict):
@@ -31,7 +31,7 @@ def mapping(value, where):
 
 
 def texts_of(value, where, keep_none=False):
-    """Labels, environment, options: a mapping, or a list of NAME=VALUE. Raises for booleans."""
+    """Convert a mapping or a list of NAME=VALUE to a dict of strings. Raises ComposeError for booleans."""
     if isinstance(value, list):
         value = {str(item).partition("=")[0]: str(item).partition("=")[2] for item in value}
     try:
@@ -44,12 +44,12 @@ def texts_of(value, where, keep_none=False):
 
 
 def words(command):
-    """A command: a list as it is, a text as a shell splits it."""
+    """Split a command string as a shell would. A list is returned unchanged."""
     return shlex.split(command) if isinstance(command, str) else command
 
 
 def port_list(given, where):
-    """Ports, in the order of their numbers."""
+    """Parse ports and sort them by published port, then by target port."""
     found = []
     for item in given or []:
         found += [_long_port(item)] if isinstance(item, dict) else _short_ports(str(item), where)
@@ -90,7 +90,7 @@ def _range(text):
 
 
 def network_list(service, given, where):
-    """Networks by their key in the file; the service's own name is an alias on each."""
+    """Parse a service's networks. The service's name becomes an alias on each."""
     if isinstance(given, list):
         given = dict.fromkeys(given)
     given = mapping(given, f"{where}.networks") or {"default": None}
@@ -106,7 +106,7 @@ def network_list(service, given, where):
 
 
 def file_reference(item, kind, reader, where):
-    """A secret or config as a file in containers."""
+    """Parse a service's reference to a secret or config."""
     entry = {"source": item} if isinstance(item, str) else mapping(item, f"{where}.{kind}")
     key = entry.get("source")
     if not key:
@@ -119,13 +119,13 @@ def file_reference(item, kind, reader, where):
         "target": entry.get("target") or key,
         "uid": str(entry.get("uid", "0")),
         "gid": str(entry.get("gid", "0")),
-        # 0440 in YAML is an octal number; a text is one, too.
+        # YAML parses 0440 as an octal integer. A string already holds octal digits.
         "mode": "0444" if mode is None else f"{mode:o}" if isinstance(mode, int) else str(mode),
     }
 
 
 def mount(item, reader, where):
-    """A volume, a bind mount or a tmpfs, from the short or the long form."""
+    """Parse a volume, bind mount or tmpfs in short or long syntax."""
     entry = (
         _short_mount(item, reader, where) if isinstance(item, str) else _long_mount(mapping(item, f"{where}.volumes"))
     )

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Contexts of the docker CLI: a file in a user's home by which the CLI knows an endpoint by name."""
+"""Manages docker CLI contexts: files in a user's home that give an endpoint a name."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Context:
         }
 
     def read(self):
-        """The content of the file, None when there is none that can be used."""
+        """Return the file's content, or None if it is missing or invalid."""
         try:
             with open(self.path) as file:
                 return json.load(file)
@@ -45,7 +45,7 @@ class Context:
             return None
 
     def write(self, content):
-        """Replace the file in one step; None removes the context."""
+        """Replace the file atomically. None removes the context."""
         if content is None:
             shutil.rmtree(self.folder)
             return
@@ -57,14 +57,14 @@ class Context:
 
 
 def users():
-    """The user that the module runs as and, when that one became root with sudo, the user who connected."""
+    """Return the user that runs the module and, under sudo, the user who logged in."""
     own = pwd.getpwuid(os.geteuid()).pw_name
     return list(dict.fromkeys([own, os.environ.get("SUDO_USER") or own]))
 
 
 @contextlib.contextmanager
 def acting_as(user):
-    """Access files as this user, who then owns what is created. Yields the user's home."""
+    """Access and create files as this user. Yields the user's home directory."""
     entry, uid, gid = pwd.getpwnam(user), os.geteuid(), os.getegid()
     if entry.pw_uid == uid:
         yield os.path.expanduser("~")

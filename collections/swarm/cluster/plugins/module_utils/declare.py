@@ -1,12 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""What modules that declare something share: read, plan, apply, read again; check mode; the retry after a conflict.
+"""Base for declarative modules: read, plan, apply and read again, with check mode and retries on conflict.
 
-A module's own class derives from `Declaration`, says in a method per state what it wants, and notes every change
-before it makes it. `carry_out` turns that into the answer of the module. In check mode a host may have no agent and no
-cluster yet, because an earlier task of the same playbook would have made it; reading gives nothing then instead of
-failing.
+A module subclasses `Declaration`, implements one method per state, and records each change before making it.
+`carry_out` builds the module's result. In check mode, a host may lack the agent or cluster that an earlier task would
+have created. Reads then return an empty value instead of failing.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ ATTEMPTS = 10
 
 
 class Declaration:
-    """Parameters, the client, and what was noted: actions (sentences), before and after (for the diff)."""
+    """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
 
     def __init__(self, module):
         self.module = module
@@ -36,7 +35,7 @@ class Declaration:
         self.warnings = []
 
     def ask(self, path, nothing=None, **query):
-        """GET; in check mode `nothing` when there is no agent or no cluster yet."""
+        """Send a GET request. In check mode, return `nothing` if there is no agent or no cluster yet."""
         try:
             return self.client.get(path, **query)
         except (Unreachable, ApiError) as error:
@@ -45,18 +44,18 @@ class Declaration:
             raise
 
     def named(self, path, name):
-        """The object of exactly this name in a list, None when there is none."""
+        """Return the object with exactly this name from the list at `path`, or None."""
         found = self.ask(path, [], filters={"name": {name: True}})
         return next((item for item in found if (item.get("Spec") or item).get("Name") == name), None)
 
     def note(self, action, before=None, after=None):
-        """Something that is done, or would be in check mode."""
+        """Record a change. In check mode, record the change that would be made."""
         self.actions.append(action)
         self.before.update(before or {})
         self.after.update(after or {})
 
     def retry(self, attempt):
-        """Call `attempt` again as long as somebody else changed the object between its reading and its writing."""
+        """Call `attempt`, and retry up to ATTEMPTS calls in total if the update conflicts with another one."""
         for count in range(ATTEMPTS):
             noted = list(self.actions), dict(self.before), dict(self.after)
             try:
@@ -68,7 +67,7 @@ class Declaration:
         raise AssertionError("not reached")
 
     def wait_until(self, ask, subject):
-        """Wait until `ask` gives (True, what was seen); the last thing seen is in the failure."""
+        """Poll until `ask` returns (True, observation). On timeout, the error includes the last observation."""
         try:
             return until(ask, self.params["wait_timeout"])
         except TimedOut as error:
@@ -76,7 +75,7 @@ class Declaration:
             raise ClientError(f"{subject} after {self.params['wait_timeout']} s; last seen: {last}") from None
 
     def guard_cluster(self, wanted):
-        """Refuse to touch another cluster than the one that is meant."""
+        """Raise ClientError if this host manages a cluster other than `wanted`."""
         if not wanted:
             return
         swarm = (self.ask("/info", {}) or {}).get("Swarm") or {}
@@ -87,12 +86,12 @@ class Declaration:
             )
 
     def result(self):
-        """Further values to return; asked after the work is done."""
+        """Return extra values for the module's result. Called after the work is done."""
         return {}
 
 
 def carry_out(module, declaration, work):
-    """Run `work`, and answer for the module."""
+    """Run `work`, then exit the module with its result or error."""
     try:
         work()
         result = declaration.result()

@@ -1,13 +1,13 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The engine's daemon.json: what to write, and whether the engine has to be restarted for it or only told to reload."""
+"""Computes the engine's daemon.json and decides whether a change needs a restart or only a reload."""
 
 from __future__ import annotations
 
 import json
 
-# What dockerd takes over on SIGHUP without a restart (its own list, see "dockerd --help" and the reload code).
+# Options that dockerd reloads on SIGHUP without a restart (see "dockerd --help" and the reload code).
 RELOADABLE = frozenset(
     {
         "debug",
@@ -26,20 +26,20 @@ RELOADABLE = frozenset(
     }
 )
 
-# What the cluster wants of every engine: containers outlive its restart.
+# The cluster needs containers to survive an engine restart.
 NEEDED = {"live-restore": True}
 
 
 def overlay(before, options):
-    """The options of the file with those that the cluster needs and those that are asked for; None takes one out.
+    """Merge the file's options with NEEDED and the requested options. None removes an option.
 
-    Nothing that is the engine's default is written: a new option may need a restart, even when its value is no news.
+    Engine defaults are not added, because a new option may need a restart even if it has the default value.
     """
     return {key: value for key, value in {**before, **NEEDED, **options}.items() if value is not None}
 
 
 def parse(text):
-    """The options in a daemon.json's text. Raises ValueError when it is no JSON object."""
+    """Parse the text of a daemon.json. Raises ValueError if it is not a JSON object."""
     options = json.loads(text) if text.strip() else {}
     if not isinstance(options, dict):
         raise ValueError("it contains no JSON object")
@@ -47,7 +47,7 @@ def parse(text):
 
 
 def read(path):
-    """The options in a daemon.json, none when it is not there. Raises ValueError when it cannot be understood."""
+    """Read a daemon.json, or return {} if it is missing. Raises ValueError if it is invalid."""
     try:
         with open(path) as file:
             return parse(file.read())
@@ -73,9 +73,9 @@ def needed_action(keys):
 
 
 def change(path, options):
-    """What these options will do to the engine: the action, and what the file then says of the cluster's concerns.
+    """Predict the effect of these options: the action, and the resulting options that matter to the cluster.
 
-    Raises ValueError when the file cannot be understood.
+    Raises ValueError if the file is invalid.
     """
     before = read(path)
     after = overlay(before, options)

@@ -1,11 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""One table of options gives a module its argument spec, its documentation and its places in a spec.
+"""Derives a module's argument spec, documentation and spec paths from one table of options.
 
-A `Field` says what an option is called, means and accepts; when it has a `path`, also where its value stands in an
-object of the API. Three products come from a table of fields: `argument_spec` for AnsibleModule, `documentation` for a
-documentation fragment, and `options` for `patch.plan`. So the three cannot disagree.
+A `Field` holds an option's name, description and accepted values. Its optional `path` locates the value in an API
+object. A table of fields yields `argument_spec` for AnsibleModule, `documentation` for a documentation fragment, and
+`options` for `patch.plan`, so the three always agree.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option,
 
 @dataclass(frozen=True)
 class Field:
-    """One option. `empty` is what a server means when the place is empty; `default` is the option's own default.
+    """One option. `empty` is the value that the server assumes if `path` is unset. `default` is the module's default.
 
-    A dict whose `fields` have paths is a group: each of them is an option of its own ("update_config.delay"). A list of
-    dicts has its path itself, and its `fields` say what an item looks like.
+    A dict whose `fields` have paths is a group, and each field is a separate option ("update_config.delay"). A list of
+    dicts has its own path, and its `fields` describe one item.
     """
 
     name: str
@@ -64,7 +64,7 @@ def _spec(field):
 
 
 def documentation(fields):
-    """The same for people, in the shape that a module's documentation has."""
+    """Describe these options in Ansible's documentation format."""
     return {field.name: _document(field) for field in fields}
 
 
@@ -84,7 +84,7 @@ def _document(field):
 
 
 def options(fields):
-    """The places of these options in a spec."""
+    """Return a `patch.Option` for each field that has a path."""
     found = []
     for field in fields:
         if field.path:
@@ -99,9 +99,9 @@ def options(fields):
 
 
 def defaults(fields, params):
-    """Parameters as AnsibleModule would hand them over: options that are left out are there, with their default.
+    """Fill in the defaults of omitted options, as AnsibleModule does.
 
-    For parameters that do not come from a user's task but from a compose file. Raises ValueError for unknown names.
+    Use this for parameters that come from a compose file instead of a task. Raises ValueError for unknown names.
     """
     known = {field.name: field for field in fields}
     unknown = sorted(set(params) - set(known))

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Whether a cluster is whole: nodes ready, managers heard, services with all their tasks. Pure."""
+"""Checks a cluster's health: nodes are ready, managers are reachable, services run all their tasks. No I/O."""
 
 from __future__ import annotations
 
@@ -10,11 +10,10 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 
 def problems(nodes, services, names=None, ignore_services=()):
-    """What is not as it should be, a sentence each; nothing when the cluster is whole.
+    """Return one sentence per problem, or an empty list if the cluster is healthy.
 
-    `names` limits the nodes that have to be ready (hostnames or ids); without, all have to be. Managers are looked at
-    in any case, because they decide together. A service that is being updated is not as it should be, and a job counts
-    no longer once it ran.
+    `names` (hostnames or ids) selects the nodes that must be ready; the default is all nodes. All managers are always
+    checked, because the quorum depends on them. An update in progress counts as a problem. Jobs are ignored.
     """
     found = []
     for node in map(node_summary, nodes):

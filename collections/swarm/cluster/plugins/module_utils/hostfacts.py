@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Facts of a host that the cluster needs, from /proc, /sys and a few harmless trials. Changes nothing.
+"""Gathers host facts from /proc, /sys and a few harmless probes. Changes nothing.
 
-Whether the kernel can make bridges and VXLANs is tried in a network namespace of its own that ends with the trial:
-module lists do not know what is built in, and inside containers there are none.
+Bridge and VXLAN support is probed in a temporary network namespace, because module lists omit built-in features and do
+not exist inside containers.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def run(command):
 
 
 def contents(path):
-    """A small file's text without white space around it, "" when it cannot be read."""
+    """Return a small file's stripped text, or "" if it cannot be read."""
     try:
         with open(path, errors="replace") as file:
             return file.read().strip()
@@ -47,7 +47,7 @@ def contents(path):
 
 
 def addresses():
-    """The host's IPv4 addresses by interface, without loopback and those that container engines make."""
+    """The host's IPv4 addresses by interface, except loopback and the interfaces of container engines."""
     found = {}
     code, output = run(["ip", "-j", "-4", "address", "show", "up"])
     try:
@@ -91,8 +91,7 @@ def kernel_features():
 
 
 def open_files(pid):
-    """What a process has open, in the words of /proc; nothing when it is gone. A file that is closed just now is left
-    out, not the others with it."""
+    """Yield the link targets in /proc/PID/fd, or nothing if the process is gone. Skips files closed meanwhile."""
     folder = f"/proc/{pid}/fd"
     try:
         names = os.listdir(folder)
@@ -106,8 +105,8 @@ def open_files(pid):
 
 
 def listening(ports):
-    """Who listens on which of these ports: {"2377/tcp": "swarm-agent"}. The kernel's sockets, for VXLAN and WireGuard,
-    count as the agent's where one is installed."""
+    """Map each of these ports that is in use to its owner: {"2377/tcp": "swarm-agent"}. If the agent is installed, the
+    kernel's VXLAN and WireGuard sockets count as the agent's."""
     inodes = {}
     for protocol, number in ports:
         for family in ("", "6"):
@@ -129,15 +128,15 @@ def listening(ports):
 
 
 def needed_commands():
-    """The programs without which no container starts here. An engine whose kernel enforces AppArmor loads a profile for
-    its containers, and refuses to start any when it cannot."""
+    """The programs that this host needs to start containers. If the kernel enforces AppArmor, the engine must load a
+    profile and starts no container without it."""
     directory, enabled = APPARMOR
     enforced = os.path.isdir(directory) and contents(enabled) == "Y"
     return (*COMMANDS, "apparmor_parser") if enforced else COMMANDS
 
 
 def engine_facts(client_class):
-    """What the engine says of itself; nothing when there is none, or one that does not answer."""
+    """Query the engine for its facts. Returns defaults if it is missing or does not answer."""
     client = client_class(ENGINE_SOCKET, 10)
     try:
         info, containers = client.get("/info"), client.get("/containers/json")
@@ -153,7 +152,7 @@ def engine_facts(client_class):
 
 
 def package_manager():
-    """The package manager that roles know: apt, dnf or ""."""
+    """The host's package manager: "apt", "dnf", or "" if it has neither."""
     for name in ("apt-get", "dnf"):
         if shutil.which(name):
             return name.removesuffix("-get")
@@ -162,7 +161,7 @@ def package_manager():
 
 def gather(ports, controller_time, client_class):
     """All facts of this host, apart from the address choice."""
-    told = time.time()  # first of all, since what follows takes its time
+    told = time.time()  # read the clock first, because the rest is slow
     paths = os.environ.get("PATH", "") + ":/usr/sbin:/sbin:/usr/local/sbin"
     os.environ["PATH"] = paths
     release = dict(

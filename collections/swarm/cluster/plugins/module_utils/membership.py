@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Who founds the cluster and who joins it. Pure: what every host says of itself in; a plan, or why there is none, out.
+"""Decides which host creates the cluster and which hosts join it, from the state that each host reports. No I/O.
 
-The trap this closes: a manager whose disk was lost says "in no cluster", and a playbook that then calls `init` on it
-starts a second cluster beside the one that still runs on the others. So nobody founds while anybody is in a cluster.
+A manager that lost its disk reports that it is in no cluster. Calling `init` on it would start a second cluster next to
+the one that still runs. So no cluster is created while any host is a member of one.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 
 
 def membership_plan(hosts, managers, settings=None):
-    """Plan membership.
+    """Plan which hosts create or join the cluster.
 
-    `hosts` maps a host's name to the result of swarm_info on it (local_state, control_available, cluster_id, node_id,
-    node_ids). A host whose result lacks local_state did not answer, so it is unknown whether it is in a cluster.
-    `managers` lists the inventory's managers in order. `settings` has the availability and labels that the inventory
-    sets for each host of this run. The result: seed (the host to talk to), found (true when it has to found the
-    cluster), newcomers (the other hosts that are in no cluster), differing (the hosts of this run that have to join or
-    whose node differs from the inventory), problem (a sentence, or "").
+    `hosts` maps each host's name to its swarm_info result (local_state, control_available, cluster_id, node_id,
+    node_ids). A result without local_state means that the host did not answer, so its membership is unknown. `managers`
+    lists the inventory's managers in order. `settings` holds the inventory's availability and labels for each host of
+    this run. The result has seed (the host to talk to), found (whether the seed must create the cluster), newcomers
+    (the other hosts outside any cluster), differing (hosts of this run that must join or whose node differs from the
+    inventory), and problem (a sentence, or "").
     """
     silent = {name: info.get("msg") or "no answer" for name, info in hosts.items() if "local_state" not in info}
     states = {name: info["local_state"] for name, info in hosts.items() if name not in silent}
@@ -53,7 +53,7 @@ def _is_as_wanted(node, manager, wanted):
 
 
 def _silence_problem(silent, ruling):
-    """Silent managers are no problem while another one speaks for the cluster."""
+    """Report managers that did not answer, unless another host is an active manager."""
     if not silent or ruling:
         return ""
     listed = "; ".join(f"{name} ({reason})" for name, reason in silent.items())

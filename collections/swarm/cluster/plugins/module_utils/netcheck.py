@@ -1,11 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The network between hosts: what probes look like, and what the reports of all hosts together mean (pure).
+"""Probe formats for the network check, and the evaluation of all hosts' reports. No I/O.
 
-Each host sends every other one UDP datagrams to the gossip port and to the VXLAN port, the latter real VXLAN frames,
-and opens TCP connections. It hears them by a raw socket, which gets what has passed the host's own packet filter,
-whoever has the port: so the check says the same before the cluster is there and while it runs.
+Each host opens TCP connections to every other host, and sends it UDP datagrams on the gossip port and real VXLAN frames
+on the VXLAN port. It receives probes on a raw socket, which sees packets that passed the host's packet filter,
+whichever process owns the port. So the check gives the same result with and without a running cluster.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ import json
 import struct
 
 MANAGER_PORT, GOSSIP_PORT, VXLAN_PORT = 2377, 7946, 4789
-WIREGUARD_PORT = 4790  # of encrypted networks alone
+WIREGUARD_PORT = 4790  # only for encrypted networks
 MAGIC = b"swarm-netcheck1 "
 # A network identifier that no cluster allocates, so that a kernel with VXLAN devices drops the probe.
 PROBE_VNI = 0xFFFFFE
 # IEEE 802's local experimental type: nothing answers it.
 PROBE_ETHERTYPE = 0x88B5
-# Sizes of whole IP packets whose arrival tells the path's MTU: Ethernet, PPPoE, clouds and tunnels, IPv6's least.
+# IP packet sizes that probe the path MTU: Ethernet, PPPoE, clouds, tunnels and the IPv6 minimum.
 MTU_SIZES = (9000, 8951, 8500, 1500, 1492, 1480, 1460, 1450, 1440, 1420, 1400, 1380, 1350, 1300, 1280)
 # IP, UDP, VXLAN and the inner Ethernet header.
 VXLAN_COST = 50
@@ -28,14 +28,13 @@ ALLOWED_SKEW = 1.0  # seconds
 
 
 def datagram(message, size=0):
-    """A plain probe, for the ports of gossip and of encrypted networks: the message, filled up so that the whole IP
-    packet has that size."""
+    """Build a probe for the gossip or WireGuard port. `size` pads it so that the IP packet has that many bytes."""
     payload = MAGIC + json.dumps(message, separators=(",", ":")).encode() + b"\0"
     return payload.ljust(size - 28, b"\0") if size else payload
 
 
 def vxlan_frame(message):
-    """A probe for the VXLAN port: a VXLAN header, and an Ethernet broadcast of an experimental type in it."""
+    """Build a probe for the VXLAN port: an Ethernet broadcast of an experimental type behind a VXLAN header."""
     header = struct.pack("!BxxxI", 0x08, PROBE_VNI << 8)
     ethernet = b"\xff" * 6 + b"\x02swarm"[:6] + struct.pack("!H", PROBE_ETHERTYPE)
     return header + ethernet + datagram(message)
@@ -66,9 +65,9 @@ def tcp_ports(name, managers):
 
 
 def skew(one, other):
-    """How far the other's clock is ahead of the one's, in seconds, from what each heard of the other; None if unknown.
+    """Return how many seconds the clock of `other` is ahead of the clock of `one`, or None if unknown.
 
-    A one-way time is the way plus the difference of the clocks; of two, the way cancels out if both take equally long.
+    Each one-way time is the latency plus the clock offset. The latency cancels out if it is the same both ways.
     """
     there = other["heard"].get(one["name"], {}).get("one_way")
     back = one["heard"].get(other["name"], {}).get("one_way")
@@ -76,7 +75,7 @@ def skew(one, other):
 
 
 def lacking(source, target, managers):
-    """What of the source's probes did not get to the target, as port/protocol."""
+    """List the ports on which the source's probes did not reach the target, as port/protocol."""
     heard = target["heard"].get(source["name"], {})
     tcp = source["tcp"].get(target["name"], {})
     lost = [f"{port}/tcp" for port in tcp_ports(target["name"], managers) if tcp.get(str(port)) != "open"]
@@ -85,7 +84,7 @@ def lacking(source, target, managers):
 
 
 def usable_mtu(source, target):
-    """The largest probed packet that got from the source to the target whole."""
+    """The size of the largest probe that reached the target from the source unfragmented."""
     return target["heard"].get(source["name"], {}).get("mtu", 0)
 
 
@@ -95,7 +94,7 @@ def expected_mtu(source, target):
 
 
 def judge(reports, managers):
-    """What is wrong between the hosts. Reports by host in; findings out, each with check, hosts, found and fix."""
+    """Find problems between hosts, given their reports by name. Each finding has check, hosts, found and fix."""
     findings = []
 
     def add(check, hosts, found, fix):
@@ -142,7 +141,7 @@ def judge(reports, managers):
 
 
 def matrix(reports, managers):
-    """A table that a person reads: rows send, columns hear; the path's MTU where all is well, else what is lost."""
+    """Format a table of senders (rows) and receivers (columns). Each cell shows the path MTU or the blocked ports."""
     names = list(reports)
     rows = [["from \\ to", *names]]
     for source in names:
@@ -160,13 +159,13 @@ def matrix(reports, managers):
 
 
 def notes(reports):
-    """What is not as it could be, and only some clusters need, as lines."""
+    """List the problems that affect only clusters with encrypted networks."""
     lost = [
         f"from {source} to {target}"
         for source in reports
         for target in reports
         if source != target
-        # A host that hears nothing at all of another has a finding, which says enough.
+        # If the gossip probes are lost too, a finding already covers this pair.
         and reports[target]["heard"].get(source, {}).get("gossip")
         and not reports[target]["heard"][source].get("encrypted")
     ]

@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Sends and hears the probes of netcheck on one host, until all is heard both ways or the time is over.
+"""Sends and receives netcheck probes on one host, until all have arrived in both directions or the time is up.
 
-All hosts run this at about the same time. Each probe says what its sender has got so far, so that a host knows when its
-peers need it no more: where all is well the check takes a second or two, and only what is lost is waited for.
+All hosts run this at about the same time. Each probe reports what its sender has received, so a host knows when its
+peers are done. On a healthy network the check takes a second or two. Only lost probes make it wait longer.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import (
 )
 
 _EVERY = 0.4  # seconds between two rounds of probes
-_ROUNDS_OF_SIZES = 3  # to a peer that listens: one may be lost for once
+_ROUNDS_OF_SIZES = 3  # rounds of MTU probes to a listening peer, since a packet may get lost
 _IP_MTU_DISCOVER, _IP_PMTUDISC_PROBE = 10, 3
 _SIOCGIFMTU = 0x8921
 
@@ -46,13 +46,13 @@ class Prober:
             peer: {"gossip": False, "vxlan": False, "encrypted": False, "mtu": 0, "sources": []} for peer in self.peers
         }
         self.tcp = {peer: dict.fromkeys(map(str, tcp_ports(peer, managers)), "no answer") for peer in self.peers}
-        self.sizes_sent = dict.fromkeys(self.peers, 0)  # rounds of them since the peer was heard: since it listens
-        self.sizes_got = set()  # peers that have sent theirs
-        self.content = set()  # peers that have got all from this host
+        self.sizes_sent = dict.fromkeys(self.peers, 0)  # MTU probe rounds since the peer's first probe arrived
+        self.sizes_got = set()  # peers that have sent all their MTU probes
+        self.content = set()  # peers that have received all probes from this host
         self.over = threading.Event()
 
     def complete(self, peer):
-        """Whether all of the peer's probes got here, and all of this host's connections there."""
+        """Whether all of the peer's probes arrived and all TCP connections to it succeeded."""
         heard = self.heard[peer]
         return (
             peer in self.sizes_got
@@ -62,7 +62,7 @@ class Prober:
         )
 
     def take(self, packet, now):
-        """Note a packet that arrived."""
+        """Record a received packet."""
         probe = parse(packet)
         if probe is None:
             return
@@ -82,7 +82,7 @@ class Prober:
             if message.get("size"):
                 heard["mtu"] = max(heard["mtu"], size)
             else:
-                # The quickest of all is the one that waited least on its way.
+                # Keep the minimum: that probe spent the least time in queues.
                 one_way = now - message["sent"]
                 heard["one_way"] = min(heard.get("one_way", one_way), one_way)
         if self.name in message.get("sized", ()):
@@ -91,13 +91,13 @@ class Prober:
             self.content.add(peer)
 
     def message(self, **more):
-        """What every probe says."""
+        """Build the message that every probe carries."""
         done = [peer for peer in self.peers if self.complete(peer)]
         sized = [peer for peer, rounds in self.sizes_sent.items() if rounds >= _ROUNDS_OF_SIZES]
         return {"run": self.run, "from": self.name, "complete": done, "sized": sized, "sent": time.time(), **more}
 
     def probes_for(self, peer):
-        """The next round for a peer, as pairs of port and payload. Sizes go on until the peer has had its rounds."""
+        """Return the peer's next round as (port, payload) pairs. MTU probes stop after _ROUNDS_OF_SIZES rounds."""
         probes = []
         if self.sizes_sent[peer] < _ROUNDS_OF_SIZES:
             fitting = [size for size in MTU_SIZES if size <= self.mtu]
@@ -108,11 +108,11 @@ class Prober:
         return [*probes, (WIREGUARD_PORT, plain), (GOSSIP_PORT, plain), (VXLAN_PORT, frame)]
 
     def finished(self):
-        """Whether there is nothing left to wait for, on either side."""
+        """Whether this host and all its peers have received everything."""
         return self.content == set(self.peers) and all(self.complete(peer) for peer in self.peers)
 
     def check(self, seconds):
-        """Send and hear until finished or the seconds are over; returns the report."""
+        """Send and receive probes until finished, for at most `seconds`. Returns the report."""
         with contextlib.ExitStack() as stack:
             raw = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_UDP))
             raw.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
@@ -134,7 +134,7 @@ class Prober:
         return {"name": self.name, "address": self.address, "mtu": self.mtu, "heard": self.heard, "tcp": self.tcp}
 
     def _listener(self, port):
-        """A socket that takes connections on the port, or None when the cluster's own agent has it already."""
+        """Listen on the TCP port. Returns None if the port is in use, normally by the agent."""
         listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -153,7 +153,7 @@ class Prober:
         while time.monotonic() < deadline:
             now = time.monotonic()
             if now >= next_round:
-                # Two more rounds at the end, since the last word that a peer waits for may be the one that got lost.
+                # Send two extra rounds at the end, in case a peer missed the final message.
                 farewell -= self.finished()
                 self._send(sender)
                 if farewell < 0:
@@ -177,7 +177,7 @@ class Prober:
     def _send(self, sender):
         for peer, address in self.peers.items():
             for port, payload in self.probes_for(peer):
-                # A packet that this host's own interface or filter refuses is one that does not arrive.
+                # A packet that the local interface or filter rejects counts as lost.
                 with contextlib.suppress(OSError):
                     sender.sendto(payload, (address, port))
 

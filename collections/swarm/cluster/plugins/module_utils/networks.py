@@ -1,8 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Overlay networks of a cluster. A network never changes once it exists: what differs needs another one in its
-place."""
+"""Manages a cluster's overlay networks. Networks are immutable, so a change requires replacing the network."""
 
 from __future__ import annotations
 
@@ -17,13 +16,13 @@ OURS = "com.docker.network.driver.overlay."  # options that the cluster adds
 
 
 def subnets(wanted):
-    """Subnets as the API wants them."""
+    """Convert subnets to the API format."""
     keys = {"Subnet": "subnet", "Gateway": "gateway", "IPRange": "ip_range"}
     return [{key: entry[name] for key, name in keys.items() if entry[name]} for entry in wanted]
 
 
 def same_subnets(found):
-    """Subnets by meaning; a gateway that is the subnet's first address is what a cluster chooses by itself."""
+    """Normalize subnets for comparison. The default gateway (the first address) counts as unset."""
     result = []
     for entry in found or []:
         try:
@@ -37,7 +36,7 @@ def same_subnets(found):
 
 
 def show_subnets(found):
-    """Subnets for people."""
+    """Format subnets for the diff."""
     return [entry.get("Subnet", "") for entry in found or []]
 
 
@@ -67,7 +66,7 @@ OPTIONS = options(FIELDS)
 
 
 def network_plan(params, current):
-    """What the network shall be; `current` is what the API says of it, {} when there is none."""
+    """Plan the network. `current` is its API object, or {} if it does not exist."""
     return plan(OPTIONS, params, current)
 
 
@@ -90,10 +89,10 @@ def users_of(network_id, services):
 
 
 def find(declaration, name):
-    """The cluster's network of exactly this name, None when there is none. Refuses to take a host's own for it.
+    """Return the cluster network with exactly this name, or None. Ignores the host's local networks.
 
-    A manager that cannot answer for the cluster at that moment says 404, too, since it still shows its host's own
-    networks. So nobody is believed before the same manager has told something of the cluster.
+    A manager that temporarily cannot answer for the cluster still serves its local networks, so it also returns 404. A
+    404 therefore counts only after the same manager has answered a request for /swarm.
     """
     for attempt in range(2):
         try:
@@ -107,7 +106,7 @@ def find(declaration, name):
 
 
 def declare(declaration, name, params, recreate=False):
-    """Have the network."""
+    """Create the network if it is missing. With `recreate`, replace an unused network that differs."""
     found = find(declaration, name)
     change = network_plan(params, found or {})
     if found is None:
@@ -132,7 +131,7 @@ def declare(declaration, name, params, recreate=False):
 
 
 def create(declaration, name, body):
-    """Create a network. The host's part of one of that name that was just removed may be there for a moment yet."""
+    """Create a network. Retries while the host still has its local part of a just-removed network of that name."""
 
     def ask():
         try:
@@ -147,7 +146,7 @@ def create(declaration, name, body):
 
 
 def remove(declaration, found):
-    """Remove a network, once the tasks that are on their way out are off it."""
+    """Remove a network. Retries until stopping tasks have left it."""
     seen = []
 
     def ask():
@@ -156,7 +155,7 @@ def remove(declaration, found):
         except ApiError as error:
             if error.status == 404:
                 return True, ""
-            # Tasks that end free it in a moment; a service does not.
+            # Stopping tasks release the network soon, but a service does not.
             if "in use by task" not in error.reason:
                 raise
             seen.append(error.reason)

@@ -1,22 +1,22 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""A version of packages, by apt or dnf: what is there, what could be, and the commands between the two.
+"""Queries and installs package versions with apt or dnf.
 
-People name a version of the engine, "27.5" or "27.5.1"; packages have longer ones, "5:27.5.1-1~debian.12~bookworm" or
-"20.10.24+dfsg1-1+deb12u1+b2". The newest package whose own version is the one that is named, or begins with it, is
-meant.
+Users give an engine version such as "27.5" or "27.5.1". Package versions are longer, such as
+"5:27.5.1-1~debian.12~bookworm" or "20.10.24+dfsg1-1+deb12u1+b2". The newest package whose upstream version equals or
+starts with the given version is chosen.
 """
 
 from __future__ import annotations
 
 import re
 
-# The engine's packages on a host that has no engine; the first holds dockerd.
+# Packages to install on a host without an engine. The first one contains dockerd.
 ENGINE_PACKAGES = {"apt": ["docker.io"], "dnf": ["docker-ce", "docker-ce-cli", "containerd.io"]}
-# The docker command's package by that of dockerd. Older releases of Debian and Ubuntu have both in docker.io.
+# Maps the dockerd package to the CLI package. Older releases of Debian and Ubuntu have both in docker.io.
 CLIENTS = {"docker.io": "docker-cli", "docker-ce": "docker-ce-cli", "moby-engine": "moby-cli"}
-# The package of each program that the cluster needs beside the engine.
+# The package of each program that the cluster needs in addition to the engine.
 PROGRAMS = {
     "apt": {"ip": "iproute2", "iptables": "iptables", "modprobe": "kmod", "apparmor_parser": "apparmor"},
     "dnf": {"ip": "iproute", "iptables": "iptables", "modprobe": "kmod"},
@@ -25,28 +25,28 @@ _ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
 
 
 def upstream(version):
-    """The program's own version in that of its package."""
+    """Extract the upstream version from a package version."""
     return re.split(r"[+~-]", version.partition(":")[2] or version, maxsplit=1)[0]
 
 
 def matches(version, wanted):
-    """Whether a package's version is the one that is named."""
+    """Whether a package version matches the wanted version."""
     return bool(version) and (version == wanted or f"{upstream(version)}.".startswith(f"{wanted}."))
 
 
 def madison(output):
-    """Versions in what apt-cache madison says, newest first."""
+    """Parse the versions from `apt-cache madison`, newest first."""
     return [line.split("|")[1].strip() for line in output.splitlines() if line.count("|") == 2]
 
 
 def dnf_versions(output, name):
-    """Versions in what dnf list --showduplicates says, newest first."""
+    """Parse the versions from `dnf list --showduplicates`, newest first."""
     found = [line.split() for line in output.splitlines()]
     return [words[1] for words in reversed(found) if len(words) == 3 and words[0].partition(".")[0] == name]
 
 
 def choose(available, wanted):
-    """The newest of the versions that is the one that is named, "" when there is none."""
+    """Return the newest available version that matches `wanted`, or ""."""
     return next((version for version in available if matches(version, wanted)), "")
 
 
@@ -58,7 +58,7 @@ class Packages:
         self.manager = next((name for name in ("apt", "dnf") if module.get_bin_path(self._program(name))), "")
 
     def installed(self, name):
-        """The version that is installed, "" when it is not."""
+        """Return the installed version, or "" if the package is not installed."""
         if self.manager == "apt":
             code, output, _errors = self._run(["dpkg-query", "-W", "-f", "${Status}|${Version}", name])
             status, _bar, version = output.strip().partition("|")
@@ -69,7 +69,7 @@ class Packages:
         return output.strip().splitlines()[-1] if code == 0 else ""
 
     def owner(self, path):
-        """The package that a file belongs to, "" when it came otherwise."""
+        """Return the package that owns the file, or "" if none does."""
         if self.manager == "apt":
             code, output, _errors = self._run(["dpkg-query", "--search", path])
             found = [line.partition(":")[0] for line in output.splitlines() if not line.startswith("diversion ")]
@@ -79,7 +79,7 @@ class Packages:
         return found[0] if code == 0 and found else ""
 
     def candidate(self, name):
-        """The version that is installed when none is named, "" when there is none."""
+        """Return the version that would be installed by default, or "" if there is none."""
         if self.manager == "apt":
             found = re.search(r"^\s+Candidate: (\S+)", self._run(["apt-cache", "policy", name])[1], re.MULTILINE)
             return found[1] if found and found[1] != "(none)" else ""
@@ -92,13 +92,12 @@ class Packages:
         return dnf_versions(self._run(["dnf", "--quiet", "list", "--showduplicates", name])[1], name)
 
     def refresh(self):
-        """Learn anew what could be installed. A mirror that does not answer is told by what is missing then."""
+        """Update the package index. Errors are ignored: an unreachable mirror shows up later as a missing package."""
         self._run(["apt-get", "update"] if self.manager == "apt" else ["dnf", "--quiet", "makecache"])
 
     def install(self, versions, replace=False):
-        """Have these versions by name, "" for the one that the repositories offer first. Without `replace` no package
-        is removed or becomes older for it. The module fails with the program's words.
-        """
+        """Install {name: version}, where "" means the default version. Without `replace`, apt removes or downgrades no
+        package. On error, the module fails with the package manager's output."""
         if self.manager == "apt":
             command = ["apt-get", "install", "--yes", "--no-install-recommends"]
             command += ["--allow-downgrades", "--allow-change-held-packages"] if replace else ["--no-remove"]
@@ -121,11 +120,11 @@ class Packages:
 
 
 def engine_plan(packages, wanted, names, dockerd, docker):
-    """What to install for the engine: {package: version}, "" for the one that the repositories offer first.
+    """Return the engine packages to install: {package: version}, where "" means the default version.
 
-    An engine that is there (`dockerd`: its program's path) changes only when a version is `wanted`, and then stays the
-    same package: docker-ce is never replaced by docker.io, unless `names` says so. `docker`: the path of the command,
-    which recent Debian has in a package of its own. Raises LookupError with what to do.
+    An installed engine (`dockerd` is its path) changes only if a version is `wanted`. It keeps its package: docker.io
+    never replaces docker-ce unless `names` says so. `docker` is the path of the CLI, which recent Debian ships in a
+    separate package. Raises LookupError with advice for the user.
     """
     owner = packages.owner(dockerd) if dockerd else ""
     if dockerd and not wanted:

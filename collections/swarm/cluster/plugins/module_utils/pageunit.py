@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The unit that serves the cluster's web page, on hosts that shall have it."""
+"""The optional systemd unit that serves the cluster's web page."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FILE = f"/etc/systemd/system/{SERVICE}"
 
 
 class PageUnit:
-    """`text` is the wanted unit; without one, the host serves no page."""
+    """The web page's unit. `text` is the desired unit file; if it is empty, the host serves no page."""
 
     def __init__(self, module, text, path=FILE):
         self.path = path
@@ -27,7 +27,7 @@ class PageUnit:
             self.found = ""
 
     def plan(self, new_agent):
-        """What is to be done, a sentence each. `new_agent`: the host gets another version of the program."""
+        """List the needed actions. `new_agent` is true if the host gets another agent version."""
         if not self.text:
             return [f"removed {SERVICE}"] if self.found else []
         if self.text != self.found or not self.unit.state()["active"]:
@@ -35,7 +35,7 @@ class PageUnit:
         return [f"restarted {SERVICE}"] if new_agent else []
 
     def apply(self, actions):
-        """Do what `plan` said."""
+        """Carry out the actions from `plan`."""
         if f"removed {SERVICE}" in actions:
             self.unit.do("disable", "--now")
             os.unlink(self.path)

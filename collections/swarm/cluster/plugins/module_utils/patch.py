@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Options of a module as places in a spec: one table gives the change, `changed`, check mode and the diff.
+"""Maps module options to paths in a spec. One table yields the new spec, `changed`, check mode and the diff. No I/O.
 
-An option that is left out leaves its place alone; one that is given overlays it. Places are compared by meaning: what
-a server leaves out has its default, unordered lists are sets, sizes and durations are numbers. Nothing here does I/O.
+A given option overwrites its path, and an omitted option leaves it unchanged. Values are normalized for comparison:
+unset values take the server's default, unordered lists are sorted, and sizes and durations become numbers.
 """
 
 from __future__ import annotations
@@ -16,30 +16,30 @@ from typing import Any
 
 
 def same(value):
-    """The value as it is."""
+    """Return the value unchanged."""
     return value
 
 
 def unordered(value):
-    """A list of plain values whose order has no meaning."""
+    """Sort a list of plain values whose order does not matter."""
     return sorted(value or [], key=repr)
 
 
 @dataclass(frozen=True)
 class Option:
-    """One option: its name ("update_config.delay" is a suboption), its place in the spec, and how to translate it."""
+    """One option: its name ("update_config.delay" is a suboption), its path in the spec, and its conversions."""
 
     name: str
     path: str
     to_api: Callable[[Any], Any] = same
-    default: Any = None  # what a server means when the place is empty
-    canonical: Callable[[Any], Any] = same  # equal results mean the same
+    default: Any = None  # the value that the server assumes if the path is unset
+    canonical: Callable[[Any], Any] = same  # normalizes a value for comparison
     show: Callable[[Any], Any] = same  # for the diff
 
 
 @dataclass
 class Plan:
-    """What to send, and what differs, by option."""
+    """The spec to send, and the old and new value of each changed option."""
 
     wanted: dict
     before: dict = field(default_factory=dict)
@@ -51,7 +51,7 @@ class Plan:
 
 
 def read(spec, path):
-    """The value at a dotted place, None when it is not there."""
+    """Return the value at a dotted path, or None if it is missing."""
     for key in path.split("."):
         if not isinstance(spec, dict) or key not in spec:
             return None
@@ -60,7 +60,7 @@ def read(spec, path):
 
 
 def write(spec, path, value, blanks=None):
-    """Put a value at a dotted place. `blanks` are contents for objects on the way that are not there yet."""
+    """Set the value at a dotted path. `blanks` holds the initial content of missing parent objects, by path."""
     *parents, last = path.split(".")
     way = []
     for key in parents:
@@ -72,7 +72,7 @@ def write(spec, path, value, blanks=None):
 
 
 def erase(spec, path):
-    """Take the value at a dotted place away."""
+    """Remove the value at a dotted path."""
     *parents, last = path.split(".")
     for key in parents:
         if not isinstance(spec.get(key), dict):
@@ -99,9 +99,9 @@ def differences(options, before, after):
 
 
 def plan(options, params, current, blanks=None, whole=False):
-    """Overlay what the user gave on the current spec.
+    """Apply the given options to a copy of the current spec.
 
-    With `whole` what the user gave is all there is: places of options that were left out are emptied.
+    With `whole`, the options describe the entire spec: omitted options are reset to their defaults.
     """
     result = Plan(copy.deepcopy(current))
     for option in options:
@@ -117,7 +117,7 @@ def plan(options, params, current, blanks=None, whole=False):
         if value is None and option.default in (None, {}):
             erase(result.wanted, option.path)
         else:
-            # A default that is written out means the same everywhere; an object that lost a part may not: an
+            # Write defaults explicitly, because a missing field can mean something else. For example, an
             # UpdateConfig without its parallelism means "all at once".
             write(result.wanted, option.path, wanted, blanks)
         result.before[option.name] = option.show(found)

@@ -1,8 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""A host's place in a cluster: outside, coming, inside, going. For swarm_cluster and swarm_node, run on the host
-itself."""
+"""Joins and leaves a cluster. Used by swarm_cluster and swarm_node on the host itself."""
 
 from __future__ import annotations
 
@@ -12,7 +11,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiErr
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 
-# What a host says of itself when it enters a cluster.
+# Options for creating or joining a cluster.
 PLACE_SPEC = {
     "advertise_addr": {"type": "str"},
     "listen_addr": {"type": "str", "default": "0.0.0.0:2377"},
@@ -23,9 +22,9 @@ PLACE_SPEC = {
 
 
 def removal_problem(nodes, node_id):
-    """Why this manager cannot stop being one, "" when it can. `nodes` are the API's.
+    """Return why this manager cannot be demoted, or "" if it can. `nodes` come from the API.
 
-    What counts is who is left: the others have to make a majority among themselves, with those that answer.
+    A majority of the remaining managers must be reachable.
     """
     managers = [
         node_summary(node) for node in nodes if node.get("ManagerStatus") or node["Spec"].get("Role") == "manager"
@@ -47,10 +46,10 @@ def removal_problem(nodes, node_id):
 
 
 class Place(Declaration):
-    """The host's place in a cluster, and how to change it."""
+    """Reads and changes the host's cluster membership."""
 
     def swarm(self):
-        """The host's own view. In check mode a host without an agent is one in no cluster."""
+        """Return the Swarm section of /info. In check mode, a host without an agent counts as inactive."""
         try:
             return self.client.get("/info").get("Swarm") or {}
         except Unreachable:
@@ -63,7 +62,7 @@ class Place(Declaration):
         return swarm.get("LocalNodeState") or "inactive"
 
     def settled(self, leaving=False):
-        """The host's view once it is neither coming nor going. Raises ClientError when it is stuck."""
+        """Wait until the host is not pending, and return its Swarm info. Raises ClientError if it is stuck."""
 
         def ask():
             swarm = self.swarm()
@@ -77,17 +76,17 @@ class Place(Declaration):
         return swarm
 
     def check_cluster(self, swarm):
-        """Refuse to touch another cluster than the one that is meant."""
+        """Raise ClientError if this host manages a cluster other than `cluster_id`."""
         wanted, found = self.params["cluster_id"], (swarm.get("Cluster") or {}).get("ID")
         if wanted and found and wanted != found:
             raise ClientError(f"this host manages cluster {found}, not {wanted}; it must leave that one first")
 
     def membership(self, action, after, before="inactive"):
-        """Note a change of the host's place."""
+        """Record a membership change."""
         self.note(action, {"membership": before}, {"membership": after})
 
     def join(self, token):
-        """Be a member of a cluster: ask the managers one after the other."""
+        """Join a cluster unless the host is already a member. Tries the managers in turn."""
         swarm = self.settled()
         if self.state(swarm) == "active":
             self.check_cluster(swarm)
@@ -103,7 +102,7 @@ class Place(Declaration):
             try:
                 self._ask_to_join(remote, token)
             except ApiError as error:
-                # 503: nobody there, or it takes longer than the call. Others are wrong whatever manager is asked.
+                # 503: the manager is unreachable, or the join is still running. Other errors apply to all managers.
                 if error.status != 503 or self._arrived(self.params["wait_timeout"] / len(remotes)):
                     if error.status != 503:
                         raise
@@ -115,20 +114,20 @@ class Place(Declaration):
         raise ClientError("no manager accepted this host. " + "; ".join(failures))
 
     def _ask_to_join(self, remote, token):
-        """One manager is asked. An election that is under way, as after the manager before this one, is waited for."""
+        """Join through one manager. Retries during an election, which the previous manager's join may cause."""
         request = {**self.addresses(), "RemoteAddrs": [remote], "JoinToken": token}
         deadline = time.monotonic() + self.params["wait_timeout"]
         while True:
             try:
                 return self.client.post("/swarm/join", request)
             except ApiError as error:
-                # 503 of the same kind means that the call was given up, not the joining.
+                # Do not retry a 503: the request timed out, but the join continues.
                 if not error.passing or error.status != 500 or time.monotonic() > deadline:
                     raise
             time.sleep(0.5)
 
     def leave(self, force):
-        """Be in no cluster."""
+        """Leave the cluster, if the host is in one."""
         if self.state(self.swarm()) == "inactive":
             return
         self.membership("left the cluster", "inactive", "active")
@@ -137,7 +136,7 @@ class Place(Declaration):
             self.wait_for("inactive")
 
     def wait_for(self, state):
-        """Wait until the host is in this state; with its node id, if that is active."""
+        """Wait until the host is in this state. For "active", also wait for its node id."""
 
         def ask():
             swarm = self.swarm()
@@ -146,7 +145,7 @@ class Place(Declaration):
         return self._until(ask)
 
     def addresses(self):
-        """By what the host is reached, and whether it takes tasks."""
+        """Return the address and availability fields of an init or join request."""
         return {
             "ListenAddr": self.params["listen_addr"],
             "AdvertiseAddr": self.params["advertise_addr"] or "",
@@ -155,8 +154,8 @@ class Place(Declaration):
         }
 
     def _arrived(self, patience):
-        """True when a join that took longer than its call ends well. One that no manager has answered after so many
-        seconds more is ended, so that the next manager can be asked."""
+        """Wait for a join that outlasted its request, and return whether it succeeded. If no manager answers within
+        `patience` seconds, cancel the join so that the next manager can be tried."""
         deadline = time.monotonic() + patience
         while self.state(swarm := self.swarm()) == "pending" and not swarm.get("NodeID"):
             if time.monotonic() > deadline:

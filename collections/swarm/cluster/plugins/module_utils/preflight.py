@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""What must hold before anything is changed. Pure: facts in, findings out.
+"""Checks the prerequisites before anything is changed. Turns facts into findings without I/O.
 
-A finding says what was found, what is wanted, and the command that mends it. All findings of all hosts are shown at
-once: nobody should have to run a playbook five times to learn five things.
+A finding states what was found, what is required, and the command that fixes it. All findings of all hosts are reported
+together, so that one playbook run reveals every problem.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from ansible_collections.swarm.cluster.plugins.module_utils.supported import ENG
 MIN_MEMORY = 400 * 2**20
 MIN_DISK = 1024 * 2**20
 MAX_CLOCK_DIFFERENCE = 60
-SHOWN = 10  # names of containers in a notice
+SHOWN = 10  # maximum number of container names in a notice
 KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "iptables' nat table"}
 
 
 def finding(check, found, wanted, fix):
-    """One thing that stands in the way."""
+    """Build a finding: one unmet prerequisite."""
     return {"check": check, "found": found, "wanted": wanted, "fix": fix}
 
 
 def choose_address(addresses, explicit, hint, alone, default_route="", setting="swarm_cluster_address"):
-    """The address by which other hosts reach this one: (address, finding or None).
+    """Choose the address at which other hosts reach this one. Returns (address, finding or None).
 
-    The user's own choice counts first, then the address that Ansible reaches the host by, then the only one there is.
-    The host's only private address is preferred to a public one, because most traffic between containers is not
-    encrypted. With several and no hint nothing is chosen, since the wrong network fails late; a host on its own may
-    take any. `setting` is the variable that holds the user's choice.
+    The order is: the user's choice, the address that Ansible connects to (`hint`), the host's only address. A sole
+    private address is preferred to a public hint, because most container traffic is not encrypted. With several
+    addresses and no hint, none is chosen, because a wrong network fails late. A single-host cluster may use any
+    address. `setting` names the variable that holds the user's choice.
     """
     if explicit:
         if explicit in addresses.values() or explicit in addresses:
@@ -59,12 +59,12 @@ def choose_address(addresses, explicit, hint, alone, default_route="", setting="
 
 
 def is_public(address):
-    """Whether everybody on the Internet may reach this address."""
+    """Whether the address is globally routable."""
     return ipaddress.ip_address(address).is_global
 
 
 def public_notice(facts):
-    """What to say when containers talk to each other over a public network, "" when they do not."""
+    """Return a warning if container traffic between hosts uses a public address, otherwise ""."""
     path = facts["data_path_address"] or facts["address"]
     if not path or not is_public(path):
         return ""
@@ -89,7 +89,7 @@ def version_findings(facts):
 
 
 def engine_findings(facts):
-    """Findings about the engine that is there, and the options that it will have."""
+    """Findings about the installed engine and its planned options."""
     found, change = [], facts["engine_change"]
     if facts["engine_in_swarm"]:
         text = "the engine is in Docker's own swarm mode"
@@ -116,7 +116,7 @@ def engine_findings(facts):
 
 
 def containers_notice(facts):
-    """What happens to containers that run on the host already, "" when there are none or nothing is new for them."""
+    """Describe the effect on running containers. Returns "" if there are none or nothing changes for them."""
     names, change = facts["containers"], facts["engine_change"]
     if not names or (facts["agent"] and not change["action"]):
         return ""
@@ -165,10 +165,10 @@ def host_findings(facts, ports):
 
 
 def clock_findings(asked, told, answered):
-    """What is wrong with a host's clock that told this time, asked and answered at these times of the controller.
+    """Check the host's clock reading `told` against the controller's times `asked` and `answered`.
 
-    The host read its clock at an unknown moment in between, which on a busy machine may be long: only what is wrong
-    whenever it was counts.
+    The host read its clock at an unknown moment in that interval, which can be long on a busy machine. So only the
+    smallest possible offset counts.
     """
     ahead, behind = told - answered, asked - told
     if max(ahead, behind) <= MAX_CLOCK_DIFFERENCE:
@@ -179,7 +179,7 @@ def clock_findings(asked, told, answered):
 
 
 def fleet_findings(hosts, now):
-    """Findings between hosts and the controller, by host: {name: facts} in, {name: [finding]} out.
+    """Compare the hosts with each other and with the controller. Takes {name: facts}, returns {name: [finding]}.
 
     `now` is the controller's clock, read after all hosts have answered.
     """
@@ -205,7 +205,7 @@ def fleet_findings(hosts, now):
 
 
 def manager_warning(count):
-    """What to say about the number of managers, "" when it is good."""
+    """Return a warning if the number of managers is zero or even, otherwise ""."""
     if count == 0:
         return "No host is in the group managers; a cluster needs one."
     if count % 2 == 0:

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Reading lists of the cluster's objects, for the modules whose names end in _info."""
+"""Shared implementation of the _info modules that list cluster objects."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ LISTING_SPEC = {
 
 
 def labels_of(item):
-    """Labels of an object, wherever its kind keeps them."""
+    """Return an object's labels, from its spec or its top level."""
     return (item.get("Spec") or item).get("Labels") or {}
 
 
 def has_labels(labels, wanted):
-    """Whether all wanted labels are there; a value of None asks only for the name."""
+    """Whether all wanted labels match. A wanted value of None matches any value."""
     return all(key in labels and value in (None, labels[key]) for key, value in (wanted or {}).items())
 
 
 def chosen(items, names, wanted, call_names):
-    """Those that have one of the names (all without) and all of the labels. `call_names` tells an item's names."""
+    """Select items that have all `wanted` labels and one of `names`, if given. `call_names` lists an item's names."""
     return [
         item
         for item in items
@@ -45,9 +45,9 @@ def spec_names(item):
 
 
 def answer(key, read, call_names=spec_names, extra_spec=None, order=None):
-    """The whole of an _info module: `read(client, params)` gives the objects, `key` is what they are returned as.
+    """Run an _info module: fetch objects with `read(client, params)`, filter them, and return them under `key`.
 
-    In check mode there may be no cluster yet; the list is empty then.
+    In check mode, the list is empty if there is no cluster yet.
     """
     module = AnsibleModule(
         argument_spec={**CONNECTION_SPEC, **LISTING_SPEC, **(extra_spec or {})}, supports_check_mode=True

@@ -1,11 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Whether a service is what was declared: a verdict from what the API shows at one moment. Pure.
+"""Decides from one snapshot of the API whether a service has converged. No I/O.
 
-Tasks count by their observed state, on nodes that are up. The right number of running tasks is not yet success: they
-have to stay for the monitor window, which is how long Swarm itself watches a task after an update. A rollback is a
-failure, since the old spec is back.
+Tasks count by their observed state, and only on nodes that are up. The desired number of tasks must keep running for
+the monitor window, the time for which Swarm watches a task after an update. A rollback counts as a failure, because it
+restores the old spec.
 """
 
 from __future__ import annotations
@@ -28,23 +28,23 @@ ENDED_BADLY = {
 
 @dataclass(frozen=True)
 class Verdict:
-    """`kind`: progress (wait), steady (done once it lasts `hold` nanoseconds), done, failed. `text`: what is seen."""
+    """`kind` is progress, steady (done if it lasts `hold` nanoseconds), done or failed. `text` describes the state."""
 
     kind: str
     text: str
     running: int
     desired: int
     hold: int = 0
-    marker: tuple = ()  # tasks to stay the same while it holds
+    marker: tuple = ()  # ids of the running tasks, which must not change during `hold`
 
 
 def monitor(spec):
-    """How long tasks have to last, in nanoseconds."""
+    """Return the monitor window in nanoseconds."""
     return read(spec, "UpdateConfig.Monitor") or MONITOR
 
 
 def judge(service, tasks, nodes):
-    """The verdict. `tasks` are those of the service's newest spec, `nodes` all nodes."""
+    """Return the service's verdict. `tasks` are the tasks with its newest spec, and `nodes` are all nodes."""
     spec, mode = service["Spec"], mode_of(service["Spec"])
     up = {node["ID"] for node in nodes if read(node, "Status.State") != "down"}
     status = service.get("UpdateStatus") or {}
@@ -89,7 +89,7 @@ def _judge_job(service, tasks, nodes, mode):
 
 
 def describe(name, running, desired, state, message, tasks, word="running"):
-    """What is seen, with the newest reasons of tasks that do not run, for a person."""
+    """Describe the service's state, with the latest errors and messages of tasks that are not running."""
     lines = [f"service {name}: {running} of {desired} tasks {word}"]
     if state in ENDED_BADLY:
         lines[0] += f"; {ENDED_BADLY[state]}" + (f" ({message})" if message else "")

@@ -1,8 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Services on a manager: plan a spec from parameters, send it, wait until it is so. For swarm_service and
-swarm_stack."""
+"""Plans a service spec from parameters, sends it and waits for convergence. Used by swarm_service and swarm_stack."""
 
 from __future__ import annotations
 
@@ -29,8 +28,8 @@ REFERENCES = {"secrets": ("Secret", "/secrets", ""), "configs": ("Config", "/con
 
 
 def service_plan(name, params, current, whole=False):
-    """What the service's spec shall be. `params` have ids in them (see `Services.resolved`); `current` is a spec, or
-    None for a service that is to be created. Raises ClientError for what cannot be."""
+    """Plan the service's spec. `params` must contain ids (see `Services.resolved`). `current` is the current spec, or
+    None for a new service. Raises ClientError for an invalid change."""
     spec = current or {}
     mode = params["mode"] or mode_of(spec)
     if current is not None and mode != mode_of(spec):
@@ -42,7 +41,7 @@ def service_plan(name, params, current, whole=False):
         raise ClientError(f"there is no service {name}; to create it, say which image it runs")
     if params["replicas"] is not None and MODES[mode][1] is None:
         raise ClientError(f"replicas cannot be set: service {name} is {mode}")
-    # The number of tasks stays when it is left out, also where all else is taken as the whole.
+    # An omitted replica count stays unchanged, even with `whole`.
     params = with_label_options(params, {} if whole else spec.get("Labels") or {})
     change = plan(OPTIONS, params, spec, BLANKS, whole)
     if "image" not in change.after and read(params, "placement.platforms") is None:
@@ -59,7 +58,7 @@ def service_plan(name, params, current, whole=False):
 
 
 def _keep_platforms(change, spec):
-    """The docker CLI writes the platforms of an image when it pins the image. They stay with it."""
+    """Keep the platforms of a pinned image. The docker CLI sets them when it pins the image."""
     pinned = "@" in (read(spec, IMAGE) or "")
     if pinned and change.after.pop("placement.platforms", None) is not None:
         del change.before["placement.platforms"]
@@ -67,21 +66,21 @@ def _keep_platforms(change, spec):
 
 
 def force(change):
-    """Let all tasks be replaced although nothing else changed."""
+    """Force the replacement of all tasks, even if nothing else changed."""
     count = read(change.wanted, "TaskTemplate.ForceUpdate") or 0
     write(change.wanted, "TaskTemplate.ForceUpdate", count + 1)
     change.before["force_update"], change.after["force_update"] = count, count + 1
 
 
 class Services:
-    """Reading, writing and waiting. `check` is check mode: what an earlier task would have made may be missing."""
+    """Reads, writes and waits for services. In check mode (`check`), objects from earlier tasks may be missing."""
 
     def __init__(self, client, check=False):
         self.client = client
         self.check = check
 
     def find(self, name):
-        """The service of exactly this name, None when there is none."""
+        """Return the service with exactly this name, or None."""
         try:
             found = self.client.get("/services", filters=by_name(name))
         except (Unreachable, ApiError) as error:
@@ -91,8 +90,8 @@ class Services:
         return next((service for service in found if service["Spec"]["Name"] == name), None)
 
     def pin(self, change, current, resolve):
-        """Pin the image to what its name means now, as the docker CLI does, so that all hosts run the same build.
-        `resolve` is one of RESOLVE; `current` is the spec before the change, or None."""
+        """Pin the image to its current digest, as the docker CLI does, so that all hosts run the same build. `resolve`
+        is one of RESOLVE. `current` is the spec before the change, or None."""
         image = read(change.wanted, IMAGE) or ""
         name, _at, digest = image.partition("@")
         name = image_name(name)
@@ -101,7 +100,7 @@ class Services:
             return
         try:
             found = read(self.client.get(f"/distribution/{name}/json"), "Descriptor.digest")
-        except (ApiError, Unreachable):  # hosts take what they find under this name
+        except (ApiError, Unreachable):  # each host then resolves the name itself
             return
         if found in (None, digest):
             return
@@ -119,7 +118,7 @@ class Services:
         return (answer or {}).get("Warnings") or []
 
     def resolved(self, name, params):
-        """Parameters with names of networks, secrets and configs turned into what the API wants."""
+        """Return the parameters with the names of networks, secrets and configs resolved to API references."""
         params = dict(params)
         if params["networks"] is not None:
             params["networks"] = [dict(entry, name=self._network(entry["name"])) for entry in params["networks"]]
@@ -132,7 +131,7 @@ class Services:
         try:
             return self.client.get(f"/networks/{name}", scope="swarm")["Id"]
         except (ApiError, Unreachable) as error:
-            # In check mode an earlier task may be the one that would make it.
+            # In check mode, an earlier task might have created the network.
             if self.check and (getattr(error, "outside", True) or error.status == 404):
                 return name
             raise
@@ -154,7 +153,7 @@ class Services:
         return {**reference, "File": {**file, "Mode": octal(entry["mode"])}}
 
     def remove(self, service, wait, timeout):
-        """Remove the service; with `wait` until its tasks are gone."""
+        """Remove the service. With `wait`, wait until its tasks are gone."""
         self.client.delete(f"/services/{service['ID']}")
         deadline = time.monotonic() + timeout
         while wait:
@@ -169,7 +168,7 @@ class Services:
             time.sleep(0.2)
 
     def observe(self, name):
-        """The verdict on what is seen now."""
+        """Return the service and its current verdict."""
         service = self.find(name)
         if service is None:
             raise ClientError(f"service {name} was removed while this task waited for it")
@@ -179,8 +178,8 @@ class Services:
         return service, rollout.judge(service, tasks, self.client.get("/nodes"))
 
     def wait(self, name, fresh, timeout, rolled_back=False):
-        """Wait until the verdict is good, and return it. After a change (`fresh`) the tasks have to last; unchanged
-        ones have lasted already. With `rolled_back` a finished rollback is what was wanted. Raises ClientError."""
+        """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.
+        With `rolled_back`, wait for a completed rollback instead. Raises ClientError on failure or timeout."""
         deadline = time.monotonic() + timeout
         steady, marker = 0.0, None
         while True:

@@ -1,9 +1,9 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Every option of swarm_service: what it is called and means, what it accepts, and its place in a ServiceSpec.
+"""The options of swarm_service: names, descriptions, accepted values and paths in a ServiceSpec.
 
-The module's argument spec, its documentation (doc_fragments/service.py) and its plan are all made from this table.
+The module's argument spec, documentation (doc_fragments/service.py) and plan all derive from this table.
 """
 
 from __future__ import annotations

@@ -1,12 +1,11 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""How values of swarm_service's options stand in a ServiceSpec, and when two of them mean the same.
+"""Converts swarm_service options to ServiceSpec values, and normalizes those values for comparison.
 
-Traps: an UpdateConfig that is there but names no parallelism means "all at once", one that is not there means one by
-one, so a new one starts from Swarm's defaults (BLANKS); a published port 0 means "choose one"; images are echoed with
-the digest that a client resolved; servers leave out what is empty, and write "default" or "rprivate" where nothing was
-said.
+An UpdateConfig without parallelism means "all at once", but a missing UpdateConfig means "one at a time". So a new one
+starts from Swarm's defaults (BLANKS). Published port 0 means "choose one". Images come back with the digest that a
+client resolved. Servers omit empty values, and fill in "default" or "rprivate" for unset ones.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ BLANKS = {"UpdateConfig": _ROLLOUT, "RollbackConfig": _ROLLOUT}
 
 
 def image_name(image):
-    """What an image's reference means: `web` is `web:latest`; a digest counts only when it stands alone."""
+    """Normalize an image reference: `web` becomes `web:latest`, and a digest is kept only if there is no tag."""
     if not image:
         return image
     name, _at, digest = image.partition("@")
@@ -38,22 +37,22 @@ def image_name(image):
 
 
 def env_list(env):
-    """Environment as the API wants it."""
+    """Convert the environment to the API format, NAME=VALUE."""
     return [f"{key}={text_of(value)}" for key, value in sorted(env.items())]
 
 
 def hosts_list(hosts):
-    """Extra hosts: the API wants "ADDRESS NAME"."""
+    """Convert extra hosts to the API format, "ADDRESS NAME"."""
     return [f"{address} {name}" for name, address in sorted(hosts.items())]
 
 
 def without_empty(values):
-    """A dict without what is empty, as servers echo it."""
+    """Drop empty values from a dict, as servers do."""
     return {key: value for key, value in values.items() if value not in (None, "", [], {}, 0, False)}
 
 
 def ports(publish):
-    """Published ports."""
+    """Convert published ports to the API format."""
     return [
         {
             "Protocol": port["protocol"],
@@ -67,7 +66,7 @@ def ports(publish):
 
 
 def same_ports(found):
-    """Published ports by meaning."""
+    """Normalize published ports for comparison."""
     return unordered(
         [
             (
@@ -83,13 +82,13 @@ def same_ports(found):
 
 
 def show_ports(found):
-    """Published ports for people."""
+    """Format published ports for the diff."""
     return [f"{published or 'any'}:{target}/{protocol} {mode}"
             for protocol, target, published, mode, _name in same_ports(found)]  # fmt: skip
 
 
 def mounts(wanted):
-    """Mounts."""
+    """Convert mounts to the API format."""
     return [_mount(mount) for mount in wanted]
 
 
@@ -128,7 +127,7 @@ def _mount(mount):
 
 
 def same_mounts(found):
-    """Mounts by meaning: a bind mount's propagation is rprivate when nothing is said, a type left out is bind."""
+    """Normalize mounts for comparison. The default type is bind, and the default propagation is rprivate."""
     plain = []
     for mount in found or []:
         entry = dict(mount, Type=mount.get("Type") or "bind")
@@ -138,14 +137,14 @@ def same_mounts(found):
 
 
 def show_mounts(found):
-    """Mounts for people."""
+    """Format mounts for the diff."""
     return sorted(
         f"{mount.get('Type', 'bind')} {mount.get('Source', '')}:{mount.get('Target')}" for mount in found or []
     )
 
 
 def octal(text):
-    """A file mode in octal digits as a number. Raises ValueError."""
+    """Parse a file mode in octal digits. Raises ValueError."""
     try:
         return int(str(text), 8)
     except ValueError:
@@ -153,7 +152,7 @@ def octal(text):
 
 
 def deep_canonical(value):
-    """A value without empty parts at any depth, dicts in any order."""
+    """Recursively drop empty values from dicts."""
     if isinstance(value, dict):
         parts = {key: deep_canonical(part) for key, part in value.items()}
         return {key: part for key, part in parts.items() if part not in (None, "", [], {}, 0, False)}
@@ -163,28 +162,28 @@ def deep_canonical(value):
 
 
 def set_of_objects(value):
-    """A list of objects whose order has no meaning."""
+    """Normalize and sort a list of objects whose order does not matter."""
     return sorted((deep_canonical(entry) for entry in value or []), key=repr)
 
 
 def capabilities(names):
-    """Capabilities as servers keep them: upper case, with the prefix CAP_."""
+    """Normalize capabilities as servers store them: upper case, with the prefix CAP_."""
     upper = [name.upper() for name in names or []]
     return sorted(name if name == "ALL" or name.startswith("CAP_") else f"CAP_{name}" for name in upper)
 
 
 def health_test(test):
-    """A health check's command: a text goes to a shell, a list is taken as it is."""
+    """Convert a health check command. A single item other than NONE runs in a shell; other lists stay unchanged."""
     return ["CMD-SHELL", test[0]] if len(test) == 1 and test[0] != "NONE" else list(test)
 
 
 def constraints(found):
-    """Constraints by meaning: white space around operators has none."""
+    """Normalize constraints for comparison: sort them and remove white space around operators."""
     return sorted(re.sub(r"\s*(==|!=)\s*", r"\1", text.strip()) for text in found or [])
 
 
 def ulimits(wanted):
-    """Limits of processes: what is given once is both the soft and the hard one."""
+    """Convert ulimits to the API format. The hard limit defaults to the soft limit."""
     return [
         {
             "Name": entry["name"],
@@ -196,7 +195,7 @@ def ulimits(wanted):
 
 
 def generic_resources(wanted):
-    """Resources of kinds of your own, such as graphics cards: a number, or the name of one of them."""
+    """Convert user-defined resources, such as GPUs, to the API format. Each value is a count or a name."""
     result = []
     for kind, value in sorted(wanted.items()):
         for item in value if isinstance(value, list) else [value]:
@@ -207,23 +206,23 @@ def generic_resources(wanted):
 
 
 def spreads(names):
-    """Placement preferences."""
+    """Convert placement preferences to the API format."""
     return [{"Spread": {"SpreadDescriptor": name}} for name in names]
 
 
 def show_spreads(found):
-    """Placement preferences for people."""
+    """Format placement preferences for the diff."""
     return [read(entry, "Spread.SpreadDescriptor") for entry in found or []]
 
 
 def platforms(names):
-    """Platforms, written linux/amd64."""
+    """Convert platforms such as linux/amd64 to the API format."""
     pairs = [name.partition("/") for name in names]
     return [{"OS": system, "Architecture": architecture} for system, _slash, architecture in pairs]
 
 
 def networks(wanted):
-    """Networks, once their names are ids (the module looks them up)."""
+    """Convert networks to the API format. The caller must first replace their names with ids."""
     return [
         without_empty(
             {"Target": entry["name"], "Aliases": entry["aliases"] or [], "DriverOpts": texts(entry["driver_opts"])}
@@ -233,7 +232,7 @@ def networks(wanted):
 
 
 def show_references(kind):
-    """For the diff of secrets and configs: which one, and the file it becomes."""
+    """Return a function that formats secrets or configs for the diff, each with its name and target file."""
 
     def show(found):
         return sorted(
@@ -255,17 +254,17 @@ def selinux(given):
 
 
 def seccomp(given):
-    """The seccomp profile; the text of an own one makes the mode custom."""
+    """Convert the seccomp options to the API format. A given profile implies the mode "custom"."""
     return without_empty({"Mode": "custom" if given["profile"] else given["mode"], "Profile": given["profile"]})
 
 
 def default_word(word):
-    """Servers write "default" where nothing was said."""
+    """Treat "default" as unset, because servers fill it in for unset values."""
     return "" if word == "default" else word or ""
 
 
 def mode_of(spec):
-    """The service's mode in the words of the option."""
+    """Return the service's mode as a value of the `mode` option."""
     present = spec.get("Mode") or {"Replicated": {}}
     for word, (key, _count) in MODES.items():
         if key in present:
@@ -274,7 +273,7 @@ def mode_of(spec):
 
 
 def mode_options(mode):
-    """Options whose place depends on the mode."""
+    """Return the options whose path depends on the mode."""
     key, count = MODES[mode]
     options = [Option("replicas", f"Mode.{key}.{count}", default=1)] if count else []
     if mode == "replicated-job":
@@ -286,8 +285,8 @@ LABEL_OPTIONS = {name: f"swarm.task.{name}" for name in ("devices", "privileged"
 
 
 def with_label_options(params, found):
-    """Parameters in which the options that stand for labels are among the labels. `found`: the service's labels, which
-    stay where the user gives none. An option that is given empty takes its label away."""
+    """Return the parameters with the LABEL_OPTIONS merged into `labels`. An empty option removes its label. `found`
+    holds the service's current labels, which are kept if `labels` is omitted."""
     given = {LABEL_OPTIONS[name]: params[name] for name in LABEL_OPTIONS if params.get(name) is not None}
     if not given:
         return params

@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""A stack on a manager: what a compose file declares, planned and applied kind by kind. For swarm_stack.
+"""Plans and applies the objects of a compose file on a manager. Used by swarm_stack.
 
-Networks, secrets and configs come first, then services, since services refer to them by id. With `prune`, what bears
-the stack's label and is not in the file any more goes last, services first. Nothing else of the cluster is touched.
+Networks, secrets and configs come first, because services refer to them by id. Finally, `prune` removes objects that
+have the stack's label but are no longer in the file, services first. Other objects are not touched.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ KINDS = ("secret", "config")
 
 
 def full_params(service, given, names):
-    """Parameters of swarm_service from a compose file's, with the names that secrets and configs really have.
-    Raises ClientError."""
+    """Complete a compose service's parameters with defaults and the actual names of its secrets and configs. Raises
+    ClientError."""
     params = dict(given)
     for kind in ("secrets", "configs"):
         params[kind] = [
@@ -51,7 +51,7 @@ class Stack(Declaration):
         self.rolled_out = []
 
     def present(self):
-        """Have all that the file declares, and wait until the services run."""
+        """Create or update everything that the file declares, and wait until the services run."""
         desired = self.params["desired"]
         for entry in desired["networks"].values():
             self._network(entry)
@@ -69,13 +69,13 @@ class Stack(Declaration):
                 self.rolled_out.append({"name": name, "running": verdict.running, "desired": verdict.desired})
 
     def absent(self):
-        """Have nothing of it left."""
+        """Remove all objects of the stack."""
         for service in self._mine("/services"):
             self._remove_service(service)
         self._remove_rest(lambda kind, item: True)
 
     def result(self):
-        """How the services run."""
+        """Return each service's running and desired task counts."""
         return {"services": self.rolled_out}
 
     # --- parts ----------------------------------------------------------------------------------------------------
@@ -96,7 +96,7 @@ class Stack(Declaration):
         networks.declare(self, entry["name"], {**dict.fromkeys(field.name for field in networks.FIELDS), **params})
 
     def _blobs(self, kind, entries):
-        """The names that the objects really have, by their key in the file."""
+        """Create or update the secrets or configs. Returns their actual names by key in the file."""
         names, blobs = {}, Blobs(self, kind[:-1])
         for key, entry in entries.items():
             if entry["external"]:
@@ -153,7 +153,7 @@ class Stack(Declaration):
             self.services.remove(service, self.params["wait"], self.params["wait_timeout"])
 
     def _remove_rest(self, condition, tolerant=False):
-        """Remove secrets, configs and networks. With `tolerant` what services still use stays, with a warning."""
+        """Remove secrets, configs and networks. With `tolerant`, keep those in use and warn about them."""
         services = self.ask("/services", [])
         for kind in (*KINDS, "network"):
             for item in self._mine(f"/{kind}s"):

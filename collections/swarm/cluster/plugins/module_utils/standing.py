@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""How a host stands in its cluster, to compare before and after its agent restarts."""
+"""Captures a host's state in its cluster, to compare before and after an agent restart."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ OUTSIDE = ("inactive", [])
 
 
 def standing(client):
-    """The host's state (inactive, pending, active, locked or error), and what is wrong in the cluster.
+    """Return the host's state (inactive, pending, active, locked or error) and the cluster's problems.
 
-    Only a manager knows the latter; a worker has no problems. It is None when the managers have no majority. Raises
-    ClientError when the agent does not answer.
+    Only managers know the problems, so the list is empty on a worker. It is None if the managers have no quorum. Raises
+    ClientError if the agent does not answer.
     """
     swarm = client.get("/info").get("Swarm") or {}
     state = swarm.get("LocalNodeState") or "inactive"
@@ -28,7 +28,7 @@ def standing(client):
 
 
 def returned(client, before):
-    """(whether the host stands as well as `before`, what is still missing), for waiting.until."""
+    """Return (whether the host is as healthy as `before`, remaining problems), for waiting.until."""
     try:
         state, found = standing(client)
     except ClientError as error:

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Adds up time by name, for the callback that tells where a run's time went."""
+"""Sums elapsed time by task name, for the `times` callback."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 
 
 class Stopwatch:
-    """Time by task name: from one task's start to the next. `clock` gives seconds."""
+    """Measures each task from its start to the start of the next one. `clock` returns seconds."""
 
     def __init__(self, clock=time.monotonic):
         self.clock = clock
@@ -19,12 +19,12 @@ class Stopwatch:
         self._running = None
 
     def start(self, name):
-        """A task begins, and with it the one before has ended."""
+        """Stop timing the previous task and start timing this one."""
         self.stop()
         self._running = name, self.clock()
 
     def stop(self):
-        """The task that runs has ended."""
+        """Stop timing the current task."""
         if self._running:
             name, since = self._running
             self.totals[name] = self.totals.get(name, 0.0) + self.clock() - since
@@ -32,7 +32,7 @@ class Stopwatch:
         self._running = None
 
     def lines(self, show):
-        """The table, longest first, and the sum above it."""
+        """Format the total, then the `show` slowest tasks (all if 0), slowest first."""
         self.stop()
         longest = sorted(self.totals.items(), key=lambda item: (-item[1], item[0]))
         shown = longest[:show] if show else longest

@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The Docker engines, distributions and Pythons that hosts may have. The only place that says so.
+"""The single source for the supported Docker engines, distributions and Python versions.
 
-Preflight reads it on the hosts. `make reference` writes the tables of README and the operator's guide from it, and unit
-tests compare it with the lab's engines and the controller's requirements.
+Preflight reads it on the hosts. `make reference` generates the tables in the README and the operator's guide from it.
+Unit tests compare it with the lab's engines and the controller's requirements.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 
 class Distribution(NamedTuple):
-    """A distribution of Linux. `python` is the version of its own python3, `tested` how it is tested."""
+    """A Linux distribution. `python` is the version of its python3, and `tested` says how it is tested."""
 
     name: str
     python: str
@@ -23,7 +23,7 @@ class Distribution(NamedTuple):
 
 
 ENGINES = ("20.10", "26.1", "28.5")
-"""Docker engines that the tests run, oldest first. Versions between them are supported as well, and newer ones."""
+"""Docker engines that the tests run, oldest first. Intermediate and newer versions are also supported."""
 
 DISTRIBUTIONS = (
     Distribution("Debian 12", "3.11", "`docker.io` 20.10", "on every change, in containers"),
@@ -33,15 +33,15 @@ DISTRIBUTIONS = (
 )
 
 PYTHONS = {"3.11": "2.19", "3.12": "2.21", "3.13": "2.22", "3.14": "2.22"}
-"""Pythons of hosts and controllers, oldest first, with the ansible-core that a controller gets."""
+"""Python versions of hosts and controllers, oldest first, each with the controller's ansible-core version."""
 
 
 def number(version):
-    """A version's first two numbers, which can be compared: (3, 11) for "3.11.2"."""
+    """Return a version's first two numbers for comparison: (3, 11) for "3.11.2"."""
     major, minor, *_rest = re.findall(r"\d+", f"{version}.0")
     return int(major), int(minor)
 
 
 def fitting():
-    """Names of the distributions whose own python3 will do."""
+    """Names of the distributions whose default python3 is supported."""
     return [row.name for row in DISTRIBUTIONS if row.python in PYTHONS]

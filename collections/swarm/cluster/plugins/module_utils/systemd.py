@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""A unit of systemd: its state and verbs, with systemctl."""
+"""Queries and controls a systemd unit with systemctl."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Unit:
         self.name = name
 
     def state(self):
-        """Whether the unit exists, runs, and comes back after a reboot."""
+        """Return whether the unit exists, is active and is enabled."""
         command = ["systemctl", "show", self.name, "--property=LoadState,ActiveState,UnitFileState"]
         code, output, _errors = self.module.run_command(command)
         values = dict(line.split("=", 1) for line in output.splitlines() if "=" in line) if code == 0 else {}
@@ -37,5 +37,5 @@ class Unit:
             )
 
     def reload_units(self):
-        """Let systemd read changed unit files."""
+        """Make systemd reload its unit files."""
         self.module.run_command(["systemctl", "daemon-reload"], check_rc=True)

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""How people write durations, sizes and processors, and what the API wants: nanoseconds, bytes, billionths."""
+"""Converts durations, sizes and CPU counts between readable text and the API's nanoseconds, bytes and nano-CPUs."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def duration(text):
 
 
 def spoken(nanoseconds):
-    """A duration as people write it: 90s is 1m30s."""
+    """Format a duration: 90 seconds become "1m30s"."""
     rest, words = int(nanoseconds or 0), []
     for unit in ("h", "m", "s", "ms", "us", "ns"):
         count, rest = divmod(rest, UNITS[unit])
@@ -42,7 +42,7 @@ def size(text):
 
 
 def spoken_size(count):
-    """A size as people write it."""
+    """Format a byte count with the largest unit that divides it, such as "512M"."""
     count = int(count or 0)
     for unit in "TGMK":
         if count and count % SIZES[unit] == 0:
@@ -51,17 +51,17 @@ def spoken_size(count):
 
 
 def cpus(value):
-    """Billionths of a processor."""
+    """Convert a number of CPUs to nano-CPUs."""
     return round(float(value) * 10**9)
 
 
 def text_of(value):
-    """A value of env or labels as text. Raises ValueError for booleans: YAML's `on` and `yes` are rarely meant so."""
+    """Convert an env or label value to a string. Raises ValueError for booleans, often an unquoted `on` or `yes`."""
     if isinstance(value, bool):
         raise ValueError(f"{value!r} is a boolean; write it in quotes to say which text is meant")
     return "" if value is None else str(value)
 
 
 def texts(values):
-    """A dict with all values as text."""
+    """Convert all keys and values of a dict to strings."""
     return {str(key): text_of(value) for key, value in (values or {}).items()}

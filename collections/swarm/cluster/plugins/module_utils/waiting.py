@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Waiting inside a module: one trip to the host, and the last observed state when it was in vain."""
+"""Polls inside a module, so that a wait needs only one round trip to the host."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 
 
 class TimedOut(Exception):
-    """The state that was waited for did not come. `last` is what was seen last."""
+    """The wait timed out. `last` is the last observation."""
 
     def __init__(self, last):
         super().__init__(str(last))
@@ -17,7 +17,7 @@ class TimedOut(Exception):
 
 
 def until(ask, timeout, every=0.2):
-    """Call `ask` until its first result is true; it returns (done, observation). Returns the observation."""
+    """Poll `ask`, which returns (done, observation), until done. Returns the observation or raises TimedOut."""
     deadline = time.monotonic() + timeout
     while True:
         done, seen = ask()

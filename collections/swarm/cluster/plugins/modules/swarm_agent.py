@@ -160,7 +160,7 @@ UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
 
 
 class TextFile:
-    """A file that this module writes whole."""
+    """A file whose entire content this module manages."""
 
     def __init__(self, path, text, mode):
         self.path = path
@@ -174,7 +174,7 @@ class TextFile:
             self.found, self.differs = "", True
 
     def write(self):
-        """Replace the file in one step."""
+        """Replace the file atomically."""
         os.makedirs(os.path.dirname(self.path), mode=0o755, exist_ok=True)
         temporary = f"{self.path}.{os.getpid()}"
         with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, self.mode), "w") as file:
@@ -185,7 +185,7 @@ class TextFile:
 
 
 def plan(version, previous, installed, activated, files, state):
-    """What is to be done, a sentence each."""
+    """List the needed actions, one sentence each."""
     actions = [] if installed else [f"installed {version}"]
     if not activated:
         actions.append(f"switched from {previous} to {version}" if previous else f"switched to {version}")
@@ -200,7 +200,7 @@ def plan(version, previous, installed, activated, files, state):
 
 
 def place(client):
-    """How the host stands in its cluster; an agent that does not answer may restart at any time."""
+    """Return the host's state in its cluster. An agent that does not answer counts as OUTSIDE, so it may restart."""
     try:
         return standing(client)
     except ClientError:
@@ -208,7 +208,7 @@ def place(client):
 
 
 def wait_for_return(module, client, before):
-    """Wait until the host is back in its cluster; fail when it is not in time."""
+    """Wait until the host is back in its cluster. The module fails on timeout."""
     if before == OUTSIDE:
         return
     try:
@@ -221,7 +221,7 @@ def wait_for_return(module, client, before):
 
 
 def remove(module, home, unit):
-    """Leave nothing of the agent; returns what was done, or would be in check mode."""
+    """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
     actions, state = page.plan(False), unit.state()
     if state["active"]:
@@ -309,7 +309,7 @@ def main():
     before = place(client) if f"restarted {SERVICE}" in actions else OUTSIDE
     if not installed:
         if not module.params["remote_archive"]:
-            # The action plugin brings it and calls again; nothing has been changed yet.
+            # Nothing has changed yet. The action plugin copies the archive and calls again.
             module.exit_json(**{**result, "changed": False, "needs_archive": True})
         home.install(version, module.params["remote_archive"], module.params["checksum"])
     if module.params["defer_restart"] and before != OUTSIDE:

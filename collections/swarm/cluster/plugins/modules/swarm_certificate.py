@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Makes root certificates and certificates signed by them, as PEM files on the controller."""
+"""Creates root certificates and the node certificates that they sign, as PEM files on the controller."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ except ImportError:
 
 UNITS = {"manager": "swarm-manager", "worker": "swarm-worker"}
 DAYS = {"root": 20 * 365, "node": 90}
-BACKDATE = datetime.timedelta(hours=1)  # clocks of others may lag
+BACKDATE = datetime.timedelta(hours=1)  # other hosts' clocks may lag
 
 
 def read_key(path):
@@ -171,7 +171,7 @@ def read_cert(path):
 
 
 def write(path, data, mode):
-    """Replace a file in one step; it is never readable for more people than it shall be."""
+    """Replace a file atomically. Its permissions are set before the data is written."""
     folder = os.path.dirname(os.path.abspath(path))
     os.makedirs(folder, mode=0o755, exist_ok=True)
     handle, temporary = tempfile.mkstemp(dir=folder)
@@ -182,7 +182,7 @@ def write(path, data, mode):
 
 
 def key_usage(signs):
-    """What the key may be used for."""
+    """Build the KeyUsage extension. `signs` is true for a CA."""
     flags = dict.fromkeys(
         (
             "content_commitment",
@@ -199,7 +199,7 @@ def key_usage(signs):
 
 
 def alternative(name):
-    """A name or an address for the certificate."""
+    """Convert a DNS name or IP address to a subject alternative name."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -207,7 +207,7 @@ def alternative(name):
 
 
 def subject(params):
-    """The names that the certificate has to bear."""
+    """Build the certificate's subject."""
     if params["kind"] == "root":
         return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, params["common_name"] or "swarm-ca")])
     return x509.Name(
@@ -220,12 +220,12 @@ def subject(params):
 
 
 def names(params):
-    """The alternative names, in the order in which they stand."""
+    """Return the subject alternative names in certificate order."""
     return [alternative(name) for name in (params["common_name"], UNITS[params["role"]], *params["alt_names"])]
 
 
 def misfit(params, cert, key, root, now):
-    """Why the certificate has to be made anew, "" when it is good."""
+    """Return why the certificate must be issued again, or "" if it is still good."""
     if cert is None:
         return "there is none"
     public = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
@@ -248,7 +248,7 @@ def misfit(params, cert, key, root, now):
 
 
 def make(params, key, root, root_key, now):
-    """The certificate."""
+    """Build and sign the certificate. It is self-signed if `root` is None."""
     days = params["days"] or DAYS[params["kind"]]
     builder = (
         x509.CertificateBuilder()
@@ -276,7 +276,7 @@ def make(params, key, root, root_key, now):
 
 
 def declare(module, now):
-    """Read, plan, apply; the module's result. Raises ValueError."""
+    """Create the key and certificate as needed, and return the module's result. Raises ValueError."""
     params, actions, before, after = module.params, [], {}, {}
     key, cert, root, root_key = read_key(params["key"]), read_cert(params["cert"]), None, None
     if params["kind"] == "node":

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Founds, joins and leaves a cluster, and declares its settings."""
+"""Creates, joins or leaves a cluster, and manages its settings."""
 
 from __future__ import annotations
 
@@ -234,7 +234,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND
 
 
 def external_cas(wanted):
-    """Certificate authorities outside of the cluster, as the API wants them."""
+    """Convert external certificate authorities to the API format."""
     return [
         without_empty(
             {
@@ -249,7 +249,7 @@ def external_cas(wanted):
 
 
 def same_cas(found):
-    """Certificate authorities by meaning."""
+    """Normalize certificate authorities for comparison."""
     return sorted(
         (without_empty(dict(entry, Protocol=entry.get("Protocol", "").lower())) for entry in found or []), key=repr
     )
@@ -273,10 +273,10 @@ SETTINGS = (
 
 
 class Cluster(Place):
-    """The cluster as the host founds, joins, leaves and keeps it."""
+    """The host's cluster, with one method per state."""
 
     def present(self):
-        """Found a cluster or keep its settings."""
+        """Create a cluster, or update the settings of the existing one."""
         swarm = self.swarm()
         if self.state(swarm) == "locked" and self.params["unlock_key"]:
             self.membership("unlocked the manager", "active", "locked")
@@ -304,15 +304,15 @@ class Cluster(Place):
             self._wait_for_root()
 
     def joined(self):
-        """Be a member of a cluster."""
+        """Join a cluster."""
         self.join(self.params["join_token"])
 
     def left(self):
-        """Be in no cluster."""
+        """Leave the cluster."""
         self.leave(self.params["force"])
 
     def result(self):
-        """Where the host is now."""
+        """Return the host's node id, cluster id and state."""
         swarm = self.swarm()
         return {
             "node_id": swarm.get("NodeID") or "",
@@ -321,7 +321,7 @@ class Cluster(Place):
         }
 
     def _keep(self):
-        """One attempt to make the settings and the root what they shall be."""
+        """Make one attempt to update the settings and the root certificate."""
         cluster = self.client.get("/swarm")
         settings = plan(SETTINGS, self.params, cluster["Spec"])
         if settings.changed:
@@ -339,7 +339,7 @@ class Cluster(Place):
             self.client.post("/swarm/update", settings.wanted, version=cluster["Version"]["Index"])
 
     def _has_root(self, cluster):
-        """Whether the cluster has, or is on its way to, the root that is brought; a fresh one it never has."""
+        """Whether the cluster's trust root is already `signing_ca_cert`. False if that option is unset."""
         wanted = (self.params["signing_ca_cert"] or "").strip()
         return bool(wanted) and wanted == (read(cluster, "TLSInfo.TrustRoot") or "").strip()
 

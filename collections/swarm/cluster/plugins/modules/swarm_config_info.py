@@ -53,7 +53,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.reading import answe
 
 
 def text(config):
-    """The content as text, None when it is none."""
+    """Return the config's content as text, or None if it is not UTF-8."""
     try:
         return base64.b64decode(config["Spec"].get("Data", "")).decode()
     except UnicodeDecodeError:

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Makes a context of the docker CLI, so that `docker --context NAME` talks to the cluster."""
+"""Creates a docker CLI context, so that `docker --context NAME` talks to the cluster."""
 
 from __future__ import annotations
 

@@ -107,7 +107,7 @@ RELOAD_SECONDS = 30
 
 
 def write(path, text):
-    """Replace the file in one step."""
+    """Replace the file atomically."""
     os.makedirs(os.path.dirname(path), mode=0o755, exist_ok=True)
     temporary = f"{path}.{os.getpid()}"
     with open(temporary, "w") as file:
@@ -117,7 +117,7 @@ def write(path, text):
 
 
 def read(module, path):
-    """The options of the file, none when it is not there."""
+    """Return the options in the file, or {} if it is missing."""
     try:
         return engineconfig.read(path)
     except ValueError as error:
@@ -149,7 +149,7 @@ def lacking(module, packages, dockerd):
 
 
 def reload_options(module, unit, live_restore):
-    """Let a running engine take over what it can without a restart. Returns when `live_restore` is in effect."""
+    """Reload the running engine's options. With `live_restore`, wait until that option is in effect."""
     unit.do("reload")
     deadline = time.monotonic() + RELOAD_SECONDS
     while live_restore:
@@ -168,7 +168,7 @@ def reload_options(module, unit, live_restore):
 
 
 def runs_another(module):
-    """Whether the running engine is of another version than its program: some packages leave the old one running."""
+    """Whether the running engine's version differs from the installed one. Some upgrades do not restart it."""
     dockerd = module.get_bin_path("dockerd")
     code, output, _errors = module.run_command([dockerd, "--version"]) if dockerd else (1, "", "")
     said = re.match(r"Docker version ([^,\s]+)", output)
@@ -229,7 +229,7 @@ def main():
     if not module.check_mode:
         if keys:
             write(path, engineconfig.render(after))
-        # Before packages or we restart the engine: it has to know that containers stay.
+        # Enable live-restore before this module or a package restarts the engine.
         if state["active"] and (keys or brought or verb == "restart"):
             reload_options(module, unit, bool(after.get("live-restore")))
         if brought:

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Reads what a cluster holds, for another one to take."""
+"""Exports a cluster's objects for swarm_import."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Facts of a host, and what on it stands in the way of a cluster."""
+"""Gathers a host's facts and checks the cluster's prerequisites."""
 
 from __future__ import annotations
 

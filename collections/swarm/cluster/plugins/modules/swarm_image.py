@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Has an image on hosts of the cluster."""
+"""Copies an image to the cluster's hosts."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class Image(Declaration):
     image = ""
 
     def work(self):
-        """Copy it to those that lack it."""
+        """Copy the image to the hosts that lack it."""
         name = self.params["name"]
         self.image = self._meant(self.ask(IMAGES, [], name=name))
         if not self.image:
@@ -101,7 +101,7 @@ class Image(Declaration):
         return (True, outcome) if all(outcome.values()) else (False, [host for host, end in outcome.items() if not end])
 
     def _meant(self, found):
-        """The id of the image on its source."""
+        """Return the image's id on the source node."""
         source = self.params["source"] or ((self.ask("/info", {}) or {}).get("Swarm") or {}).get("NodeID")
         on_source = [one for one in found if source in (one["NodeID"], one["Hostname"])]
         if not on_source and not self.check:
@@ -123,7 +123,7 @@ class Image(Declaration):
         return [one["Hostname"] for one in chosen if not one.get("ID") and (wanted or one["Ready"])]
 
     def result(self):
-        """Which image it is."""
+        """Return the image's id."""
         return {"image_id": self.image}
 
 

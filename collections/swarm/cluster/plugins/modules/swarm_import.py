@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Brings into a cluster what another one holds."""
+"""Imports the objects that swarm_export_info exported from another cluster."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import Decla
 
 
 class Import(Declaration):
-    """Another cluster's objects on this manager."""
+    """Creates the exported objects on this manager."""
 
     def __init__(self, module):
         super().__init__(module)
@@ -118,7 +118,7 @@ class Import(Declaration):
             self._service(spec, ids)
 
     def result(self):
-        """What was left out."""
+        """Return the skipped objects and the conflicts."""
         return {"skipped": self.skipped, "conflicts": self.conflicts}
 
     def _network(self, wanted):
@@ -155,7 +155,7 @@ class Import(Declaration):
         Blobs(self, "secret").present(Wanted(wanted["Name"], str(value).encode(), wanted["Labels"]))
 
     def _ids(self):
-        """Ids by name, of what is there; in check mode also of what would be."""
+        """Map names to ids for each kind of object. Check mode includes the objects that would be created."""
         found = {
             "network": {item["Name"]: item["Id"] for item in self.ask("/networks", []) if item.get("Scope") == "swarm"},
             "secret": {item["Spec"]["Name"]: item["ID"] for item in self.ask("/secrets", [])},

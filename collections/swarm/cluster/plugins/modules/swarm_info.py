@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Reads what a node and its cluster hold."""
+"""Reads the state of a node and its cluster."""
 
 from __future__ import annotations
 
@@ -126,7 +126,7 @@ OUTSIDE = {
 
 
 def gather(client, services):
-    """What the node and, when it is a manager, the cluster hold."""
+    """Read the node's state and, on a manager, the cluster's state."""
     info = client.get("/info").get("Swarm") or {}
     manager = bool(info.get("ControlAvailable"))
     nodes = [node_summary(node) for node in client.get("/nodes")] if manager else []

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Makes join tokens invalid by new ones."""
+"""Rotates join tokens, which invalidates the old ones."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class Tokens(Declaration):
     rotated = ()
 
     def work(self):
-        """Replace those that have to be."""
+        """Rotate the selected tokens."""
         self.guard_cluster(self.params["cluster_id"])
         self.retry(self._attempt)
 
@@ -98,7 +98,7 @@ class Tokens(Declaration):
             self.client.post("/swarm/update", cluster["Spec"], version=cluster["Version"]["Index"], **query)
 
     def result(self):
-        """Which ones were replaced."""
+        """Return the roles whose tokens were rotated."""
         return {"rotated": list(self.rotated)}
 
 

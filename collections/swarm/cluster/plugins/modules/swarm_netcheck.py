@@ -105,7 +105,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.netprobe import Prob
 
 
 def machine_id():
-    """The host's identity; empty when it has none."""
+    """Return the host's machine id, or "" if it has none."""
     try:
         with open("/etc/machine-id") as file:
             return file.read().strip()

@@ -86,11 +86,11 @@ class Network(Declaration):
     """One network on a manager."""
 
     def present(self):
-        """Have it."""
+        """Create the network, or replace it if it differs and `recreate` is set."""
         networks.declare(self, self.params["name"], self.params, self.params["recreate"])
 
     def absent(self):
-        """Have it gone."""
+        """Remove the network."""
         found = networks.find(self, self.params["name"])
         if found is None:
             return

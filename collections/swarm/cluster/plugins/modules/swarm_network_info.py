@@ -61,12 +61,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.reading import answe
 
 
 def names(network):
-    """What a network is called by."""
+    """Return the network's id and name."""
     return [network["Id"], network["Name"]]
 
 
 def networks(client, params):
-    """Networks of the scope; with their tasks when that is asked for."""
+    """List the networks in the scope. With `verbose`, include their tasks."""
     found = client.get("/networks", filters={"scope": {params["scope"]: True}})
     if params["verbose"]:
         wanted = [item for item in found if not params["name"] or set(names(item)) & set(params["name"])]

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Declares what a node of the cluster is: role, availability, labels; or that it is no more."""
+"""Manages a node's role, availability, labels and membership."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 
 def wanted_labels(params, current):
-    """All labels that the node shall have, None when the user says nothing about them."""
+    """Return all desired labels of the node, or None if no label option is given."""
     if params["labels"] is None and params["labels_to_remove"] is None:
         return None
     kept = {} if params["labels_state"] == "replace" else dict(current)
@@ -183,7 +183,7 @@ def wanted_labels(params, current):
 
 
 def left_running(tasks, services):
-    """What still runs, a line each, for the failure of a drain."""
+    """List the tasks that still run, for the error message of a drain."""
     left = [task for task in tasks if task["Status"]["State"] in RUNNING]
     return [
         f"{services.get(task.get('ServiceID'), task.get('ServiceID') or 'container')}.{task.get('Slot', task['ID'])} "
@@ -193,7 +193,7 @@ def left_running(tasks, services):
 
 
 class NodeState(Place):
-    """One node, and how to change it; a method for each state."""
+    """One node, with one method per state."""
 
     def __init__(self, module):
         super().__init__(module)
@@ -204,7 +204,7 @@ class NodeState(Place):
         return find_node(self.ask("/nodes", []), self.name)
 
     def present(self):
-        """Change the spec until it says what is wanted, then wait until it is so."""
+        """Update the node's spec, then wait for the role change or drain."""
         self.guard_cluster(self.params["cluster_id"])
         self.retry(self._declare)
         if self.params["wait"] and not self.check:
@@ -231,7 +231,7 @@ class NodeState(Place):
         self.join(tokens.get(self.params["role"] or "worker"))
 
     def left(self):
-        """Take this host out of the cluster; a manager hands its office over before."""
+        """Take this host out of the cluster. A manager is demoted first."""
         swarm = self.swarm()
         if swarm.get("ControlAvailable"):
             self.check_cluster(swarm)
@@ -243,7 +243,7 @@ class NodeState(Place):
         self.leave(self.params["force"])
 
     def result(self):
-        """The node at the end; of a host that is no manager only what it knows itself."""
+        """Return the node's final state. After joining or leaving, return only what the host itself knows."""
         if self.params["state"] in ("present", "absent"):
             node = self.find()
             return {"node": node_summary(node) if node else {}}

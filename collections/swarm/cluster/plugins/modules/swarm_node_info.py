@@ -54,7 +54,7 @@ def nodes(client, _params):
 
 
 def names(node):
-    """What a node is called by."""
+    """Return the node's id and hostname."""
     return [node["ID"], node["Summary"]["hostname"]]
 
 

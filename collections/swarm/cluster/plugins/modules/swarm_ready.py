@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Waits until a cluster is whole."""
+"""Waits until a cluster is healthy."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.waiting import Timed
 
 
 def look(client, params):
-    """(whole, (number of nodes, problems)). A manager that does not answer for a moment is a problem like others."""
+    """Check once and return (healthy, (node count, problems)). A failed request counts as a problem."""
     try:
         nodes = client.get("/nodes")
         services = client.get("/services", status=True) if params["services"] else []

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Declares a service: creates it, changes what differs, and tells honestly whether it came to run."""
+"""Declares a service: creates or updates it, and reports whether it converged."""
 
 from __future__ import annotations
 
@@ -165,12 +165,12 @@ class Service(Declaration):
         self._wait()
 
     def rolled_back(self):
-        """Take the last update back."""
+        """Roll back the last update."""
         service = self._existing()
         if service is None:
             return
         state = read(service, "UpdateStatus.State") or ""
-        # A second rollback would bring back what the first one took away.
+        # A second rollback would undo the first one.
         if state.startswith("rollback"):
             if self.params["wait"] and not self.check:
                 self.verdict = self.services.wait(self.name, False, self.params["wait_timeout"], rolled_back=True)

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Declares a stack: all that a compose file names."""
+"""Declares a stack from a compose file."""
 
 from __future__ import annotations
 

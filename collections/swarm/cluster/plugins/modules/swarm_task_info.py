@@ -66,12 +66,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.reading import answe
 
 
 def names(task):
-    """What a task is called by."""
+    """Return the task's id, name and service name."""
     return [task["ID"], task["Summary"]["name"], task["Summary"]["service"]]
 
 
 def tasks(client, params):
-    """Tasks that the filters leave, with a summary each, the newest of a place first."""
+    """List the tasks that match the filters, newest first, each with a summary."""
     filters = {key: {params[key]: True} for key in ("service", "node") if params[key]}
     if params["desired_state"]:
         filters["desired-state"] = {params["desired_state"]: True}

@@ -1,10 +1,10 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Tasks that were written for community.docker: their options in the words of this collection.
+"""Translates the options of community.docker tasks to the options of this collection.
 
-Each function takes the options of a task and returns those of our module. Words that both collections share, and ours,
-pass through. `read` gets the content of a file on the host. What has no counterpart raises ValueError, with what to do.
+Each translator takes a task's options and returns those of our module. Our own and shared options pass through. `read`
+returns the content of a file on the host. An option without a counterpart raises ValueError with advice.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ TLS = ("api_version", "ca_path", "client_cert", "client_key", "tls", "tls_hostna
 
 
 def service(given, read):
-    """docker_swarm_service."""
+    """Translate the options of docker_swarm_service."""
     options = connection(given)
     if "resolve_image" in options:
         options["resolve_image"] = "always" if options["resolve_image"] else "never"
@@ -44,7 +44,7 @@ def service(given, read):
 
 
 def network(given, read):
-    """docker_network."""
+    """Translate the options of docker_network."""
     options = renamed(
         connection(given),
         {"network_name": "name", "enable_ipv6": "ipv6", "ipam_config": "subnets", "force": "recreate"},
@@ -59,7 +59,7 @@ def network(given, read):
 
 
 def blob(given, read):
-    """docker_secret, and most of docker_config."""
+    """Translate the options of docker_secret, and most of docker_config."""
     options = renamed(connection(given), {"rolling_versions": "versioned"})
     if options.get("data_src"):
         options["data_base64"] = base64.b64encode(read(options.pop("data_src"))).decode()
@@ -71,14 +71,14 @@ def blob(given, read):
 
 
 def config(given, read):
-    """docker_config."""
+    """Translate the options of docker_config."""
     options = blob(given, read)
     options.pop("force", None)
     return options
 
 
 def stack(given, read):
-    """docker_stack. Its compose files are on the host; the action plugin reads them there."""
+    """Translate the options of docker_stack. The action plugin reads its compose files from the host."""
     options = connection(given)
     for name in ("absent_retries", "absent_retries_interval", "cli_context", "docker_cli"):
         options.pop(name, None)
@@ -98,7 +98,7 @@ WORDS = {
 
 
 def connection(given):
-    """Options without those of the connection. A manager is asked on its own host, by the agent's socket."""
+    """Drop the TLS options and convert docker_host to `socket`. Modules reach a manager only by a local socket."""
     options = {name: value for name, value in given.items() if name not in TLS}
     host = options.pop("docker_host", None)
     if host and host not in DEFAULT_SOCKETS:
@@ -111,12 +111,12 @@ def connection(given):
 
 
 def renamed(options, names):
-    """Options with other names."""
+    """Rename options according to `names`."""
     return {names.get(name, name): value for name, value in options.items()}
 
 
 def refuse(options, harmless, why):
-    """Take options away that say what is so anyway, and raise ValueError for any other value."""
+    """Remove unsupported options. Raises ValueError if one is set to anything but its `harmless` value."""
     for name, value in harmless.items():
         found = options.pop(name, None)
         if found and found != value:
@@ -124,12 +124,12 @@ def refuse(options, harmless, why):
 
 
 def listed(value):
-    """A list, which may be written as a text with commas."""
+    """Return a list from a list, a comma-separated string or None."""
     return [part.strip() for part in value.split(",")] if isinstance(value, str) else value or []
 
 
 def environment(given, files, read):
-    """Environment as a dict. Later files count more, and what the task itself says counts most."""
+    """Merge the environment into a dict. Later files override earlier ones, and `given` overrides all files."""
     lines = [line for path in listed(files) for line in read(path).decode().splitlines()]
     found = dict(line.split("=", 1) for line in lines if "=" in line and not line.lstrip().startswith("#"))
     if isinstance(given, dict):
@@ -138,24 +138,24 @@ def environment(given, files, read):
 
 
 def network_of(entry):
-    """A network of a service, which may be its name alone."""
+    """Translate a service's network, given as a name or a dict."""
     return {"name": entry} if isinstance(entry, str) else renamed(entry, {"options": "driver_opts"})
 
 
 def octal(mode):
-    """A file's mode as text. A number is what YAML makes of 0444."""
+    """Return a file mode as octal digits. YAML parses an unquoted 0444 as an integer."""
     return format(mode, "04o") if isinstance(mode, int) else mode
 
 
 def reference(entry, kind):
-    """A secret or config of a service. Its name says enough; the id may be that of an older one."""
+    """Translate a service's secret or config. The id is dropped: the name is enough, and the id may be stale."""
     found = renamed(entry, {f"{kind}_name": "name", "filename": "target"})
     found.pop(f"{kind}_id", None)
     return {**found, "mode": octal(found["mode"])} if found.get("mode") is not None else found
 
 
 def mount(entry):
-    """A mount. Without a type, a path is a bind mount."""
+    """Translate a mount. If the source is an absolute path, the type defaults to bind."""
     found = dict(entry)
     if str(found.get("source", "")).startswith("/"):
         found.setdefault("type", "bind")

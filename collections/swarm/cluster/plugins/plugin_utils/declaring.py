@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""What action plugins of declaring modules share: tasks of community.docker need only the module's other name."""
+"""Base class for action plugins that accept community.docker options, so tasks only need a new module name."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Declaring(ActionBase):
         return self._execute_module(module_args=self.options(task_vars), task_vars=task_vars)
 
     def options(self, task_vars):
-        """The task's options in our words. Raises AnsibleActionFail when one has no counterpart."""
+        """Translate the task's options. Raises AnsibleActionFail if one has no counterpart."""
         translate = WORDS[self._task.action.rsplit(".", 1)[-1]]
         try:
             return translate(dict(self._task.args), lambda path: self.read(path, task_vars))

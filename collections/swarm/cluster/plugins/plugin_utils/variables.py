@@ -1,9 +1,9 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""The variables of the role swarm as inventories set them, read for all hosts at once.
+"""Reads the inventory variables of the role swarm for all hosts at once.
 
-Ansible needs much longer to run a task on a host than to read a variable of it.
+Reading a host's variables is much faster than running a task on the host.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def value(variables, name, default=None):
 
 
 def variable_findings(hosts, hostvars, table):
-    """What is wrong with the variables of these hosts: {"problems": sentences, "renamed": names of 0.3}."""
+    """Validate these hosts' variables. Returns {"problems": sentences, "renamed": old names from version 0.3}."""
     problems, renamed = {}, set()
     for host in hosts:
         variables = hostvars[host]
@@ -40,7 +40,7 @@ def variable_findings(hosts, hostvars, table):
 
 
 def node_settings(hosts, hostvars):
-    """What the inventory says about each host's node: {name: {"availability": …, "labels": …}}."""
+    """Return each host's node settings from the inventory: {name: {"availability": …, "labels": …}}."""
     return {
         host: {
             "availability": value(hostvars[host], "swarm_cluster_node_availability", ""),

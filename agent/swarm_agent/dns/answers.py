@@ -7,12 +7,12 @@ upstream resolvers, except reverse lookups of addresses in a cluster network.
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from dnslib import AAAA, CLASS, PTR, QTYPE, RCODE, RR, SRV, A
 
 from .messages import Answer, Question, denial, make_answer
-from .zones import Records, Zone
+from .zones import Key, Records, UnsignedName, Zone
 
 TTL = 2  # seconds
 DENIAL_TTL = 1  # seconds; short because a service may be created at any moment
@@ -52,22 +52,23 @@ class ZoneView:
             if name.endswith(ending):
                 return self._reverse(name.removesuffix(ending), count)
         denied = None
-        for found in self._places(name):
-            if not found.empty:
-                return found
-            denied = found
+        for key in (str, UnsignedName):
+            for found in self._matches(name, key):
+                if not found.empty:
+                    return found
+                denied = found
         return denied
 
-    def _places(self, name: str) -> Iterator[Records]:
+    def _matches(self, name: str, key: Callable[[str], Key]) -> Iterator[Records]:
         """All records that match a name, best match first."""
         for zone in self._unqualified:
-            if (found := zone.get(name)) is not None:
+            if (found := zone.get(key(name))) is not None:
                 yield found
         # Network names and aliases may contain dots, so try to split the name at every dot.
         at = name.find(".")
         while at >= 0:
             named = self._by_name.get(name[at + 1 :])
-            if named is not None and (found := named.get(name[:at])) is not None:
+            if named is not None and (found := named.get(key(name[:at]))) is not None:
                 yield found
             at = name.find(".", at + 1)
 

@@ -24,6 +24,7 @@ import socket
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import NamedTuple
 
 from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
@@ -31,8 +32,19 @@ from swarm_agent.model.rows import AddressRow, EndpointRow
 
 SHORT_ID = 12  # length of a short container id
 Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
-Key = str | bytes  # a name in lower case, or a packed address
 Place = tuple[str, EndpointRow, AddressRow]  # a task on a network: its node's id, its row, and the row's address there
+
+
+class UnsignedName(NamedTuple):
+    """A name that the leader does not sign: a hostname, a container id, or a plain container's name or alias.
+
+    A hostile node can choose it freely, so it has its own key and never adds addresses to a signed name.
+    """
+
+    name: str
+
+
+Key = str | UnsignedName | bytes  # a name in lower case, or a packed address
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -173,17 +185,19 @@ def _changed(zone: Zone, places: Mapping[str, list[Place]], vips6: bool) -> Zone
 
 def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None, vips6: bool = True) -> ZonePart:
     """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
-    hosts: dict[str, set[bytes]] = defaultdict(set)
+    hosts: dict[Key, set[bytes]] = defaultdict(set)
     pointers: dict[bytes, set[str]] = defaultdict(set)
-    services: dict[str, set[ServiceRecord]] = defaultdict(set)
+    services: dict[Key, set[ServiceRecord]] = defaultdict(set)
     for owner, row, place in places:
         addresses = _both(place.ip, dual)
         if not addresses:
             continue
         task = task_name(owner, row)
-        for name in (task, row.container_id[:SHORT_ID], row.hostname):
+        key = str if row.service_id else UnsignedName
+        hosts[key(task.lower())].update(addresses)
+        for name in (row.container_id[:SHORT_ID], row.hostname):
             if name:
-                hosts[name.lower()].update(addresses)
+                hosts[UnsignedName(name.lower())].update(addresses)
         direct = f"{task}.{network}".lower()
         for address in addresses:
             pointers[address].add(direct)
@@ -191,7 +205,7 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
         virtual = _both(place.vip, dual if vips6 else None) if place.vip else ()
         for name in shared:
             # These lookups create the entries, so the names exist even if they get no addresses.
-            balanced, tasks = hosts[name], hosts[f"tasks.{name}"]
+            balanced, tasks = hosts[key(name)], hosts[key(f"tasks.{name}")]
             if virtual:
                 balanced.update(virtual)
             elif row.active:
@@ -208,8 +222,8 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
         for port in row.ports:
             for name in shared if port.name else ():
                 label = f"_{port.name}._{port.protocol}.".lower()
-                services[label + name].add(ServiceRecord(through, port.target))
-                services[f"{label}tasks.{name}"].add(ServiceRecord(direct, port.target))
+                services[key(label + name)].add(ServiceRecord(through, port.target))
+                services[key(f"{label}tasks.{name}")].add(ServiceRecord(direct, port.target))
     found: dict[Key, Records] = {}
     found.update((name, Records(addresses=tuple(sorted(items)))) for name, items in hosts.items())
     found.update((name, Records(services=tuple(sorted(items)))) for name, items in services.items())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -217,3 +218,20 @@ def test_a_host_that_cannot_balance_ipv6_names_no_vips_of_it():
     assert addresses(found, "web") == {"10.0.1.5"}
     assert addresses(found, "tasks.web") == {"10.0.1.11", "fd00:1::b", "10.0.1.12", "fd00:1::c"}
     assert addresses(found, "rr") == {"10.0.1.21", "fd00:1::15", "10.0.1.22", "fd00:1::16"}
+
+
+@pytest.mark.parametrize("name", ["web", "www", "tasks.web", "web.net1", "web.1.webtask1"])
+def test_a_node_cannot_take_over_a_name_that_the_leader_signed(name):
+    task = row("other", 1, "10.0.1.66", hostname=name)
+    plain = replace(row("", 0, "10.0.1.67", aliases=(name,), hostname=name), service_id="")
+    assert addresses(directory(*WEB, task, plain), name) == addresses(directory(*WEB), name)
+
+
+def test_a_node_cannot_take_over_a_name_on_the_clients_other_network():
+    rows = [row("client", 1, "10.0.1.9", "10.0.2.9"), row("db", 1, "10.0.2.11", vip="10.0.2.5")]
+    forged = replace(row("other", 1, "10.0.1.66", hostname="db"), container_id="db")
+    assert addresses(directory(*rows, forged), "db", source="10.0.1.9") == {"10.0.2.5"}
+
+
+def test_a_hostname_answers_while_the_service_of_that_name_has_no_active_task():
+    assert addresses(directory(row("db", 1, "10.0.1.11", hostname="db", active=False)), "db") == {"10.0.1.11"}

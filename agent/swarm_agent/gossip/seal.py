@@ -160,10 +160,9 @@ class ReplayGuard:
             window.seen = ((window.seen << ahead) | 1) & ((1 << WINDOW) - 1) if ahead < WINDOW else 1
             window.highest = sequence
             return
-        bit = 1 << -ahead
-        if -ahead >= WINDOW or window.seen & bit:
+        if -ahead >= WINDOW or window.seen >> -ahead & 1:
             raise Refused("replayed")
-        window.seen |= bit
+        window.seen |= 1 << -ahead
 
     def _forget(self, sessions: Iterable[bytes]) -> None:
         for session in sessions:

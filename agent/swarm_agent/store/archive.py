@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 MAGIC = b"SWARM-SNAPSHOT-1\n"
 MAX_HEAD = 64 * 1024
 MAX_RECORD = 256 * 1024 * 1024
-MAX_COST = 1 << 20  # limit for scrypt's `n` from the file, so that a forged head cannot exhaust memory
+MAX_COST = 1 << 23  # limit for scrypt's n * r (1 GiB), so that a forged head cannot exhaust memory
 _LENGTH = struct.Struct(">I")
 _NUMBER = struct.Struct(">Q")
 _NONCE = 12
@@ -127,7 +127,7 @@ def _sized(file: BinaryIO, most: int) -> bytes:
 
 
 def _cipher(kdf: Kdf, secret: bytes) -> AESGCM:
-    if kdf.n > MAX_COST or kdf.r > 32 or kdf.p > 16:
+    if kdf.n * kdf.r > MAX_COST or kdf.r > 32 or kdf.p > 16:
         raise ArchiveError("the snapshot's key derivation cost is too high")
     try:
         return AESGCM(Scrypt(salt=kdf.salt, length=32, n=kdf.n, r=kdf.r, p=kdf.p).derive(secret))

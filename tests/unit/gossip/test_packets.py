@@ -259,3 +259,10 @@ def test_no_sequence_of_valid_messages_breaks_a_node(story: list[tuple[list[m.Me
             assert len(data) <= core.kernel.config.packet_size
     assert len(core.kernel.queue) < 500
     assert core.members()[0].incarnation >= 100
+
+
+def test_a_very_old_packet_is_refused_without_a_huge_bit_mask() -> None:
+    guard = ReplayGuard()
+    guard.check(b"s", 2**63, "n1")
+    with pytest.raises(Refused, match="replayed"):
+        guard.check(b"s", 1, "n1")

@@ -69,6 +69,7 @@ def test_nothing_may_follow():
         taken(made() + b"x")
 
 
-def test_a_forged_head_cannot_ask_for_all_memory():
+@pytest.mark.parametrize("kdf", [Kdf(b"s", n=1 << 30), Kdf(b"s", n=1 << 20, r=16)])
+def test_a_forged_head_cannot_ask_for_all_memory(kdf):
     with pytest.raises(ArchiveError, match="cost is too high"):
-        next(archive.write(head(kdf=Kdf(b"s", n=1 << 30)), PARTS, SECRET))
+        next(archive.write(head(kdf=kdf), PARTS, SECRET))

@@ -185,8 +185,12 @@ class OwnRole:
             self._member.certificate_changed()
         issuer = told.issuer if told is not None else ""
         if due or self._renewal_wanted or (issuer and issuer != certificates.tls_info.cert_issuer_public_key):
-            self._renewal_wanted = False
-            await self._renew()
+            self._renewal_wanted = False  # before the call, so that a request during it is kept
+            try:
+                await self._renew()
+            except Exception:
+                self._renewal_wanted = True
+                raise
 
     async def _renew(self) -> None:
         await self._member.certificates.replace(await self._member.leader.renew())

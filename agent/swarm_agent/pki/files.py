@@ -62,6 +62,8 @@ class NodeCertificate:
     def save_key(self, folder: Path, *locks: bytes | None) -> None:
         """Write the key file alone. Each of the locks opens it."""
         write_private(folder / "node.key", locking.wrap_for(self.key.encode(), locks))
+        (folder / "node.key.next").unlink(missing_ok=True)  # an interrupted `save` left it with an earlier lock
+        _sync_folder(folder)
 
     @classmethod
     def load(cls, folder: Path, lock: bytes | None = None) -> NodeCertificate | None:

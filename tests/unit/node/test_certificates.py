@@ -6,15 +6,18 @@ import random
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import CAConfig, NodeSpec, SwarmSpec
 from swarm_agent.node.certificates import CertificateHolder, renewal_time
 from swarm_agent.node.keys import NodeKeys
 from swarm_agent.node.membership import Membership
+from swarm_agent.node.own_role import OwnRole
 from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.node.settings import Settings
 from swarm_agent.node.state import SavedState, StateFolder
@@ -168,3 +171,21 @@ async def test_a_certificate_at_nine_tenths_of_its_life_is_renewed(member):
 async def test_a_young_certificate_is_kept(member):
     membership = member(NOW, 10 * HOUR)
     assert not await _renewed(membership, membership.certificates.present.cert, 0.3)
+
+
+async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tmp_path):
+    """Autolock requests one, because the old key was on disk in clear."""
+    results = [NoLeader(), None]
+
+    async def renew(_: OwnRole) -> None:
+        if error := results.pop(0):
+            raise error
+
+    monkeypatch.setattr(OwnRole, "_renew", renew)
+    role = OwnRole(SimpleNamespace(state=SimpleNamespace(role="worker"), certificates=None), tmp_path, None, print)
+    role._want_renewal()
+    with pytest.raises(NoLeader):
+        await role._settle_certificate(due=False)
+    await role._settle_certificate(due=False)
+    await role._settle_certificate(due=False)
+    assert results == []

@@ -156,3 +156,14 @@ def test_keys_do_not_show_in_what_may_be_logged(folder):
     present = certificate()
     shown = f"{present!r} {NodeKeys(folder).raft_keys()!r} {Authority.create(NOW)!r}"
     assert "PRIVATE" not in shown and present.key not in shown
+
+
+@pytest.mark.parametrize(("old", "new"), [(None, A), (A, B), (A, None)])
+def test_a_key_left_by_an_interrupted_renewal_does_not_outlive_its_lock(folder, old, new):
+    present, keys = certificate(), NodeKeys(folder, old)
+    keys.save_certificate(present)
+    leftover = folder.certificates / "node.key.next"
+    leftover.write_bytes(locking.wrap(authority.new_key().encode(), old))
+    keys.change_lock(new, present)
+    assert NodeCertificate.load(folder.certificates, new) == present
+    assert not leftover.exists()

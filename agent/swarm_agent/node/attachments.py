@@ -16,7 +16,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.model import times
 from swarm_agent.model.addresses import ip_of, mac_of
@@ -69,7 +69,7 @@ class Attachments:
         self._being_made: set[str] = set()  # requested attachments, until the leader sends their container id
         self._wake = asyncio.Event()
         self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
-        self._running: list[asyncio.Task[None]] = []
+        self._running: set[asyncio.Task[None]] = set()
 
     @property
     def networks(self) -> Sequence[Network]:
@@ -77,15 +77,12 @@ class Attachments:
         return self._plane.networks
 
     def start(self) -> None:
-        self._running = [
-            asyncio.create_task(self._run(), name="attachments"),
-            asyncio.create_task(self._watch(), name="attachments-events"),
-        ]
+        spawn(self._running, self._run(), "attachments")
+        spawn(self._running, self._watch(), "attachments-events")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Stop. With `leave`, containers stop using the cluster's DNS."""
         await end(*self._running)
-        self._running = []
         if leave:
             await self.release_names()
 
@@ -150,12 +147,21 @@ class Attachments:
         await self.changed(container_id)
 
     async def release(self, task_id: str) -> None:
-        """Release an attachment. After a failure, the next reconciliation retries."""
+        """Release an attachment. After a failure, retry in the background until it succeeds."""
         self._being_made.discard(task_id)
+        request = msgspec.json.encode(BindRequest(task_id, ""))
         try:
-            await self._ask(DETACH, msgspec.json.encode(BindRequest(task_id, "")))
+            await self._ask(DETACH, request)
         except (ClusterError, TimeoutError) as error:
-            log.warning("cannot release attachment %s yet: %s", task_id, reason_of(error))
+            log.warning("cannot release attachment %s; retrying: %s", task_id, reason_of(error))
+            spawn(self._running, self._retry_release(request), f"release {task_id}")
+
+    async def _retry_release(self, request: bytes) -> None:
+        while True:
+            await asyncio.sleep(RETRY)
+            with contextlib.suppress(ClusterError, TimeoutError):
+                await self._ask(DETACH, request)
+                return
 
     # --- keeping up --------------------------------------------------------------------------------------------------
 

@@ -229,6 +229,9 @@ class Worker:
             except EngineGone:
                 self._engine_lost()
                 await self._host.up.wait()
+            except EngineError as error:
+                log.warning("cannot inspect container %s; retrying: %s", container_id[:12], error)
+                await asyncio.sleep(RECONNECT_LONGEST)
         await runner.run()
         self._runners.pop(task_id, None)
         self._running.pop(task_id, None)

@@ -110,3 +110,18 @@ def test_a_resting_key_waits_but_is_not_forgotten() -> None:
         assert len(planned) == 1 and 2 <= planned[0] < 2.1
 
     driven(work, main)
+
+
+def test_retries_continue_after_a_thousand_failures() -> None:
+    attempts = itertools.count()
+
+    async def work(_: str) -> None:
+        next(attempts)
+        raise NoLeader
+
+    async def main(loop: KeyLoop) -> None:
+        loop.mark("a")
+        await asyncio.sleep(2400)
+        assert next(attempts) > 1100
+
+    driven(work, main)

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.model.errors import Forbidden, NotFound, PermissionDenied, UnknownError
+from swarm_agent.model.errors import Forbidden, NoLeader, NotFound, PermissionDenied, UnknownError
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments
@@ -349,3 +349,14 @@ async def test_a_place_that_the_managers_took_away_is_silenced(attachments, plan
     await until(lambda: plane.rows)
     attachments.assign(Assignments(gone_tasks=["a1"]))
     await until(lambda: not plane.rows)
+
+
+async def test_a_release_that_fails_is_retried(attachments, plane, monkeypatch):
+    async def no_leader(path: str, body: bytes) -> bytes:
+        attachments._ask = plane.ask
+        raise NoLeader
+
+    monkeypatch.setattr("swarm_agent.node.attachments.RETRY", 0.01)
+    attachments._ask = no_leader
+    attachments.assign(assigned(placed(attachment(id="a1"), "removed-container")))
+    await until(lambda: released(plane) == ["a1"])

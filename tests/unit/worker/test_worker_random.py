@@ -14,12 +14,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Endpoint, Network, NetworkAttachment, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
 from tests.unit.worker.model_engine import Box, ModelEngine
 
@@ -213,3 +215,22 @@ async def quiet(story: Story) -> None:
                 await asyncio.sleep(0.01)
     except TimeoutError:
         raise AssertionError("\n".join(story.wrong())) from None
+
+
+async def test_an_unknown_container_is_removed_although_its_first_inspection_fails(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    story = Story(0, tmp_path)
+    story.engine.boxes["c1"] = Box("c1", "stray", {TASK_ID_LABEL: "t" * 25}, started=True, running=True)
+
+    async def refuse(_: str) -> None:
+        monkeypatch.undo()
+        raise EngineRefusal(500, "busy")
+
+    monkeypatch.setattr(story.engine, "inspect", refuse)
+    await story.worker.start()
+    try:
+        story.new_session()
+        await quiet(story)
+    finally:
+        await story.worker.stop()

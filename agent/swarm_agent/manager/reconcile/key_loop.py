@@ -43,7 +43,7 @@ class KeyLoop(BackgroundLoop):
         self._due: dict[str, int] = {}
         """When each key is due (ns). 0 means marked: due now."""
         self._resting: dict[str, int] = {}
-        self._failures: dict[str, int] = {}
+        self._backoff: dict[str, float] = {}  # seconds to wait after the next failure
 
     def mark(self, key: str) -> None:
         """Queue the key for planning. Cheap enough to call from a store subscriber."""
@@ -86,13 +86,12 @@ class KeyLoop(BackgroundLoop):
         try:
             await self._work(key)
         except Exception as error:
-            count = self._failures.get(key, 0)
-            self._failures[key] = count + 1
-            pause = min(RETRY_FIRST * 2**count, RETRY_MOST)
+            pause = self._backoff.get(key, RETRY_FIRST)
+            self._backoff[key] = min(2 * pause, RETRY_MOST)
             if isinstance(error, ClusterError):
                 log.info("%s %s: %s; retrying in %.1f s", self.NAME, key, error, pause)
             else:
                 log.exception("%s %s: planning failed; retrying in %.1f s", self.NAME, key, pause)
             self.wake_at(key, self._clock() + int(pause * SECOND))
         else:
-            self._failures.pop(key, None)
+            self._backoff.pop(key, None)

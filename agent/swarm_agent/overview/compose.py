@@ -1,7 +1,7 @@
 """A service as a compose file, for people who want to copy or compare it.
 
-`docker stack deploy` creates the same service from it. Networks, secrets and configs are marked as external, because
-they already exist.
+`docker stack deploy` creates the same service from it. Networks, volumes, secrets and configs are marked as external,
+because they already exist.
 """
 
 from __future__ import annotations
@@ -40,6 +40,9 @@ def compose(view: Reader, service: Service, *, secretive: bool = False) -> str:
     document = {
         "services": {spec.name: body},
         "networks": {name: {"external": True} for name in used},
+        "volumes": {
+            one.source: {"external": True} for one in container.mounts if one.source and one.type in ("", "volume")
+        },
         "secrets": {one.secret_name: {"external": True} for one in container.secrets},
         "configs": {one.config_name: {"external": True} for one in container.configs},
     }
@@ -232,7 +235,7 @@ def _lines(value: Any) -> list[str]:
                 lines.append(start)
                 lines.extend(f"  {line}" for line in below)
         else:
-            lines.append(f"{start} {_scalar(part)}".rstrip())
+            lines.append(f"{start} {_scalar(part).replace('$', '$$')}".rstrip())  # a single $ starts a variable
 
     if isinstance(value, dict):
         for key, part in value.items():

@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader, interpolate, merge
+from ansible_collections.swarm.cluster.plugins.action.swarm_stack import ActionModule
+from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
+from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate, merge
 from ansible_collections.swarm.cluster.plugins.module_utils.compose_parts import ComposeError
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import full_params
 
@@ -43,6 +45,8 @@ def service(text: str, **environment: str) -> dict[str, Any]:
         ("${NO:-x} ${NO-x} ${EMPTY:-x} ${EMPTY-x}", "x x x "),
         ("${A:+y}${NO:+y}", "y"),
         ("$$A", "$A"),
+        ("${A:-${NO}} ${NO:-${A}} ${NO:-${EMPTY:-x$A}}-${A}", "1 1 x1-1"),
+        ("${NO:-{{.Node.ID}}} ${A:-${NO:?unused}}", "{{.Node.ID}} 1"),
         ("{{.Node.Hostname}}", "{{.Node.Hostname}}"),
     ],
 )
@@ -205,3 +209,27 @@ stop_grace_period: 1m
     full = full_params("web", everything, {"secrets": {"key": "shop_key_v2"}, "configs": {}})
     assert full["secrets"][0]["name"] == "shop_key_v2" and full["secrets"][0]["uid"] == "0"
     assert full["publish"] == [] and full["ulimits"][1] == {"name": "nproc", "soft": 5, "hard": 5}
+
+
+def test_an_override_merges_variables_and_labels_in_either_syntax() -> None:
+    base = {"environment": ["A=1", "B=1", "OUTSIDE"], "labels": {"a": "1"}}
+    merged = merge(base, {"environment": {"B": "2"}, "labels": ["b=2", "c"]})
+    assert merged == {"environment": {"A": "1", "B": "2", "OUTSIDE": None}, "labels": {"a": "1", "b": "2", "c": ""}}
+
+
+def test_a_tmpfs_keeps_its_options() -> None:
+    mounts = service("tmpfs: /run:size=1m,mode=755,exec\nvolumes: [{type: tmpfs, target: /t, tmpfs: {mode: 01770}}]")
+    long, short = mounts["mounts"]
+    assert long["tmpfs_mode"] == "1770"
+    assert (short["target"], short["tmpfs_size"], short["tmpfs_mode"]) == ("/run", "1m", "755")
+    assert short["tmpfs_options"] == ["exec"]
+
+
+def test_all_replicas_of_a_job_run_at_once() -> None:
+    assert service("deploy: {mode: replicated-job, replicas: 5}")["max_concurrent"] == 5
+
+
+def test_relative_paths_start_at_the_first_file() -> None:
+    files = {"/app/base.yml": "services: {web: {image: web, volumes: [./x:/x]}}", "/prod/over.yml": "services: {}"}
+    read = ActionModule._read(None, "shop", list(files), {}, files.get)
+    assert read["desired"]["services"]["web"]["mounts"][0]["source"] == "/app/x"

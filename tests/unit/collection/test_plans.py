@@ -29,6 +29,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.preflight import containers_notice
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import (
@@ -447,6 +448,9 @@ class Registry:
         ("web:0@sha256:0", "web:1", "changed", "sha256:a", "web:1@sha256:a"),
         ("web:1@sha256:0", "web:1", "changed", "sha256:a", "web:1@sha256:0"),
         ("web:1@sha256:0", "web:1", "always", "sha256:a", "web:1@sha256:a"),
+        ("web:1@sha256:0", "web:1@sha256:b", "changed", "sha256:a", "web:1@sha256:b"),
+        ("web:1", "web:1@sha256:b", "never", "sha256:a", "web:1@sha256:b"),
+        ("web:1@sha256:b", "web:1@sha256:b", "always", "sha256:a", "web:1@sha256:b"),
     ],
 )
 def test_a_service_is_pinned_to_the_build_that_its_image_means(
@@ -454,6 +458,11 @@ def test_a_service_is_pinned_to_the_build_that_its_image_means(
 ) -> None:
     current = {"Mode": {"Replicated": {}}, "TaskTemplate": {"ContainerSpec": {"Image": stored}}} if stored else None
     change = service_plan("web", defaults(FIELDS, {"image": declared}), current)
-    Services(Registry(registry)).pin(change, current, resolve)
+    Services(Registry(registry)).pin(change, current, declared, resolve)
     assert change.wanted["TaskTemplate"]["ContainerSpec"]["Image"] == wanted
     assert change.changed == (wanted != stored)
+
+
+def test_running_containers_are_reported_also_when_daemon_json_is_invalid() -> None:
+    facts = {"containers": ["db"], "agent": "", "engine_change": {"error": "not JSON"}}
+    assert "1 running container (db) will keep running" in containers_notice(facts)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import time
 
 import yaml
+from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
+from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate
 from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts
@@ -134,3 +136,12 @@ async def test_a_service_page_tells_the_story_of_each_slot_and_how_far_the_updat
     assert page.update.waits_for == "it comes up on node host1: starting (starting)"
     assert page.can_roll_back
     assert page.reach == ["http://10.1.1.1:8080", "shop_web on network net1"]
+
+
+def test_a_compose_file_declares_its_volumes_and_escapes_dollar_signs() -> None:
+    container = replace(SPEC.task_template.container_spec, env=["PASSWORD=pa$word"], args=["echo $HOSTNAME"])
+    spec = replace(SPEC, task_template=replace(SPEC.task_template, container_spec=container))
+    text = compose(memory_store().view(), Service(id="s", spec=spec))
+    web = Reader("copy", interpolate(yaml.safe_load(text), {}), bytes).read()["services"]["shop_web"]
+    assert (web["env"], web["args"]) == ({"PASSWORD": "pa$word"}, ["echo $HOSTNAME"])
+    assert [mount["source"] for mount in web["mounts"]] == ["data"]

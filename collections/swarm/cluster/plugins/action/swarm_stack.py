@@ -12,7 +12,8 @@ import os
 
 import yaml
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader, interpolate, merge
+from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
+from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate, merge
 from ansible_collections.swarm.cluster.plugins.module_utils.compose_parts import ComposeError, mapping
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import listed
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
@@ -41,13 +42,15 @@ class ActionModule(Declaring):
         return {**options, **self._read(str(options.get("name")), parts, options.get("env") or {}, content)}
 
     def _read(self, stack, parts, variables, content):
-        """Merge and parse files and definitions. Later ones override earlier ones. `content` reads a file."""
+        """Merge and parse files and definitions. Later ones override earlier ones. `content` reads a file.
+        As in Docker, relative paths start at the first file's folder."""
         environment = {key: str(value) for key, value in variables.items()}
-        folder, document = os.getcwd(), {}
+        folder = next((os.path.dirname(part) for part in parts if isinstance(part, str)), os.getcwd())
+        document = {}
         try:
             for part in parts:
                 if isinstance(part, str):
-                    folder, name = os.path.dirname(part), part
+                    name = part
                     part = mapping(yaml.safe_load(content(part)), name)
                 else:
                     name = "definition"

@@ -16,12 +16,14 @@ import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils.compose_parts import (
     ComposeError,
+    as_mapping,
     file_reference,
     mapping,
     mount,
     network_list,
     port_list,
     texts_of,
+    tmpfs_mounts,
     words,
 )
 
@@ -34,52 +36,6 @@ IGNORED = frozenset(
         *("pull_policy", "security_opt", "shm_size", "userns_mode"),
     )
 )
-VARIABLE = re.compile(
-    r"\$(?:(?P<escaped>\$)|(?P<named>[_a-zA-Z][_a-zA-Z0-9]*)|"
-    r"\{(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:(?P<how>:?[-?+])(?P<word>[^}]*))?\}|(?P<wrong>))"
-)
-
-
-def interpolate(value, environment, where="the file"):
-    """Recursively substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}."""
-    if isinstance(value, dict):
-        return {key: interpolate(part, environment, f"{where}.{key}") for key, part in value.items()}
-    if isinstance(value, list):
-        return [interpolate(part, environment, where) for part in value]
-    if not isinstance(value, str):
-        return value
-
-    def filled(match):
-        if match.group("escaped"):
-            return "$"
-        name = match.group("named") or match.group("braced")
-        if name is None:
-            raise ComposeError(f"{where}: {value!r} has a $ without a name; write $$ for a dollar sign")
-        found, how, word = environment.get(name), match.group("how") or "", match.group("word") or ""
-        missing = found is None or (how.startswith(":") and found == "")
-        if how.endswith("?") and missing:
-            raise ComposeError(f"{where}: {name} is not set: {word or 'it must be'}")
-        if how.endswith("-"):
-            return word if missing else str(found)
-        if how.endswith("+"):
-            return "" if missing else word
-        return "" if found is None else str(found)
-
-    return VARIABLE.sub(filled, value)
-
-
-def merge(base, other):
-    """Merge `other` over `base`: merge dicts by key, extend lists (except commands), and replace other values."""
-    result = dict(base)
-    for key, value in other.items():
-        old = result.get(key)
-        if isinstance(old, dict) and isinstance(value, dict):
-            result[key] = merge(old, value)
-        elif isinstance(old, list) and isinstance(value, list) and key not in ("command", "entrypoint", "test"):
-            result[key] = old + [item for item in value if item not in old]
-        else:
-            result[key] = value
-    return result
 
 
 class Reader:
@@ -230,7 +186,8 @@ class Reader:
             "networks": network_list(name, body.get("networks"), where),
             "publish": port_list(body.get("ports"), where),
             "mounts": [
-                mount(item, self, where) for item in [*(body.get("volumes") or []), *_tmpfs_mounts(body.get("tmpfs"))]
+                *(mount(item, self, where) for item in body.get("volumes") or []),
+                *tmpfs_mounts(body.get("tmpfs")),
             ],
             "secrets": [file_reference(item, "secrets", self, where) for item in body.get("secrets") or []],
             "configs": [file_reference(item, "configs", self, where) for item in body.get("configs") or []],
@@ -269,12 +226,7 @@ class Reader:
                 key, given, value = line.strip().partition("=")
                 if key and not key.startswith("#"):
                     result[key] = value if given else self.environment.get(key)
-        own = body.get("environment") or {}
-        if isinstance(own, list):
-            own = {
-                str(item).partition("=")[0]: str(item).partition("=")[2] if "=" in str(item) else None for item in own
-            }
-        for key, value in own.items():
+        for key, value in as_mapping(body.get("environment") or {}, None).items():
             result[key] = self.environment.get(key) if value is None else value
         return {key: value for key, value in texts_of(result, f"{where}.environment", keep_none=True).items()
                 if value is not None}  # fmt: skip
@@ -317,10 +269,6 @@ SERVICE_KEYS = frozenset(
 )
 
 
-def _tmpfs_mounts(given):
-    return [{"type": "tmpfs", "target": item} for item in ([given] if isinstance(given, str) else given or [])]
-
-
 def _ulimits(given):
     result = []
     for name, value in sorted((given or {}).items()):
@@ -349,6 +297,8 @@ def _deployment(deploy, restart, where):
         mapping(resources.get(key), f"{where}.deploy.resources.{key}") for key in ("limits", "reservations")
     )
     params = {key: deploy.get(key) for key in ("mode", "replicas", "endpoint_mode")}
+    if params["mode"] == "replicated-job":
+        params["max_concurrent"] = params["replicas"]
     params["placement"] = {
         "constraints": placement.get("constraints"),
         "spread": [item["spread"] for item in placement.get("preferences") or []] or None,

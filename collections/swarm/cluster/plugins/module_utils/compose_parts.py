@@ -30,10 +30,16 @@ def mapping(value, where):
     return value
 
 
+def as_mapping(value, alone):
+    """Convert a list of NAME=VALUE to a dict, in which a NAME without a value gets `alone`. Keep other values."""
+    if not isinstance(value, list):
+        return value
+    return {name: text if sign else alone for name, sign, text in (str(item).partition("=") for item in value)}
+
+
 def texts_of(value, where, keep_none=False):
     """Convert a mapping or a list of NAME=VALUE to a dict of strings. Raises ComposeError for booleans."""
-    if isinstance(value, list):
-        value = {str(item).partition("=")[0]: str(item).partition("=")[2] for item in value}
+    value = as_mapping(value, "")
     try:
         return {
             str(key): None if item is None and keep_none else text_of(item)
@@ -119,9 +125,31 @@ def file_reference(item, kind, reader, where):
         "target": entry.get("target") or key,
         "uid": str(entry.get("uid", "0")),
         "gid": str(entry.get("gid", "0")),
-        # YAML parses 0440 as an octal integer. A string already holds octal digits.
-        "mode": "0444" if mode is None else f"{mode:o}" if isinstance(mode, int) else str(mode),
+        "mode": "0444" if mode is None else _octal_digits(mode),
     }
+
+
+def _octal_digits(mode):
+    """YAML parses 0440 as an octal integer. A string already holds octal digits."""
+    return f"{mode:o}" if isinstance(mode, int) else str(mode)
+
+
+def tmpfs_mounts(given):
+    """Parse a service's `tmpfs`: one or several TARGET[:OPTION,...]."""
+    mounts = []
+    for item in [given] if isinstance(given, str) else given or []:
+        target, _colon, options = item.partition(":")
+        entry = {"type": "tmpfs", "target": target}
+        for option in filter(None, options.split(",")):
+            name, _sign, value = option.partition("=")
+            if name in ("size", "mode"):
+                entry[f"tmpfs_{name}"] = value
+            elif name in ("ro", "rw"):
+                entry["readonly"] = name == "ro"
+            else:
+                entry.setdefault("tmpfs_options", []).append(option)
+        mounts.append(entry)
+    return mounts
 
 
 def mount(item, reader, where):
@@ -180,5 +208,6 @@ def _long_mount(item):
         "no_copy": bool(volume.get("nocopy")),
         "subpath": volume.get("subpath"),
         "tmpfs_size": str(tmpfs["size"]) if tmpfs.get("size") else None,
+        "tmpfs_mode": _octal_digits(tmpfs["mode"]) if tmpfs.get("mode") else None,
     }
     return {key: value for key, value in entry.items() if value is not None}

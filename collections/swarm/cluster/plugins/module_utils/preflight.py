@@ -118,12 +118,13 @@ def engine_findings(facts):
 def containers_notice(facts):
     """Describe the effect on running containers. Returns "" if there are none or nothing changes for them."""
     names, change = facts["containers"], facts["engine_change"]
-    if not names or (facts["agent"] and not change["action"]):
+    action = change.get("action")  # missing if daemon.json is invalid
+    if not names or (facts["agent"] and not action):
         return ""
     listed = ", ".join(names[:SHOWN]) + (f" and {len(names) - SHOWN} more" if len(names) > SHOWN else "")
-    if change["action"] == "restart" and not change["live-restore"]:
+    if action == "restart" and not change["live-restore"]:
         fate = "STOP, because the engine restarts and swarm_engine_daemon_options turns live-restore off"
-    elif change["action"] == "restart":
+    elif action == "restart":
         fate = "keep running while the engine restarts for its new options"
     else:
         fate = "keep running; the engine does not restart"

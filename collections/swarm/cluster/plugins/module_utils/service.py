@@ -9,7 +9,7 @@ import time
 
 from ansible_collections.swarm.cluster.plugins.module_utils import rollout
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable, by_name
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import plan, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import (
     BLANKS,
@@ -43,7 +43,9 @@ def service_plan(name, params, current, whole=False):
         raise ClientError(f"replicas cannot be set: service {name} is {mode}")
     # An omitted replica count stays unchanged, even with `whole`.
     params = with_label_options(params, {} if whole else spec.get("Labels") or {})
-    change = plan(OPTIONS, params, spec, BLANKS, whole)
+    # OPTIONS ignores digests, because `pin` adds them. A digest that the user declared must match.
+    exact = [Option("image", IMAGE)] if "@" in (params["image"] or "") else []
+    change = plan([*OPTIONS, *exact], params, spec, BLANKS, whole)
     if "image" not in change.after and read(params, "placement.platforms") is None:
         _keep_platforms(change, spec)
     count = plan(mode_options(mode), params, change.wanted)
@@ -89,14 +91,14 @@ class Services:
             raise
         return next((service for service in found if service["Spec"]["Name"] == name), None)
 
-    def pin(self, change, current, resolve):
+    def pin(self, change, current, declared, resolve):
         """Pin the image to its current digest, as the docker CLI does, so that all hosts run the same build. `resolve`
-        is one of RESOLVE. `current` is the spec before the change, or None."""
+        is one of RESOLVE. `current` is the spec before the change, or None. A digest in `declared` is kept."""
         image = read(change.wanted, IMAGE) or ""
         name, _at, digest = image.partition("@")
         name = image_name(name)
         renamed = current is None or "image" in change.after
-        if resolve == "never" or (renamed and digest) or not (renamed or resolve == "always"):
+        if resolve == "never" or "@" in (declared or "") or not (renamed or resolve == "always"):
             return
         try:
             found = read(self.client.get(f"/distribution/{name}/json"), "Descriptor.digest")

@@ -113,7 +113,7 @@ class Stack(Declaration):
         service = self.services.find(name)
         current = service["Spec"] if service else None
         change = service_plan(name, params, current, whole=True)
-        self.services.pin(change, current, self.params["resolve_image"])
+        self.services.pin(change, current, params["image"], self.params["resolve_image"])
         state = ((service or {}).get("UpdateStatus") or {}).get("State")
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})

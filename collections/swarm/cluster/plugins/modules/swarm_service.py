@@ -221,7 +221,7 @@ class Service(Declaration):
         params = self.params if params is None else params
         current = service["Spec"] if service else None
         change = service_plan(self.name, self.services.resolved(self.name, params), current)
-        self.services.pin(change, current, params.get("resolve_image"))
+        self.services.pin(change, current, params["image"], params.get("resolve_image"))
         if service and (forced or params.get("force_update")):
             force(change)
         state = read(service or {}, "UpdateStatus.State") or ""

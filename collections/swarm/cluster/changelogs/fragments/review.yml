@@ -1,0 +1,17 @@
+---
+security_fixes:
+  - agent - a compromised host could add its address to a service's DNS name through a hostname or a container alias.
+    Names of services and tasks now win over these names.
+  - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
+  - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
+bugfixes:
+  - swarm_service, swarm_stack - a new digest under the same tag was ignored.
+  - swarm_stack - overrides lost C(environment) and C(labels) when the files mixed lists and mappings. Nested defaults
+    of variables and options of a tmpfs work now.
+  - swarm_stack - as in Docker, relative paths start at the first file's folder, and all replicas of a job run at once.
+  - agent - a control loop stopped retrying a service after about 34 minutes of failures.
+  - agent - the address of a removed container stayed reserved if the cluster had no leader at that moment.
+  - agent - an unknown container was never removed if the engine refused its first inspection.
+  - agent - C(docker run --network db) could use a local network whose id starts with C(db).
+  - agent - the template functions C(slice) with one bound and C(print) with numbers now behave as in Go.
+  - web page - the compose file of a service declares its volumes and escapes dollar signs.

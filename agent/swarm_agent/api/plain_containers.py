@@ -131,11 +131,13 @@ class PlainContainers:
         return reply
 
     async def _cluster_networks(self, names: list[str]) -> list[str]:
-        """Return the names that match none of the engine's own networks."""
+        """Return the names that match none of the engine's own networks. A short id prefix does not count as a match,
+        because a cluster network may have that name."""
         if not names:
             return []
         own = [item for item in await self._engine.get_json("/networks") if not overlay_of(item)]
-        return [name for name in names if not any(name == item["Name"] or item["Id"].startswith(name) for item in own)]
+        known = {term for item in own for term in (item["Name"], item["Id"], item["Id"][:12])}
+        return [name for name in names if name not in known]
 
     async def _attach(self, name: str, config: Any) -> AttachmentPlace | None:
         """Request an attachment. Returns None if the cluster has no such network, so that the engine reports it."""

@@ -22,7 +22,7 @@ from swarm_agent.background import end, is_set_within
 from swarm_agent.engine import EngineHttp
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.explain import ClusterFacts, explain
-from swarm_agent.model.errors import ClusterError, NotFound, Unavailable
+from swarm_agent.model.errors import ClusterError, NotFound, Unavailable, reason_of
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
@@ -89,7 +89,7 @@ class Pages:
                 hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
                 samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
         except (ClusterError, TimeoutError) as error:
-            log.info("cannot read the statistics of node %s: %s", node.id, error or "timeout")
+            log.info("cannot read the statistics of node %s: %s", node.id, reason_of(error))
         return HostPage(
             **asdict(host_of(node)),
             certificate_expires=node.certified_until,

@@ -39,6 +39,7 @@ def build_parser() -> argparse.ArgumentParser:
     verbs = parser.add_subparsers(dest="verb", required=True, metavar="VERB")
     for name, module in VERBS.items():
         verb = verbs.add_parser(name, help=module.HELP, description=module.__doc__)
+        verb.formatter_class = argparse.RawDescriptionHelpFormatter
         module.add_arguments(verb)
     return parser
 

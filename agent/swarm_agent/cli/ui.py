@@ -34,7 +34,6 @@ TOKENS = "/swarm-agent/v1/page-tokens"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the server options and the `token` subcommands."""
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0: any (default: %(default)s)")
     parser.add_argument("--view", action="store_true", help="the page can only read")
     parser.add_argument("--listen", metavar="[ADDRESS]:PORT", help="serve others too; they sign in with tokens")

@@ -82,7 +82,7 @@ class ClusterTokens:
             self._at = asked_at
 
     def _owner(self, text: str) -> User | None:
-        given = hashlib.sha256(text.encode()).hexdigest()
+        given = hashlib.sha256(text.encode(errors="replace")).hexdigest()
         for token in self._known:
             expires = token.get("ExpiresAt", "")
             if _same(given, token["Hash"]) and (not expires or _now(self._clock()) < expires):
@@ -91,7 +91,7 @@ class ClusterTokens:
 
 
 def _same(one: str, other: str) -> bool:
-    return hmac.compare_digest(one.encode(), other.encode())
+    return hmac.compare_digest(one.encode(errors="replace"), other.encode())
 
 
 def _now(seconds: float) -> str:

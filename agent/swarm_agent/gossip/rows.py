@@ -50,12 +50,13 @@ class Rows:
             raise RowTooLarge(
                 f"row {key!r} of table {table!r} has {len(value)} bytes, the limit is {config.value_limit}"
             )
-        if value is not None and self.own.size + len(value) > config.own_bytes_limit:
+        old = self.own.entries.get((table, key))
+        before = old.value if old is not None else None
+        if value is not None and self.own.size - len(before or b"") + len(value) > config.own_bytes_limit:
             raise RowTooLarge(
                 f"row {key!r} of table {table!r} would take this node's rows over {config.own_bytes_limit} bytes in all"
             )
-        old = self.own.entries.get((table, key))
-        if (old.value if old is not None else None) == value:
+        if before == value:
             return RowVersion(self.own.epoch, old.sequence) if old is not None else self.own.version
         return self._write(table, key, value)
 

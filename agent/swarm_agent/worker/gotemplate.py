@@ -302,7 +302,15 @@ def _index(value: Any, *keys: Any) -> Any:
 def _slice(value: Any, *bounds: int) -> Any:
     if not isinstance(value, Sequence) or any(not 0 <= bound <= len(value) for bound in bounds):
         raise TemplateError("error calling slice: index out of range")
-    return value[slice(*bounds)]
+    return value[slice(*(*bounds, None, None)[:2])]
+
+
+def _print(*values: Any) -> str:
+    """Go's fmt.Sprint: a space separates two operands if neither is a string."""
+    text = ""
+    for before, value in zip(("", *values), values, strict=False):
+        text += show(value) if isinstance(before, str) or isinstance(value, str) else " " + show(value)
+    return text
 
 
 def _last_or_first(stop_at: bool) -> Function:
@@ -348,11 +356,11 @@ BUILTINS: dict[str, Function] = {
     "len": len,
     "index": _index,
     "slice": _slice,
-    "print": lambda *values: "".join(show(value) for value in values),
+    "print": _print,
     "println": lambda *values: " ".join(show(value) for value in values) + "\n",
     "printf": _printf,
-    "html": lambda *values: html.escape("".join(show(value) for value in values)),
-    "urlquery": lambda *values: urllib.parse.quote_plus("".join(show(value) for value in values)),
+    "html": lambda *values: html.escape(_print(*values)),
+    "urlquery": lambda *values: urllib.parse.quote_plus(_print(*values)),
     "eq": lambda first, *others: any(first == other for other in others),
     "ne": lambda first, second: first != second,
     "lt": lambda first, second: first < second,

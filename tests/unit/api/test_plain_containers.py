@@ -284,3 +284,9 @@ async def test_the_engines_own_networks_are_connected_by_the_engine(door, engine
 def test_a_place_on_a_network_with_ipv6_has_both_addresses() -> None:
     place = Place(ip6="fd00:1::7")
     assert _endpoint({}, place, (1, 41))["IPAMConfig"] == {"IPv4Address": "10.0.1.7", "IPv6Address": "fd00:1::7"}
+
+
+async def test_a_cluster_network_wins_over_a_local_id_that_starts_with_its_name(door, engine):
+    await door.call("POST", "/v1.41/containers/create", created("ff"))
+    assert door.node.attachments.asked == ["ff"]
+    assert engine.seen[0][1] == created("ff")  # the cluster has no such network, so the engine resolves the prefix

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from swarm_agent.cli.main import main
+from swarm_agent.cli.main import VERBS, main
 
 NODE = {
     "Description": {"Hostname": "host1"},
@@ -143,3 +143,10 @@ def test_auto_goes_with_nothing_else(agent):
 def test_the_page_refuses_half_of_a_certificate(options: list[str]) -> None:
     with pytest.raises(SystemExit, match="use --cert, --key and --listen together"):
         main(["--socket", "/nowhere", "ui", *options])
+
+
+@pytest.mark.parametrize("verb", VERBS)
+def test_help_keeps_the_layout_of_examples(verb, capsys):
+    with pytest.raises(SystemExit):
+        main([verb, "--help"])
+    assert VERBS[verb].__doc__.strip() in capsys.readouterr().out

@@ -103,6 +103,7 @@ async def test_the_printed_address_signs_in_once(browser: Browser) -> None:
     assert await browser.ask("POST", "/sign-out") == 204
     assert await browser.ask("GET", "/session") == 401
     assert await browser.ask("POST", "/sign-in", body={"token": token}) == 401
+    assert await browser.ask("POST", "/sign-in", body={"token": "\ud800"}) == 401
     assert await browser.ask("POST", "/sign-in", body={"token": browser.sign_in.invitation}) == 204
 
 

@@ -289,3 +289,11 @@ async def test_what_is_published_before_the_start_travels_after_it(make: Callabl
     await early.join([a.address])
     await until(lambda: [row.value for row in a.rows("t")] == [b"v"])
     await early.stop()
+
+
+async def test_a_row_can_be_replaced_at_the_size_limit(make: Callable[..., object]) -> None:
+    a = await make("a", config=GossipConfig(own_bytes_limit=1500))
+    a.publish("t", "k", bytes(1000))
+    a.publish("t", "k", bytes(900))
+    with pytest.raises(RowTooLarge, match="1500 bytes"):
+        a.publish("t", "other", bytes(900))

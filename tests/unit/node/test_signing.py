@@ -3,7 +3,11 @@
 import asyncio
 import datetime
 
-from swarm_agent.node.server.signing import reaches
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from swarm_agent.node.server.signing import SigningFailed, _sign_externally, reaches
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -32,3 +36,15 @@ async def test_one_that_answers_under_its_root_is_enough():
         assert not await reaches([there], tls.external_context(member, stranger.cert))
         assert not await reaches([f"https://127.0.0.1:{port}/"], tls.external_context(member, outer.cert))
         assert not await reaches(["https://:99999/"], tls.external_context(member, outer.cert))
+
+
+async def test_an_answer_without_a_certificate_is_an_error_that_names_the_authority():
+    async def sign(_: web.Request) -> web.Response:
+        return web.json_response({"success": True, "result": {}})
+
+    root, csr = Authority.create(NOW), authority.new_signing_request(authority.new_key())
+    context = tls.external_context(certificate(root, "n"), root.cert)
+    async with RawTestServer(sign) as server:
+        url = str(server.make_url("/sign"))
+        with pytest.raises(SigningFailed, match=f"no external CA signed the certificate: {url}"):
+            await _sign_externally([url], root.cert, csr, Identity("n", "worker", "c"), context)

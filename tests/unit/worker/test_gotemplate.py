@@ -47,6 +47,8 @@ DATA = {
         ('{{"q\\"uoted\\n"}}', 'q"uoted\n'),
         ("{{$.Service.Name}}", "web"),
         ('{{slice "abcdef" 1 3}}', "bc"),
+        ('{{slice "abcdef" 2}} {{slice "ab"}}', "cdef ab"),
+        ('{{print 1 2 "a" 3}}', "1 2a3"),
         ('{{html "<a>"}} {{urlquery "a b"}}', "&lt;a&gt; a+b"),
     ],
 )

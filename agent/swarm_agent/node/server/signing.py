@@ -69,7 +69,7 @@ async def _answers(url: str, context: ssl.SSLContext) -> bool:
             port = parts.port or (443 if secure else 80)
             _, writer = await asyncio.open_connection(parts.hostname, port, ssl=context if secure else None)
     except (OSError, TimeoutError, ValueError) as error:
-        log.warning("the external CA %s is unreachable or not valid: %s", url, error or "timeout")
+        log.warning("the external CA %s is unreachable or not valid: %s", url, reason_of(error))
         return False
     writer.close()
     return True
@@ -100,7 +100,7 @@ async def _ask(url: str, csr: str, identity: Identity, context: ssl.SSLContext) 
         if not isinstance(answer, dict) or not answer.get("success"):
             errors = answer.get("errors") if isinstance(answer, dict) else None
             raise SigningFailed(f"status {response.status}, {errors or 'no reason given'}")
-        return str(answer["result"]["certificate"]) if isinstance(answer.get("result"), dict) else ""
+        return str(answer["result"].get("certificate", "")) if isinstance(answer.get("result"), dict) else ""
 
 
 def check_external(cert: str, root: str, csr: str, identity: Identity) -> str:

@@ -37,7 +37,7 @@ import package as agent  # noqa: E402
 import supported  # noqa: E402
 
 MACHINES = ("x86_64", "aarch64")
-WORKSHOP = ("roles/lab", "playbooks/lab.yml", "playbooks/demo.yml", "playbooks/roles")
+DEVELOPMENT_ONLY = ("roles/lab", "playbooks/lab.yml", "playbooks/demo.yml", "playbooks/roles")
 """Development files that the tarball omits."""
 
 
@@ -124,7 +124,7 @@ def build(output: Path, cache: Path, pythons: Iterable[str], machines: Iterable[
         tree = Path(scratch)
         copy(SOURCE, tree, [SOURCE / "tests"])
         for folder in ("playbooks", "roles", "monitoring"):
-            copy(ROOT / folder, tree / folder, [ROOT / path for path in WORKSHOP])
+            copy(ROOT / folder, tree / folder, [ROOT / path for path in DEVELOPMENT_ONLY])
         add_agents(tree / "agent", cache, pythons, machines)
         for name in ("CHANGELOG.md", "SECURITY.md"):
             shutil.copy(ROOT / name, tree)

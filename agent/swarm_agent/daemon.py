@@ -57,7 +57,7 @@ def give_up_after(seconds: float, code: int) -> None:
     timer.start()
 
 
-def tell_who_is_late() -> None:
+def log_pending_tasks() -> None:
     """Log the tasks that still block the shutdown."""
     for task in asyncio.all_tasks():
         frames = task.get_stack(limit=1)
@@ -119,7 +119,7 @@ async def run(settings: Settings) -> int:
         log.info("serving %s", settings.socket)
     code = await ended
     patience = FATAL_TIMEOUT if code else STOP_TIMEOUT
-    loop.call_later(patience - 1, tell_who_is_late)
+    loop.call_later(patience - 1, log_pending_tasks)
     give_up_after(patience, code)
     notify("STOPPING=1")
     if metrics is not None:

@@ -37,7 +37,7 @@ MEMBERLIST = GossipConfig(
     probe_interval=1.0,
     probe_timeout=0.5,
     skip_heard=0.0,
-    suspicion_standing=0.0,
+    suspicion_unresponsive=0.0,
     suspicion_least=4,
     suspicion_mult=4,
     confirmations=2,
@@ -64,17 +64,17 @@ class MemberlistCore(GossipCore):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.kernel.__class__ = _LogSpread
+        self.context.__class__ = _LogSpread
         membership = self.membership
 
         def verdict(peer: Any, suspicion: Any) -> None:
             if peer.suspicion is suspicion:
-                membership._bury(peer, peer.incarnation, State.DEAD, self.kernel.me.id)
+                membership._mark_gone(peer, peer.incarnation, State.DEAD, self.context.me.id)
 
         def heard(header: Any, address: Any) -> Any:
-            peer = self.kernel.members.get(header.sender)
+            peer = self.context.members.get(header.sender)
             if peer is not None:
-                peer.heard = self.kernel.timers.now
+                peer.heard = self.context.timers.now
             return peer
 
         membership._last_check = verdict  # type: ignore[method-assign]
@@ -95,7 +95,7 @@ class PlainSwimCore(MemberlistCore):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self.kernel.awareness = _NoAwareness(1)
+        self.context.awareness = _NoAwareness(1)
 
 
 PLAIN = {**{f: getattr(MEMBERLIST, f) for f in MEMBERLIST.__struct_fields__}, "suspicion_max_mult": 1.0}

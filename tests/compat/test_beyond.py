@@ -111,7 +111,7 @@ def test_a_returned_node_gets_its_share_when_it_is_asked_for(first):
     assert on_each(first, "web") == ["host1"] * 3 + ["host2"] * 3
     assert "2 tasks are being moved" in first.exec(CTL, "rebalance").out
     eventually(lambda: on_each(first, "web") == ["host1"] * 2 + ["host2"] * 2 + ["host3"] * 2, timeout=60)
-    eventually(lambda: "everything is even" in first.exec(CTL, "rebalance").out)
+    eventually(lambda: "all services are balanced" in first.exec(CTL, "rebalance").out)
     moved = next(task for task in running(first, "web") if task["node"] == "host3")
     assert "had more than its share (rebalancing)" in first.exec(CTL, "explain", moved["id"]).out
 

@@ -66,7 +66,7 @@ def sealer() -> PacketSealer:
 
 def picture(core: GossipCore) -> object:
     logs = [(log.owner, log.version, log.heard, sorted(log.entries)) for log in core.rows.logs()]
-    return core.members(), logs, core.kernel.digest.value, core.kernel.queue.lengths()
+    return core.members(), logs, core.context.digest.value, core.context.queue.lengths()
 
 
 def stream_frames(data: bytes) -> None:
@@ -91,10 +91,10 @@ def judge(data: bytes) -> None:
     way, data = (data[0] % 5, data[1:]) if data else (0, data)
     core = node()
     before = picture(core)
-    core.kernel.timers.wake(0.1)
+    core.context.timers.wake(0.1)
     if way == 0:
         core.receive(0.1, PEER, data)
-        assert core.kernel.counters["packets_received"] == 1
+        assert core.context.counters["packets_received"] == 1
         assert picture(core) == before, "bytes without the key changed something"
         assert core.take() == [], "bytes without the key were answered"
         return
@@ -108,7 +108,7 @@ def judge(data: bytes) -> None:
             if way == 2:
                 core.serve(0.1, data)
             else:
-                request = OpenExchange(StreamKind.SYNC, PEER, "n1", core.kernel.stream_payload(core.sync.opening()))
+                request = OpenExchange(StreamKind.SYNC, PEER, "n1", core.context.stream_payload(core.sync.opening()))
                 core.stream_reply(0.1, request, data)
         except m.Malformed:
             assert picture(core) == before, "a malformed message changed something"
@@ -126,11 +126,11 @@ def live_on(core: GossipCore) -> None:
         core.tick(now)
         for effect in core.take():
             packet = getattr(effect, "data", b"")
-            assert len(packet) <= core.kernel.config.packet_size, "a packet over its budget"
-    config = core.kernel.config
-    assert max(core.kernel.queue.lengths()) <= config.queue_limit
-    assert len(core.kernel.members) <= MOST_MEMBERS
-    assert len(core.rows.logs()) <= len(core.kernel.members) + config.unknown_limit + 2
+            assert len(packet) <= core.context.config.packet_size, "a packet over its budget"
+    config = core.context.config
+    assert max(core.context.queue.lengths()) <= config.queue_limit
+    assert len(core.context.members) <= MOST_MEMBERS
+    assert len(core.rows.logs()) <= len(core.context.members) + config.unknown_limit + 2
     assert core.members()[0].incarnation >= 100, "somebody lowered this node's incarnation"
     core.stats()
 

@@ -97,9 +97,9 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
                 print(await manager.attach(argument), flush=True)
             case "key":
                 print(manager.public_key, flush=True)
-            case "sealed":
-                sealed = (await asyncio.to_thread(wireguard.observe)).sealed
-                print(*(key for _, key in sealed), flush=True)
+            case "wireguard-peers":
+                peers = (await asyncio.to_thread(wireguard.observe)).wireguard_peers
+                print(*(key for _, key in peers), flush=True)
             case "remove":
                 await manager.remove_all()
                 print("removed", flush=True)

@@ -31,7 +31,7 @@ TESTS = (
     "test_network_mesh.py",
     "test_data_path_guard.py",
     "test_wire.py",
-    "test_sealed_network.py",
+    "test_encrypted_network.py",
     "test_conntrack.py",
     "test_network_ipv6.py",
 )

@@ -71,9 +71,9 @@ def test_a_container_may_ask_for_an_address(hosts):
     assert address(first, "chosen") == wanted
     eventually(lambda: second.docker("exec", "two", "ping", "-c1", "-W1", "chosen").out)
     taken = second.docker("run", "--rm", "--network", "open", "--ip", wanted, "alpine", "true", check=False)
-    assert f"cannot have address {wanted} on network open: it is in use" in taken.err
+    assert f"cannot allocate address {wanted} on network open: it is in use" in taken.err
     outside = second.docker("run --rm --network open --ip 192.0.2.9 alpine true", check=False)
-    assert "the network has no such address to give" in outside.err
+    assert "it is outside the allocatable range" in outside.err
     first.docker("rm -f chosen")
     eventually(lambda: f"{wanted}/24" not in places(first))
 

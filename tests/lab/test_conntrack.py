@@ -10,14 +10,14 @@ from collections.abc import Iterator
 import pytest
 
 from swarm_agent.network.kernel.conntrack import drop, drop_each
-from swarm_agent.network.plan.state import Answers, SentTo
+from swarm_agent.network.plan.state import RepliesFrom, SentTo
 
 NAMESPACE = f"ct{os.getpid()}"
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 CODE = """
 import socket, sys
 from swarm_agent.network.kernel.conntrack import *
-from swarm_agent.network.plan.state import Answers, SentTo
+from swarm_agent.network.plan.state import RepliesFrom, SentTo
 for port in (5001, 5002):
     socket.socket(type=socket.SOCK_DGRAM).sendto(b"x", ("127.0.0.2", port))
     socket.socket(socket.AF_INET6, socket.SOCK_DGRAM).sendto(b"x", (f"fd00::{port}", 80))
@@ -46,8 +46,8 @@ def namespace() -> Iterator[str]:
         for selection, left in (
             (wrap.format(SentTo("udp", 5001)), {"5002"}),
             (wrap.format(SentTo("udp", ip="127.0.0.2")), set()),
-            (wrap.format(Answers("127.0.0.2", "udp")), set()),
-            (wrap.format(Answers("127.0.0.3")), {"5001", "5002"}),
+            (wrap.format(RepliesFrom("127.0.0.2", "udp")), set()),
+            (wrap.format(RepliesFrom("127.0.0.3")), {"5001", "5002"}),
         )
     ],
 )
@@ -63,10 +63,10 @@ def test_the_selected_entries_go_and_the_others_stay(namespace: str, call: str, 
     ("selection", "left"),
     [
         (SentTo("udp", ip="fd00::5001"), {"5002"}),
-        (Answers("fd00::5001"), {"5002"}),
-        (Answers("fd00::5001", "udp"), {"5002"}),
-        (Answers("fd00::5001", "tcp"), {"5001", "5002"}),
-        (Answers("fd00::3"), {"5001", "5002"}),
+        (RepliesFrom("fd00::5001"), {"5002"}),
+        (RepliesFrom("fd00::5001", "udp"), {"5002"}),
+        (RepliesFrom("fd00::5001", "tcp"), {"5001", "5002"}),
+        (RepliesFrom("fd00::3"), {"5001", "5002"}),
     ],
 )
 def test_the_same_holds_for_ipv6_and_leaves_ipv4_alone(namespace: str, selection: object, left: set[str]) -> None:
@@ -80,7 +80,7 @@ def test_the_same_holds_for_ipv6_and_leaves_ipv4_alone(namespace: str, selection
 REUSE = """
 import os, socket
 from swarm_agent.network.kernel import conntrack
-from swarm_agent.network.plan.state import Answers
+from swarm_agent.network.plan.state import RepliesFrom
 os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # the kernel reuses an entry's memory on the same processor
 server = socket.create_server(("", 80))
 def connect(task):
@@ -90,7 +90,7 @@ def connect(task):
 for client, accepted in zip(*connect("127.0.0.2")):
     accepted.close(), client.recv(1), client.close()
 with conntrack.NetfilterSocket() as link:
-    listed = list(link.dump(conntrack._GET, conntrack.selected(Answers("127.0.0.2"))))
+    listed = list(link.dump(conntrack._GET, conntrack.selected(RepliesFrom("127.0.0.2"))))
     kept = connect("127.0.0.3")
     link.send([conntrack.deletion(entry) for entry in listed])
 print(len(listed), open("/proc/net/nf_conntrack").read().count("ESTABLISHED"))

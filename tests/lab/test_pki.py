@@ -352,7 +352,7 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
     saved = second.exec(f"{CTL} snapshot save --key-file /root/key /root/cluster.snapshot").out
     assert "1 services" in saved and second.exec("stat -c %a /root/cluster.snapshot").out == "600"
     refused = second.exec(f"SWARMCTL_PASSPHRASE=another-one {CTL} snapshot check /root/cluster.snapshot", check=False)
-    assert refused.code == 1 and "not this snapshot's" in refused.err
+    assert refused.code == 1 and "wrong passphrase or key" in refused.err
     assert second.exec("grep -c very-hidden-word /root/cluster.snapshot || true").out == "0"
     for name in ("key", "cluster.snapshot"):
         third.exec(f"base64 -d > /root/{name} <<'END'\n{second.exec(f'base64 /root/{name}').out}\nEND")

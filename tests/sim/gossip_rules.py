@@ -27,7 +27,7 @@ FULL_EACH = 512
 
 def own_records(node: Node) -> Iterable[Peer]:
     """What the node knows of others, apart from what is still as it was given to all at the start."""
-    members = node.core.kernel.members
+    members = node.core.context.members
     return members.changed() if isinstance(members, SharedMembers) else members
 
 
@@ -37,7 +37,7 @@ class Touched:
     def __init__(self, core: GossipCore) -> None:
         self.ids: set[str] = set()
         self.events = 0
-        members = core.kernel.members
+        members = core.context.members
         get = members.get
 
         def watched(id: str) -> Peer | None:
@@ -49,7 +49,7 @@ class Touched:
 
 def witness(world: World, node: Node, subject: str, old: State | None, new: State) -> None:
     """That node's observer was told of this change."""
-    peer = node.core.kernel.members.get(subject)
+    peer = node.core.context.members.get(subject)
     if new is State.SUSPECT and peer is not None:
         world.accused[subject] = max(world.accused.get(subject, 0), peer.incarnation)
     if new is State.DEAD and old is not None:
@@ -64,15 +64,15 @@ def witness(world: World, node: Node, subject: str, old: State | None, new: Stat
 
 def check(world: World, node: Node) -> None:
     """After an event of that node."""
-    kernel = node.core.kernel
-    world.true_incarnation[node.id] = max(world.true_incarnation.get(node.id, 0), kernel.me.incarnation)
-    assert max(kernel.queue.lengths()) <= world.config.queue_limit
-    assert 0 <= kernel.awareness.score < world.config.awareness_max
+    context = node.core.context
+    world.true_incarnation[node.id] = max(world.true_incarnation.get(node.id, 0), context.me.incarnation)
+    assert max(context.queue.lengths()) <= world.config.queue_limit
+    assert 0 <= context.awareness.score < world.config.awareness_max
     touched = node.touched
     touched.events += 1
-    whole = kernel.members.live_count <= FEW or touched.events % FULL_EACH == 0
+    whole = context.members.live_count <= FEW or touched.events % FULL_EACH == 0
     ids, touched.ids = touched.ids, set()
-    peers: Iterable[Peer | None] = own_records(node) if whole else [kernel.members.get(id) for id in ids]
+    peers: Iterable[Peer | None] = own_records(node) if whole else [context.members.get(id) for id in ids]
     for peer in peers:
         if peer is not None:
             _check_peer(world, node, peer)

@@ -25,7 +25,7 @@ class Common:
         self.peers: dict[str, Peer] = {}
         self.by_address: dict[Address, str] = {}
         for core in cores:
-            me = core.kernel.me
+            me = core.context.me
             peer = Peer(me.id, me.host, me.port, me.incarnation, me.epoch, me.meta, now)
             peer.place = len(self.peers)
             self.peers[me.id] = peer
@@ -37,10 +37,10 @@ class Common:
 
     def give(self, core: GossipCore) -> None:
         """That core knows all of it."""
-        kernel = core.kernel
-        kernel.members = SharedMembers(kernel.rng, self, kernel.me.id)
-        kernel.digest._parts = _Parts(self.parts)
-        kernel.digest.value = self.value
+        context = core.context
+        context.members = SharedMembers(context.rng, self, context.me.id)
+        context.digest._parts = _Parts(self.parts)
+        context.digest.value = self.value
 
     def check(self) -> None:
         """No core has written into what is shared."""

@@ -63,11 +63,11 @@ class Node:
         self.packets_out = 0
 
     def state(self, id: str) -> State | None:
-        peer = self.core.kernel.members.get(id)
+        peer = self.core.context.members.get(id)
         return None if peer is None else peer.state
 
     def peers(self) -> Iterable[Peer]:
-        return self.core.kernel.members.live()
+        return self.core.context.members.live()
 
     def live(self) -> set[str]:
         return {self.id, *(peer.id for peer in self.peers())}
@@ -182,7 +182,7 @@ class World:
             meta=meta,
             config=self.config,
         )
-        node.epoch = node.core.kernel.me.epoch
+        node.epoch = node.core.context.me.epoch
         node.touched = Touched(node.core)
         node.core.start(self.now)
         self._after(node)
@@ -203,7 +203,7 @@ class World:
         nodes = [self.start(f"n{i}") for i in range(count)]
         self.common = Common([node.core for node in nodes], self.now)
         for node in nodes:
-            node.core.kernel.queue.cancel_group(node.id)
+            node.core.context.queue.cancel_group(node.id)
             node.core.seeds = (nodes[0].address,)
             self.common.give(node.core)
             node.touched = Touched(node.core)
@@ -224,7 +224,7 @@ class World:
     def publish(self, id: str, key: str, value: bytes | None, table: str = "t") -> int:
         node = self.nodes[id]
         before = node.core.rows.own.watermark
-        node.core.kernel.timers.wake(self.now)
+        node.core.context.timers.wake(self.now)
         version = node.core.rows.publish(table, key, value)
         if node.core.rows.own.watermark > before:
             self.history.setdefault(id, {})[version] = (table, key, value)
@@ -312,10 +312,10 @@ class World:
 
     def _after(self, node: Node) -> None:
         core = node.core
-        if core.kernel.me.epoch != node.epoch:  # restamped: the same history under a later epoch
+        if core.context.me.epoch != node.epoch:  # restamped: the same history under a later epoch
             told = self.history.get(node.id, {})
-            told.update({(core.kernel.me.epoch, n): row for (e, n), row in told.items() if e == node.epoch})
-            node.epoch = core.kernel.me.epoch
+            told.update({(core.context.me.epoch, n): row for (e, n), row in told.items() if e == node.epoch})
+            node.epoch = core.context.me.epoch
         for effect in core.take():
             match effect:
                 case SendPacket(to, data):
@@ -504,8 +504,8 @@ class World:
         """All running nodes see exactly each other and the same rows. Of more than MANY nodes, all must have the same
         digest and number of members and no suspects; who these members are is compared for MANY of them.
         """
-        up = [node for node in self.nodes.values() if node.up and not node.core.kernel.leaving]
-        if len({(node.core.kernel.digest.value, node.core.kernel.members.live_count) for node in up}) > 1:
+        up = [node for node in self.nodes.values() if node.up and not node.core.context.leaving]
+        if len({(node.core.context.digest.value, node.core.context.members.live_count) for node in up}) > 1:
             return False
         if any(peer.state is State.SUSPECT for node in up for peer in own_records(node)):
             return False
@@ -522,7 +522,7 @@ class World:
         start = self.now
         if not self.run_until(self.agreed, limit, step=0.05):
             views = {
-                node.id: (sorted(node.live()), node.core.kernel.digest.value, len(node.rows()))
+                node.id: (sorted(node.live()), node.core.context.digest.value, len(node.rows()))
                 for node in self.nodes.values()
                 if node.up
             }

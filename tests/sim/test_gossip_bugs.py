@@ -23,7 +23,7 @@ def test_rows_are_kept_though_their_owner_is_not_known_yet() -> None:
     late = world.start("late")
     world.publish("late", "k", b"v")
     n1 = world.nodes["n1"]
-    record = m.Record("late", late.core.kernel.me.epoch, 1, "t", "k", b"v")
+    record = m.Record("late", late.core.context.me.epoch, 1, "t", "k", b"v")
     Forger(world, "n2").say(n1, record)
     assert ("late", "k") not in n1.rows()
     assert "not a known member" in explain_row(n1.core, "t", "k", "late")
@@ -68,7 +68,7 @@ def test_a_three_node_cluster_never_picks_too_few_peers() -> None:
     """The random peer picker returned too few peers; 2.6 % misses in 3-node clusters."""
     world = World(4)
     world.cluster(3)
-    members = world.nodes["n0"].core.kernel.members
+    members = world.nodes["n0"].core.context.members
     assert all({p.id for p in members.pick(3)} == {"n1", "n2"} for _ in range(500))
     assert all([p.id for p in members.pick(3, {"n1"})] == ["n2"] for _ in range(500))
 
@@ -109,7 +109,7 @@ def test_rapid_leaving_and_rejoining_leaves_neither_duplicates_nor_old_rows(seed
     world.settle()
     for id in ("n0", "n1", "n2"):
         assert world.nodes[id].rows() == {("n3", "final"): b"y"}
-        assert sorted(peer.id for peer in world.nodes[id].core.kernel.members.live()) == sorted(
+        assert sorted(peer.id for peer in world.nodes[id].core.context.members.live()) == sorted(
             {"n0", "n1", "n2", "n3"} - {id}
         )
 
@@ -156,10 +156,10 @@ def test_a_suspicion_at_a_higher_incarnation_has_its_own_deadline() -> None:
     """A suspicion at a higher incarnation kept the old timer and killed a node that had refuted."""
     world = World(9)
     node = lone(world, ("x", 1), ("y", 1))
-    node.core.kernel.leaving = True  # its own probes would accuse too
+    node.core.context.leaving = True  # its own probes would accuse too
     forger = Forger(world)
     forger.say(node, m.Suspect("x", 1, "y"))
-    first = node.core.kernel.members.get("x")
+    first = node.core.context.members.get("x")
     assert first is not None and first.suspicion is not None
     low = first.suspicion.low
     world.run(low * 0.9)
@@ -175,7 +175,7 @@ def test_a_lost_refutation_is_repeated() -> None:
     world = World(10, config=GossipConfig(sync_patience=1e6, sync_interval=1e6))  # anti-entropy would bring it
     world.cluster(3)
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
-    Forger(world).say(n1, m.Suspect("n2", n2.core.kernel.me.incarnation, "n0"))
+    Forger(world).say(n1, m.Suspect("n2", n2.core.context.me.incarnation, "n0"))
 
     def lose_alive_of_n2(source: Node, target: Node, data: bytes) -> bytes | None:
         _, _, payload = PacketSealer(b"world", Keyring([KEY]), b"reader.reade").open(data)
@@ -185,7 +185,7 @@ def test_a_lost_refutation_is_repeated() -> None:
     world.tamper = lose_alive_of_n2
     world.run(8)
     assert world.deaths == []
-    assert n1.state("n2") is State.SUSPECT and n1.core.kernel.counters["deaths_averted"] > 0
+    assert n1.state("n2") is State.SUSPECT and n1.core.context.counters["deaths_averted"] > 0
     world.tamper = None
     world.settle(5)
 
@@ -194,9 +194,9 @@ def test_whoever_passes_a_suspicion_on_does_not_confirm_it() -> None:
     """Push/pull merge counted the merger as an independent confirmer."""
     world = World(11)
     node = lone(world, *((f"p{i}", 1) for i in range(8)))
-    node.core.kernel.leaving = True
+    node.core.context.leaving = True
     world.do("n0", lambda core: core.membership.suspect("p0", 1, "p1"))
-    peer = node.core.kernel.members.get("p0")
+    peer = node.core.context.members.get("p0")
     assert peer is not None and peer.suspicion is not None
     deadline = peer.suspicion.deadline
     facts = [m.Suspect("p0", 1, "p1"), m.Dead("p0", 1, "p1")]
@@ -260,10 +260,10 @@ def test_whoever_speaks_while_held_for_dead_is_told_at_once() -> None:
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
     world.accused["n2"] = 1
     world.partition(["n1"], ["n0", "n2"])  # the rumour and its refutation stay out
-    Forger(world).say(n1, m.Dead("n2", n2.core.kernel.me.incarnation, "n0"))
+    Forger(world).say(n1, m.Dead("n2", n2.core.context.me.incarnation, "n0"))
     world.run(0.01)
     assert n1.state("n2") is State.DEAD
-    n1.core.kernel.queue.cancel_group("n2")  # nor does n1 spread it
+    n1.core.context.queue.cancel_group("n2")  # nor does n1 spread it
     world.heal()
     assert world.run_until(lambda: n1.state("n2") is State.ALIVE, 2.0), (
         "n2's next probe of n1 is answered with its death"
@@ -282,8 +282,8 @@ def accused_until_asked(world: World) -> tuple[Node, Node]:
 
     world.tamper = lose_refutation
     world.cut("n2", "n1", both=False)
-    Forger(world).say(n1, m.Suspect("n2", n2.core.kernel.me.incarnation, "n0"))
-    peer = n1.core.kernel.members.get("n2")
+    Forger(world).say(n1, m.Suspect("n2", n2.core.context.me.incarnation, "n0"))
+    peer = n1.core.context.members.get("n2")
     assert peer is not None
     assert world.run_until(lambda: peer.suspicion is not None and peer.suspicion.asked, 6)
     world.heal()
@@ -291,14 +291,14 @@ def accused_until_asked(world: World) -> tuple[Node, Node]:
 
 
 def test_an_answer_to_the_last_question_saves() -> None:
-    world = World(16, config=GossipConfig(sync_patience=1e6, sync_interval=1e6, suspicion_standing=0.0))
+    world = World(16, config=GossipConfig(sync_patience=1e6, sync_interval=1e6, suspicion_unresponsive=0.0))
     n1, _ = accused_until_asked(world)
-    assert world.run_until(lambda: n1.core.kernel.counters["deaths_averted"] > 0, 2)
+    assert world.run_until(lambda: n1.core.context.counters["deaths_averted"] > 0, 2)
     assert world.deaths == []
 
 
 def test_a_pause_before_the_verdict_does_not_shorten_the_wait_for_the_answer() -> None:
-    world = World(17, config=GossipConfig(sync_patience=1e6, sync_interval=1e6, suspicion_standing=0.0))
+    world = World(17, config=GossipConfig(sync_patience=1e6, sync_interval=1e6, suspicion_unresponsive=0.0))
     accused_until_asked(world)
     for id in ("n1", "n0", "n2"):
         world.pause(id, 5.0)

@@ -43,8 +43,8 @@ def test_a_small_group_does_not_ask_those_that_just_spoke() -> None:
 def test_a_node_that_doubts_itself_asks_all_the_same() -> None:
     world = World(19)
     n0, *_ = world.cluster(3)
-    n0.core.kernel.awareness.add(3)
-    assert world.run_until(lambda: n0.core.kernel.awareness.score == 0, 10)
+    n0.core.context.awareness.add(3)
+    assert world.run_until(lambda: n0.core.context.awareness.score == 0, 10)
 
 
 def test_a_frozen_process_is_noticed_though_its_host_answers_at_tcp() -> None:
@@ -136,11 +136,11 @@ def test_a_host_that_stops_says_for_how_long_and_is_given_that_time() -> None:
         world.run(13)
     assert len({round(at) for at, _, _ in world.deaths}) <= 1, "only the first stop looks like a death"
     world.settle(5)
-    assert {node.core.kernel.members.get("n2").stall for node in world.nodes.values() if node.id != "n2"} == {
-        world.nodes["n2"].core.kernel.me.stall
+    assert {node.core.context.members.get("n2").stall for node in world.nodes.values() if node.id != "n2"} == {
+        world.nodes["n2"].core.context.me.stall
     }
     world.run(310)
-    assert world.nodes["n2"].core.kernel.me.stall == 0, "it has run well for five minutes"
+    assert world.nodes["n2"].core.context.me.stall == 0, "it has run well for five minutes"
     start = world.now
     world.kill("n2")
     assert world.run_until(lambda: world.nodes["n0"].state("n2") is State.DEAD, 20)
@@ -160,7 +160,7 @@ def test_a_suspicion_that_came_before_the_word_of_a_stop_gets_the_longer_time() 
     """The accusation of an incarnation may come before the word that the incarnation began with."""
     world = World(31)
     node = lone(world, ("x", 1))
-    node.core.kernel.leaving = True  # no probes of its own
+    node.core.context.leaving = True  # no probes of its own
     forger = Forger(world)
     forger.say(node, m.Suspect("x", 2, "y"))
     forger.say(node, m.Alive("x", 2, "10.8.0.1", 1000, 1, b"", 80))
@@ -176,7 +176,7 @@ def test_a_stop_of_minutes_is_an_outage_that_nobody_waits_for_again() -> None:
     world.pause("n1", 200.0)
     world.run(210)
     world.settle(5)
-    assert world.nodes["n1"].core.kernel.me.stall == 0
+    assert world.nodes["n1"].core.context.me.stall == 0
     world.run(301)  # flap damping is over too
     _, last = scenarios.kill_times(world, "n1")
     assert last < 4.0

@@ -59,7 +59,7 @@ def test_a_row_that_changes_all_the_time_is_never_behind_for_long() -> None:
         world.publish("n0", "hot", b"%d" % number)
         world.run(0.02)
     world.settle(3)
-    assert sum(node.core.kernel.counters["pulls"] for node in nodes) < 200, "later changes stand for earlier ones"
+    assert sum(node.core.context.counters["pulls"] for node in nodes) < 200, "later changes stand for earlier ones"
 
 
 def test_a_quiet_fifty_node_cluster_learns_of_a_row_within_a_second() -> None:

@@ -18,7 +18,7 @@ def test_keys_rotate_without_a_dropped_packet() -> None:
             world.run(0.3)  # the steps reach the nodes at different times
             world.publish(node.id, "k", repr(ring).encode())
     world.settle()
-    assert all(node.core.kernel.counters["refused_undecryptable"] == 0 for node in nodes)
+    assert all(node.core.context.counters["refused_undecryptable"] == 0 for node in nodes)
     assert world.deaths == []
 
 
@@ -42,7 +42,7 @@ def test_recorded_packets_that_are_sent_again_change_nothing() -> None:
     for target, data in recorded:
         target.core.receive(world.now, ("10.9.9.9", 7946), data)
         assert target.core.take() == []
-    assert sum(node.core.kernel.counters["refused_replayed"] for node in nodes) == len(recorded) > 20
+    assert sum(node.core.context.counters["refused_replayed"] for node in nodes) == len(recorded) > 20
     assert [node.core.members() for node in nodes] == before
     assert all(node.rows() == {("n0", "k"): b"new"} for node in nodes)
 

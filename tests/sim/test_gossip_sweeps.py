@@ -127,7 +127,7 @@ def test_the_world_notices_in_a_large_cluster_that_somebody_else_raised_an_incar
     world = scenarios.formed(40)
 
     def meddle(core: GossipCore) -> None:
-        peer = core.kernel.members.get("n7")
+        peer = core.context.members.get("n7")
         assert peer is not None
         peer.incarnation += 1
 

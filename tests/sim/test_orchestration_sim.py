@@ -367,7 +367,7 @@ def too_parallel(service: Any, *, rollback: bool = False) -> Any:
         (update, "_idle_since", lambda plan, *_: plan.now, only_updates),
         (update, "_comes_up", lambda _: False, only_updates),
         (restart, "_still_stops", lambda *_: False, only_updates),
-        (restart, "_shed", lambda *_: None, any_life),
+        (restart, "_stop_surplus", lambda *_: None, any_life),
         (rebalancer, "why_not", lambda *_, **__: "", only_moves),
         (cron, "is_under_way", lambda _: False, only_schedules),
         (restart, "_others", lambda *_: [], any_life),

@@ -54,7 +54,7 @@ class EngineClient(EngineHttp):
         """GET a path and decode the JSON response. Raises EngineError."""
         return await self.get(Any, path, query)
 
-    async def carry_out(self, request: Request) -> Response:
+    async def forward(self, request: Request) -> Response:
         return await self.call(request.method, request.versioned(request.path), request.query, request.body)
 
     def _remember(self, headers: Mapping[str, str]) -> None:

@@ -68,7 +68,7 @@ class ClusterImages:
 
     async def distribution(self, request: Request, name: str) -> Response:
         """Return the registry's response. Fall back to an image of that name on this host or another manager."""
-        asked = asyncio.ensure_future(self._engine.carry_out(request))
+        asked = asyncio.ensure_future(self._engine.forward(request))
         try:
             reference = image_reference(name)
             own = await find(self._engine, reference)

@@ -62,7 +62,7 @@ async def swarm_section(node: ClusterNode) -> dict[str, Any]:
     return section
 
 
-def ping_word(node: ClusterNode) -> str:
+def swarm_header(node: ClusterNode) -> str:
     """The `Swarm` header of /_ping: inactive, pending, error, locked, active/worker or active/manager."""
     state = str(node.local_state)
     if state != "active":

@@ -27,7 +27,7 @@ from .context import read_json
 from .engine import EngineClient, EngineInfo
 from .filters import parse_filters
 from .images import DISTRIBUTION, ClusterImages
-from .info import ping_word, swarm_section
+from .info import swarm_header, swarm_section
 from .local_networks import LocalNetworks
 from .message import EMPTY, Request, Response, Stream, error_of, error_response, json_response
 from .plain_containers import IS_TASK, NETWORK, PlainContainers, disconnect, list_containers
@@ -112,7 +112,7 @@ class LocalApi:
             case "POST", ["networks", "prune"]:
                 return self._networks.prune
             case "POST", ["networks", term, "connect"] if term:
-                return partial(plain.connect, term=term) if plain is not None else self.engine.carry_out
+                return partial(plain.connect, term=term) if plain is not None else self.engine.forward
             case "POST", ["networks", term, "disconnect"] if term:
                 return partial(disconnect, term=term, attachments=attachments, engine=self.engine)
             case "GET", ["networks", term] if term:
@@ -139,7 +139,7 @@ class LocalApi:
 
     async def _ping(self, request: Request) -> Response:
         """If the engine is down, respond with 500. The headers still give the versions and the cluster's state."""
-        headers = {**NO_CACHE, "Swarm": ping_word(self._node)}
+        headers = {**NO_CACHE, "Swarm": swarm_header(self._node)}
         try:
             reply = await self.engine.call("GET", "/_ping")
         except EngineGone as error:

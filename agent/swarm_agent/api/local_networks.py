@@ -65,7 +65,7 @@ class LocalNetworks:
                 host_network = predefined.NETWORKS[found["Name"]]
                 created = found.get("Created") or host_network.created_at
                 return json_response(resource(replace(host_network, created_at=created), request.version))
-            return await self._engine.carry_out(replace(request, path=f"/networks/{found['Id']}"))
+            return await self._engine.forward(replace(request, path=f"/networks/{found['Id']}"))
         shown = resource(found, request.version)
         containers = await self._containers(request, found)
         view = await self._view()
@@ -92,7 +92,7 @@ class LocalNetworks:
     async def _create_here(self, request: Request, driver: str, *, manages: bool) -> Response:
         """Create a host-local network in the engine. Only the driver knows whether its networks span hosts ("global"
         scope). Swarm does not support such plugins, and the engine would create only a single-host network."""
-        reply = await self._engine.carry_out(request)
+        reply = await self._engine.forward(request)
         if driver in ("", *LOCAL_DRIVERS):
             return reply
         answer = msgspec.json.decode(reply.body or b"{}")
@@ -114,14 +114,14 @@ class LocalNetworks:
         found = await self._find(request, term, "")
         if isinstance(found, Network):
             return await self._cluster(replace(request, path=f"/networks/{found.id}"))
-        return await self._engine.carry_out(request)
+        return await self._engine.forward(request)
 
     async def prune(self, request: Request) -> Response:
         """Prune the engine's networks and the cluster's. The bridges of overlays are excluded."""
         filters = parse_filters(request, PRUNE_FILTERS)  # reject unknown filters before anything is pruned
         filters = {**filters, "label!": [*filters.get("label!", []), NETWORK_LABEL]}
         query = {**request.query, "filters": msgspec.json.encode(filters).decode()}
-        reply = await self._engine.carry_out(replace(request, query=query))
+        reply = await self._engine.forward(replace(request, query=query))
         if reply.status != 200 or not self._node.is_manager:
             return reply
         own = await self._cluster(request)

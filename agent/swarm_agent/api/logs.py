@@ -253,11 +253,11 @@ class _Logs:
                 if not self._options.follow or self._tty or self._store.view().get(Task, task.id) is None:
                     return
             else:
-                if not self._goes_on(task, progress):
+                if not self._should_reopen(task, progress):
                     return
             await asyncio.sleep(RETRY)
 
-    def _goes_on(self, task: Task, progress: _Progress) -> bool:
+    def _should_reopen(self, task: Task, progress: _Progress) -> bool:
         """Whether to reopen the log after its end. Engines end the log at once if the container has not started."""
         view = self._store.view()
         now = view.get(Task, task.id)

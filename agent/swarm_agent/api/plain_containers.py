@@ -63,7 +63,7 @@ class PlainContainers:
                 if place is not None:
                     places[name] = place
             if not places:
-                return await self._engine.carry_out(request)
+                return await self._engine.forward(request)
             for name, place in places.items():
                 endpoints[place.engine_network] = _endpoint(endpoints.pop(name, None), place, request.version)
                 if request.version < MAC_IN_ENDPOINT:
@@ -74,7 +74,7 @@ class PlainContainers:
                     host["Dns"] = list(place.resolvers)
             body["HostConfig"] = host
             body["NetworkingConfig"] = {**networking, "EndpointsConfig": endpoints}
-            reply = await self._engine.carry_out(replace(request, body=msgspec.json.encode(body)))
+            reply = await self._engine.forward(replace(request, body=msgspec.json.encode(body)))
             if reply.status == 201:
                 await self._bind(places, msgspec.json.decode(reply.body)["Id"])
             return reply
@@ -84,7 +84,7 @@ class PlainContainers:
         container = body.get("Container") or ""
         config = body.get("EndpointConfig")
         if not container or not await self._cluster_networks([term]):
-            return await self._engine.carry_out(request)
+            return await self._engine.forward(request)
         found = await self._engine.call("GET", f"/containers/{container}/json")
         if found.status != 200:
             return found
@@ -98,11 +98,11 @@ class PlainContainers:
         async with self._places() as places:
             place = await self._attach(term, config)
             if place is None:
-                return await self._engine.carry_out(request)
+                return await self._engine.forward(request)
             places[term] = place
             changed = msgspec.json.encode({**body, "EndpointConfig": _endpoint(config, place, request.version)})
             path = f"/networks/{place.engine_network}/connect"
-            reply = await self._engine.carry_out(replace(request, path=path, body=changed))
+            reply = await self._engine.forward(replace(request, path=path, body=changed))
             if reply.status == 200:
                 await self._bind(places, shown["Id"])
             return reply
@@ -143,7 +143,7 @@ class PlainContainers:
         """Request an attachment. Returns None if the cluster has no such network, so that the engine reports it."""
         given = (config or {}).get("IPAMConfig") or {}
         if given.get("IPv6Address"):
-            raise BadRequest(f"IPv6 addresses on network {name} follow from those of IPv4: ask for one of these (--ip)")
+            raise BadRequest(f"IPv6 addresses on network {name} are derived from IPv4 addresses; use --ip")
         address = str(given.get("IPv4Address") or "")
         if address and not is_ipv4(address):
             raise BadRequest(f"invalid IPv4 address: {address}")
@@ -177,7 +177,7 @@ async def disconnect(request: Request, term: str, attachments: Attachments | Non
     found = await engine.call("GET", f"/containers/{container}/json") if container else None
     on = _networks_of(msgspec.json.decode(found.body)) if found is not None and found.status == 200 else {}
     name = await _bridge(engine, attachments.networks if attachments is not None else (), term, on) or term
-    reply = await engine.carry_out(replace(request, path=f"/networks/{name}/disconnect"))
+    reply = await engine.forward(replace(request, path=f"/networks/{name}/disconnect"))
     if reply.status == 404 and body.get("Force") and container in (balancer(term), balancer(name)):
         return EMPTY  # clients disconnect every listed endpoint; the balancer's is removed with the network
     if attachments is not None and container:

@@ -7,7 +7,7 @@ import functools
 
 from swarm_agent.manager.control import cluster as control
 from swarm_agent.manager.control import nodes
-from swarm_agent.manager.control.roots import new_reliance, no_external
+from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.model.base import encode
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import NodeSpec, SwarmSpec
@@ -34,7 +34,7 @@ async def update_swarm(context: Context) -> Response:
         request.strict_flag(f"rotate{role}Token", detailed=False) for role in ("Worker", "Manager")
     )
     rotate_unlock_key = request.strict_flag("rotateManagerUnlockKey", detailed=False)
-    await _check_reliance(context, spec)
+    await _check_external_ca(context, spec)
     await context.store.update(
         lambda tx: control.update_cluster(
             tx,
@@ -49,10 +49,10 @@ async def update_swarm(context: Context) -> Response:
     return EMPTY
 
 
-async def _check_reliance(context: Context, spec: SwarmSpec) -> None:
+async def _check_external_ca(context: Context, spec: SwarmSpec) -> None:
     """Check that a newly required external CA is reachable: it must sign for the nodes. Raises InvalidArgument."""
     cluster = control.get_cluster(context.store.view())
-    needed = new_reliance(cluster, spec.ca_config, datetime.datetime.now(datetime.UTC))
+    needed = new_ca_dependency(cluster, spec.ca_config, datetime.datetime.now(datetime.UTC))
     if needed is not None and not await context.manager.reaches_external(needed.root, needed.urls):
         raise no_external(needed.which)
 

@@ -77,7 +77,7 @@ class Pages:
         facts = ClusterFacts(view)
         # Run in a thread: with 100,000 tasks this would block the event loop for too long.
         why = await asyncio.to_thread(explain, facts, service, now)
-        return service_page(view, facts, service, why.facts, now=now, secretive=request.flag("secretive"))
+        return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
 
     async def _host(self, node: Node) -> HostPage:
         """Combine the stored node with live data from its agent."""
@@ -173,7 +173,7 @@ class OverviewFeed:
         try:
             await self._run()
         except ClusterError as error:
-            log.info("the web page ends: %s", error)
+            log.info("stopped updating the web page: %s", error)
         except Exception:
             log.exception("cannot compute the web page's state")
         finally:

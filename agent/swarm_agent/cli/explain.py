@@ -17,7 +17,7 @@ from rich.table import Column, Table
 
 from .client import Agent
 
-HELP = "say why a service, task or node is as it is"
+HELP = "explain the state of a service, task or node"
 NODES = 20  # maximum number of nodes shown
 
 

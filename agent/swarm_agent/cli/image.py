@@ -20,11 +20,12 @@ from urllib.parse import quote
 from rich.console import Console
 from rich.table import Table
 
+from swarm_agent.model.images import SHARING
+
 from .client import Agent, CommandError
 from .rebalance import set_label
 
 HELP = "show and distribute images"
-LABEL = "swarm.images"
 ID = 12  # characters of an image's id that are shown
 
 
@@ -42,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     if arguments.action == "sharing":
-        set_label(agent, LABEL, "off" if arguments.state == "off" else "")
+        set_label(agent, SHARING, "off" if arguments.state == "off" else "")
         console.print(f"image sharing is {arguments.state}")
     elif arguments.action == "push":
         push(agent, arguments.image, arguments.nodes, arguments.source, console)

@@ -71,7 +71,7 @@ def hostnames(agent: Agent) -> dict[str, str]:
 def summary(view: Mapping[str, Any], rates: Mapping[str, float]) -> str:
     """Summarize this host's gossip health in a few lines."""
     counters = view["Counters"]
-    health = f"{view['Health']} of 7 (its own packets go missing, or it is starved)" if view["Health"] else "0 (well)"
+    health = f"{view['Health']} of 7 (this host loses packets or is short of CPU)" if view["Health"] else "0 (healthy)"
     queues = ", ".join(f"{name} {length}" for name, length in view["Queues"].items())
     lines = [f"this node: {view['Id']}", f"health: {health}", f"queues: {queues}"]
     if rates:

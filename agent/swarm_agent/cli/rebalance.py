@@ -16,10 +16,11 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+from swarm_agent.model.extensions import REBALANCE
+
 from .client import Agent, CommandError
 
 HELP = "spread tasks over the nodes again"
-LABEL = "swarm.rebalance"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -32,8 +33,8 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     if arguments.auto is not None:
         if arguments.service or arguments.dry_run:
             raise CommandError("--auto is a setting of the cluster; give neither a service nor --dry-run with it")
-        set_label(agent, LABEL, "auto" if arguments.auto == "on" else "")
-        console.print(f"rebalancing by itself is {arguments.auto}")
+        set_label(agent, REBALANCE, "auto" if arguments.auto == "on" else "")
+        console.print(f"automatic rebalancing is {arguments.auto}")
         return
     request = {"Service": arguments.service, "DryRun": arguments.dry_run}
     show(agent.json("/swarm-agent/v1/rebalance", request), arguments.dry_run, console)
@@ -57,7 +58,7 @@ def show(answer: dict[str, Any], dry_run: bool, console: Console) -> None:
             table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
         console.print(table)
     word = "would be moved" if dry_run else "are being moved, one of a service at a time"
-    nothing = "nothing to move now" if answer["LeftAlone"] else "everything is even"
+    nothing = "nothing to move now" if answer["LeftAlone"] else "all services are balanced"
     console.print(f"{len(moves)} tasks {word}" if moves else nothing)
     for left in answer["LeftAlone"]:
         console.print(f"left alone: {left['Service']}: {left['Reason']}", soft_wrap=True)

@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     actions = parser.add_subparsers(dest="action", required=True, metavar="ACTION")
     saving = actions.add_parser("save", help="save the state of the running cluster; on a manager")
     checking = actions.add_parser("check", help="read a file whole and say what is in it")
-    restoring = actions.add_parser("restore", help="found the cluster again, on a host that is in none")
+    restoring = actions.add_parser("restore", help="restore the cluster on a host that is in no cluster")
     for action in (saving, checking, restoring):
         action.add_argument("file", type=Path, metavar="FILE")
         action.add_argument("--key-file", type=Path, help=f"file with the secret (else ${VARIABLE}, or you are asked)")

@@ -33,7 +33,7 @@ STATE = "/swarm-agent/v1/ui/state"
 STREAM = "/swarm-agent/v1/ui/stream"
 READ_TIMEOUT = 40.0  # idle seconds after which the agent counts as gone; it sends data at least every 15 s
 RETRY = 1.0  # seconds
-OLD = "The agent does not answer. This is the last that it said."
+OLD = "The agent does not respond. This is the last known state."
 REDRAW = 10.0  # seconds between redraws that refresh the displayed ages
 
 

@@ -8,23 +8,20 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import random
 import socket
 import struct
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from functools import lru_cache
 from typing import NamedTuple
 
 from dnslib import RCODE
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 
 from .answers import ZoneView
 from .forward import Forwarder
 from .messages import STREAM_SIZE, Answer, MalformedMessage, Question, make_answer, read_question
-
-log = logging.getLogger("swarm.dns")
 
 IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
 LARGEST_QUESTION = 4096
@@ -142,7 +139,7 @@ class Listener:
                 if known is not None:
                     self._send(known, peer)
                 elif len(self._forwarding) < MOST_FORWARDED:
-                    _start(self._forward(answer, data, peer), self._forwarding)
+                    spawn(self._forwarding, self._forward(answer, data, peer), "dns-forward")
 
     def _send(self, packet: bytes, peer: tuple[str, int]) -> None:
         if self._packets is not None:
@@ -164,7 +161,7 @@ class Listener:
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._streams) < MOST_STREAMS:
-            task = _start(self._stream(reader, writer), self._streams)
+            task = spawn(self._streams, self._stream(reader, writer), "dns-stream")
             task.add_done_callback(lambda _: writer.close())
         else:
             writer.close()
@@ -189,13 +186,6 @@ class Listener:
         if isinstance(answer, Outside):
             return await self._outside_answer(answer, data, TCP)
         return answer.packet(data[:2], self._rng) if answer is not None else None
-
-
-def _start(work: Coroutine[None, None, None], tasks: set[asyncio.Task[None]]) -> asyncio.Task[None]:
-    task = asyncio.create_task(work)
-    tasks.add(task)
-    task.add_done_callback(tasks.discard)
-    return task
 
 
 def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:

@@ -105,7 +105,7 @@ class Gateway:
         cookie = request.cookies.get(self._cookie(request), "")
         return await self._sign_in.who(cookie) if cookie else None
 
-    async def _let_in(self, request: web.Request, token: str, response: web.Response) -> bool:
+    async def _start_session(self, request: web.Request, token: str, response: web.Response) -> bool:
         content = await self._sign_in.exchange(token)
         if content:
             response.set_cookie(
@@ -116,7 +116,9 @@ class Gateway:
     async def _front(self, request: web.Request) -> web.StreamResponse:
         if self._local and "token" in request.query:  # cluster tokens are reusable, so they must not be in URLs
             response = web.Response(status=303, headers={"Location": "/", "Cache-Control": "no-store"})
-            await self._let_in(request, request.query["token"], response)  # on failure, the page asks for a token
+            await self._start_session(
+                request, request.query["token"], response
+            )  # on failure, the page asks for a token
             return response
         user = await self._user(request)
         if user is None:
@@ -151,7 +153,7 @@ class Gateway:
         except (ValueError, KeyError, TypeError):
             return refusal(400, 'the body must be {"token": "…"}')
         response = web.Response(status=204)
-        if not isinstance(token, str) or not await self._let_in(request, token.strip(), response):
+        if not isinstance(token, str) or not await self._start_session(request, token.strip(), response):
             trouble = self._sign_in.trouble
             return refusal(503, trouble) if trouble else refusal(401, "this token is wrong, was used, or has expired")
         return response

@@ -18,8 +18,8 @@ MAX_ASKED = 64  # members asked per round
 
 
 class Acks:
-    def __init__(self, kernel: GossipContext, own: RowLog) -> None:
-        self.kernel = kernel
+    def __init__(self, context: GossipContext, own: RowLog) -> None:
+        self.context = context
         self._own = own
         self._acked: dict[str, int] = {}  # member: the sequence of our rows that it applied, in our current epoch
         self._applied: dict[str, RowVersion] = {}  # owner: what this host has applied
@@ -29,7 +29,7 @@ class Acks:
 
     def missing(self, sequence: int) -> set[str]:
         """Live members that have not applied this change of ours."""
-        return {peer.id for peer in self.kernel.members.live() if self._acked.get(peer.id, 0) < sequence}
+        return {peer.id for peer in self.context.members.live() if self._acked.get(peer.id, 0) < sequence}
 
     def acked(self, id: str) -> int:
         """The sequence up to which that member has applied all our changes."""
@@ -40,45 +40,45 @@ class Acks:
         self._waits.append(sequence)
         if self._timer is None:
             self._turns = 0
-            self._timer = self.kernel.timers.after(self.kernel.config.ask_interval, self._ask)
+            self._timer = self.context.timers.after(self.context.config.ask_interval, self._ask)
 
     def end_wait(self, sequence: int) -> None:
         self._waits.remove(sequence)
 
     def _ask(self) -> None:
-        kernel = self.kernel
+        context = self.context
         self._timer = None
         if not self._waits:
             return
         wanted = max(self._waits)
         late = sorted(self.missing(wanted))
         if len(late) > MAX_ASKED:
-            late = kernel.rng.sample(late, MAX_ASKED)
+            late = context.rng.sample(late, MAX_ASKED)
         self._turns += 1
         for id in late:
-            peer = kernel.members.get(id)
+            peer = context.members.get(id)
             if peer is None:
                 continue
             question = m.AskApplied(id, self._own.owner, self._own.epoch, wanted)
-            kernel.tell(peer, question)
+            context.tell(peer, question)
             if self._turns >= 3:
-                for helper in kernel.members.pick(1, {id}):
-                    kernel.tell(helper, question)
-        self._timer = kernel.timers.after(kernel.config.ask_interval, self._ask)
+                for helper in context.members.pick(1, {id}):
+                    context.tell(helper, question)
+        self._timer = context.timers.after(context.config.ask_interval, self._ask)
 
     def on_applied(self, ack: m.Applied, sender: str) -> None:
         """Record an acknowledgement, or forward it to the owner. One hop at most, so wrong addresses cause no loop."""
-        kernel = self.kernel
+        context = self.context
         if ack.owner != self._own.owner:
-            owner = kernel.members.get_live(ack.owner)
+            owner = context.members.get_live(ack.owner)
             if owner is not None and sender == ack.node:
-                kernel.tell(owner, ack)
+                context.tell(owner, ack)
             return
-        if ack.epoch != self._own.epoch or ack.seq > self._own.watermark or kernel.members.get(ack.node) is None:
+        if ack.epoch != self._own.epoch or ack.seq > self._own.watermark or context.members.get(ack.node) is None:
             return
         if ack.seq > self._acked.get(ack.node, 0):
             self._acked[ack.node] = ack.seq
-            kernel.effects.append(AckChanged())
+            context.effects.append(AckChanged())
 
     def forget_peer(self, id: str) -> None:
         """Forget a restarted member's acknowledgement: we no longer know what its host has applied."""
@@ -86,7 +86,7 @@ class Acks:
 
     def members_changed(self) -> None:
         if self._waits:
-            self.kernel.effects.append(AckChanged())
+            self.context.effects.append(AckChanged())
 
     def reset(self) -> None:
         self._acked.clear()
@@ -96,27 +96,27 @@ class Acks:
 
     def mark(self, versions: dict[str, RowVersion]) -> None:
         """Record that this host applied these versions, and acknowledge the new ones to their owners."""
-        kernel = self.kernel
+        context = self.context
         for owner, version in versions.items():
             old = self._applied.get(owner)
             if version.sequence == 0 or (old is not None and old >= version):
                 continue
             self._applied[owner] = version
-            peer = kernel.members.get_live(owner)
+            peer = context.members.get_live(owner)
             if peer is not None:
-                kernel.tell(peer, m.Applied(kernel.me.id, owner, *version))
+                context.tell(peer, m.Applied(context.me.id, owner, *version))
 
     def on_ask(self, question: m.AskApplied, sender: str, back: Address) -> bool:
         """Answer the request, or forward it (one hop at most). Return whether it was for this node."""
-        kernel = self.kernel
-        if question.target != kernel.me.id:
-            target = kernel.members.get_live(question.target)
+        context = self.context
+        if question.target != context.me.id:
+            target = context.members.get_live(question.target)
             if target is not None and sender == question.owner:
-                kernel.tell(target, question)
+                context.tell(target, question)
             return False
         done = self._applied.get(question.owner)
         if done is not None and done >= (question.epoch, question.seq):
-            kernel.send(back, m.Applied(kernel.me.id, question.owner, *done))
+            context.send(back, m.Applied(context.me.id, question.owner, *done))
         return True
 
     def forget_owner(self, id: str) -> None:

@@ -36,9 +36,9 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     confirmations: int = 3
     # Minimum suspicion of a member whose host accepts TCP connections while its process does not answer (it is slow or
     # paused). A process that hangs permanently is detected that much later.
-    suspicion_standing: float = 4.0
+    suspicion_unresponsive: float = 4.0
     # A host that refuses connections is up but its agent is not, most likely because of a restart. Each refusal extends
-    # the suspicion by suspicion_standing, up to this total.
+    # the suspicion by suspicion_unresponsive, up to this total.
     suspicion_away: float = 30.0
     # Flap damping: each time a member refutes a death, or a suspicion late, its later suspicions get longer, by up to
     # this many times the base duration. The penalty decays over flap_memory.

@@ -52,10 +52,10 @@ class GossipCore:
     ) -> None:
         me = Peer(id, host, port, incarnation, incarnation, meta, now)
         self._admit = admit
-        self.kernel = GossipContext(me, config or GossipConfig(), rng, ring, label, session, now)
-        self.rows = Rows(self.kernel)
-        self.sync = AntiEntropy(self.kernel, self.rows)
-        self.membership = MembershipRules(self.kernel, self.rows, self.sync)
+        self.context = GossipContext(me, config or GossipConfig(), rng, ring, label, session, now)
+        self.rows = Rows(self.context)
+        self.sync = AntiEntropy(self.context, self.rows)
+        self.membership = MembershipRules(self.context, self.rows, self.sync)
         self.prober = self.membership.prober
         self.seeds: tuple[Address, ...] = ()
         self._guard = ReplayGuard()
@@ -74,40 +74,40 @@ class GossipCore:
             m.Pull: lambda msg, sender, addr: self.rows.on_pull(msg, addr),
             m.Delta: lambda msg, sender, addr: self.rows.on_delta(msg),
             m.TooBig: self._on_too_big,
-            m.Who: lambda msg, sender, addr: self.kernel.send(addr, me.alive()),
+            m.Who: lambda msg, sender, addr: self.context.send(addr, me.alive()),
         }
-        self.kernel.update_own_digest()
+        self.context.update_own_digest()
 
     def start(self, now: float) -> None:
-        kernel = self.kernel
-        kernel.timers.wake(now)
+        context = self.context
+        context.timers.wake(now)
         self.prober.start()
         self.sync.start()
-        kernel.timers.after(kernel.config.seed_interval, self._call_seed)
-        kernel.timers.after(HOUSEKEEPING, self._housekeeping)
-        self.kernel.announce()
+        context.timers.after(context.config.seed_interval, self._call_seed)
+        context.timers.after(HOUSEKEEPING, self._housekeeping)
+        self.context.announce()
 
     def next_deadline(self) -> float | None:
-        return self.kernel.timers.next()
+        return self.context.timers.next()
 
     def tick(self, now: float) -> None:
         self._wake(now)
-        self.kernel.timers.fire()
+        self.context.timers.fire()
 
-    def tell_time(self, milliseconds: int) -> None:
+    def set_wall_clock(self, milliseconds: int) -> None:
         """Set the wall clock, in milliseconds since 1970. Facts more than a day ahead are rejected as forged."""
-        self.kernel.latest = milliseconds + CLOCKS_DIFFER
+        self.context.latest = milliseconds + CLOCKS_DIFFER
 
     def take(self) -> list[Effect]:
         """Return and clear the pending effects."""
-        effects, self.kernel.effects = self.kernel.effects, []
+        effects, self.context.effects = self.context.effects, []
         return effects
 
     def _wake(self, now: float) -> None:
-        pause = self.kernel.timers.wake(now)
+        pause = self.context.timers.wake(now)
         if pause:
-            self.kernel.counters["pauses"] += 1
-            self.kernel.awareness.add(1)
+            self.context.counters["pauses"] += 1
+            self.context.awareness.add(1)
             self.membership.stalled(pause)
 
     # -- datagrams
@@ -115,14 +115,14 @@ class GossipCore:
     def receive(self, now: float, address: Address, datagram: bytes) -> None:
         """Handle one datagram. Never raises. Unusable ones are counted."""
         self._wake(now)
-        kernel = self.kernel
-        counters = kernel.counters
+        context = self.context
+        counters = context.counters
         counters["packets_received"] += 1
         counters["bytes_received"] += len(datagram)
         try:
-            session, sequence, payload = kernel.sealer.open(datagram)
+            session, sequence, payload = context.sealer.open(datagram)
             header, messages = self._unpack(payload)
-            if header.sender == kernel.me.id:
+            if header.sender == context.me.id:
                 raise Refused("own_id")
             self._guard.check(session, sequence, header.sender)
         except Refused as refused:
@@ -140,10 +140,10 @@ class GossipCore:
 
     def _unpack(self, payload: bytes, frame: int = m.PACKET_FRAME) -> tuple[m.Header, list[m.Message]]:
         """Decode a payload and drop the members that are not admitted. Raises Malformed."""
-        header, messages, skipped = m.unpack(payload, frame, self.kernel.latest)
+        header, messages, skipped = m.unpack(payload, frame, self.context.latest)
         admitted = [message for message in messages if not isinstance(message, m.Alive) or self._admit(message)]
-        self.kernel.counters["messages_skipped"] += skipped
-        self.kernel.counters["members_refused"] += len(messages) - len(admitted)
+        self.context.counters["messages_skipped"] += skipped
+        self.context.counters["members_refused"] += len(messages) - len(admitted)
         return header, admitted
 
     def _after_header(self, header: m.Header, peer: Peer | None) -> None:
@@ -157,17 +157,17 @@ class GossipCore:
             self.sync.note_digest(peer, header.digest)
 
     def _on_ping(self, ping: m.Ping, sender: str, address: Address) -> None:
-        if ping.target == self.kernel.me.id:
-            self.kernel.send(address, m.Ack(ping.seq), peer=self.kernel.members.get_live(sender))
+        if ping.target == self.context.me.id:
+            self.context.send(address, m.Ack(ping.seq), peer=self.context.members.get_live(sender))
         else:
-            self.kernel.counters["pings_misaddressed"] += 1
+            self.context.counters["pings_misaddressed"] += 1
 
     def _on_ask(self, question: m.AskApplied, sender: str, address: Address) -> None:
         if self.rows.acks.on_ask(question, sender, address):
             self.rows.heard_version(question.owner, question.epoch, question.seq)
 
     def _on_too_big(self, message: m.TooBig, sender: str, address: Address) -> None:
-        peer = self.kernel.members.get_live(sender)
+        peer = self.context.members.get_live(sender)
         if peer is not None:
             self.rows.on_too_big(message.owner, peer)
 
@@ -180,7 +180,7 @@ class GossipCore:
         answer: list[m.Message] = []
         for message in messages:
             if isinstance(message, m.Ping):
-                if message.target == self.kernel.me.id:
+                if message.target == self.context.me.id:
                     answer.append(m.Ack(message.seq))
             elif isinstance(message, m.Pull):
                 answer += self.rows.on_pull(message, None)
@@ -191,7 +191,7 @@ class GossipCore:
         peer = self.membership.heard(header, None)
         if peer is not None and header.epoch >= peer.epoch:
             self.rows.heard_version(header.sender, header.epoch, header.sequence)
-        return self.kernel.stream_payload(answer) if answer else b""
+        return self.context.stream_payload(answer) if answer else b""
 
     def stream_reply(self, now: float, request: OpenExchange, payload: bytes) -> bytes:
         """Handle the answer to a stream that we opened. Returns what to write before closing, or b""."""
@@ -210,25 +210,25 @@ class GossipCore:
                 more = message.more
         self._stream_over(request, True, more)
         self.membership.heard(header, None)
-        return self.kernel.stream_payload(final) if final else b""
+        return self.context.stream_payload(final) if final else b""
 
     def stream_connected(self, now: float, request: OpenExchange) -> None:
         """The peer's host accepted the connection. Its process may still be unresponsive."""
         self._wake(now)
-        peer = self.kernel.members.get_live(request.peer)
+        peer = self.context.members.get_live(request.peer)
         if peer is not None:
             self.membership.accepted(peer)
 
     def stream_refused(self, now: float, request: OpenExchange) -> None:
         """The peer's host refused the connection: its agent is not running. Call stream_failed() next."""
         self._wake(now)
-        peer = self.kernel.members.get_live(request.peer)
+        peer = self.context.members.get_live(request.peer)
         if peer is not None:
             self.membership.refused(peer)
 
     def stream_failed(self, now: float, request: OpenExchange) -> None:
         self._wake(now)
-        self.kernel.counters["streams_failed"] += 1
+        self.context.counters["streams_failed"] += 1
         self._stream_over(request, False, False)
 
     def _stream_over(self, request: OpenExchange, ok: bool, more: bool) -> None:
@@ -240,7 +240,7 @@ class GossipCore:
     def join(self, now: float, address: Address) -> None:
         """Start a full exchange with the node at that address."""
         self._wake(now)
-        if address != (self.kernel.me.host, self.kernel.me.port):
+        if address != (self.context.me.host, self.context.me.port):
             self.sync.begin(address)
 
     def leave(self, now: float) -> None:
@@ -250,60 +250,60 @@ class GossipCore:
     @property
     def left(self) -> bool:
         """Whether the leave announcement has been sent often enough."""
-        return self.kernel.leaving and ("state", self.kernel.me.id) not in self.kernel.queue
+        return self.context.leaving and ("state", self.context.me.id) not in self.context.queue
 
     def members(self) -> list[Member]:
         """All known members, this one first."""
-        return [self._own(), *(peer.public() for peer in sorted(self.kernel.members, key=lambda peer: peer.id))]
+        return [self._own(), *(peer.public() for peer in sorted(self.context.members, key=lambda peer: peer.id))]
 
     def member(self, id: str) -> Member | None:
         """One member by id, including this node. None if it is unknown."""
-        if id == self.kernel.me.id:
+        if id == self.context.me.id:
             return self._own()
-        peer = self.kernel.members.get(id)
+        peer = self.context.members.get(id)
         return None if peer is None else peer.public()
 
     def _own(self) -> Member:
-        me = self.kernel.me
-        state = State.LEFT if self.kernel.leaving else State.ALIVE
+        me = self.context.me
+        state = State.LEFT if self.context.leaving else State.ALIVE
         return Member(me.id, me.host, me.port, state, me.incarnation, me.meta)
 
     def stats(self) -> dict[str, int]:
         """Counters since the start and current gauges, by name."""
-        kernel = self.kernel
-        membership, own, relayed = kernel.queue.lengths()
+        context = self.context
+        membership, own, relayed = context.queue.lengths()
         gauges = {
-            "health": kernel.awareness.score,
+            "health": context.awareness.score,
             "queue_membership": membership,
             "queue_own": own,
             "queue_relayed": relayed,
-            "queue_dropped": kernel.queue.dropped,
-            "packets_secondary_key": kernel.sealer.secondary,
+            "queue_dropped": context.queue.dropped,
+            "packets_secondary_key": context.sealer.secondary,
             **self.rows.held(),
         }
         for state in State:
-            gauges[f"members_{state.name.lower()}"] = sum(peer.state == state for peer in kernel.members)
-        return {**kernel.counters, **gauges}
+            gauges[f"members_{state.name.lower()}"] = sum(peer.state == state for peer in context.members)
+        return {**context.counters, **gauges}
 
     def _call_seed(self) -> None:
-        kernel = self.kernel
-        if kernel.leaving:
+        context = self.context
+        if context.leaving:
             return
-        here = (kernel.me.host, kernel.me.port)
-        absent = [seed for seed in self.seeds if seed != here and kernel.members.at(seed) is None]
+        here = (context.me.host, context.me.port)
+        absent = [seed for seed in self.seeds if seed != here and context.members.at(seed) is None]
         if absent:
-            self.sync.begin(kernel.rng.choice(absent))
-        kernel.timers.after(kernel.config.seed_interval, self._call_seed)
+            self.sync.begin(context.rng.choice(absent))
+        context.timers.after(context.config.seed_interval, self._call_seed)
 
     def _housekeeping(self) -> None:
-        kernel = self.kernel
-        config = kernel.config
-        now = kernel.timers.now
-        for peer in kernel.members.gone():
+        context = self.context
+        config = context.config
+        now = context.timers.now
+        for peer in context.members.gone():
             keep = config.left_retention if peer.state == State.LEFT else config.dead_retention
             if now - peer.since > keep:
-                kernel.members.remove(peer.id)
+                context.members.remove(peer.id)
                 self.rows.forget(peer.id)
         for owner in self.rows.orphans():
             self.rows.forget(owner)
-        kernel.timers.after(HOUSEKEEPING, self._housekeeping)
+        context.timers.after(HOUSEKEEPING, self._housekeeping)

@@ -108,7 +108,7 @@ class GossipNode:
         self._socket, listener = _bind(self._bind)
         # Serving starts in a separate step below. If that step is cancelled, stop() can still close the server.
         self._server = await asyncio.start_server(self.streams.handle, sock=listener, start_serving=False)
-        me = self.core.kernel.me
+        me = self.core.context.me
         me.port = me.port or self._socket.getsockname()[1]
         self._tell_time()
         await self._server.start_serving()
@@ -168,7 +168,7 @@ class GossipNode:
 
     def set_meta(self, meta: bytes) -> None:
         """Set this node's meta and announce it. The limit is GossipConfig.meta_limit bytes."""
-        limit = self.core.kernel.config.meta_limit
+        limit = self.core.context.config.meta_limit
         if len(meta) > limit:
             raise GossipError(f"meta has {len(meta)} bytes, the limit is {limit}")
         self.core.membership.set_meta(meta)
@@ -177,7 +177,7 @@ class GossipNode:
     @property
     def address(self) -> Address:
         """The address at which peers reach this node."""
-        return self.core.kernel.me.host, self.core.kernel.me.port
+        return self.core.context.me.host, self.core.context.me.port
 
     def members(self) -> list[Member]:
         return self.core.members()
@@ -277,7 +277,7 @@ class GossipNode:
         self._pump()
 
     def _tell_time(self) -> None:
-        self.core.tell_time(int(time.time() * 1000))
+        self.core.set_wall_clock(int(time.time() * 1000))
 
     def _pump(self) -> None:
         """Carry out the core's effects and reschedule the timer."""
@@ -332,7 +332,7 @@ class GossipNode:
 
     async def _stream(self, request: OpenExchange) -> None:
         core, is_ping = self.core, request.kind is StreamKind.PING
-        timeout = core.kernel.config.probe_interval * core.kernel.config.awareness_max if is_ping else STREAM_TIMEOUT
+        timeout = core.context.config.probe_interval * core.context.config.awareness_max if is_ping else STREAM_TIMEOUT
         answered = False
 
         def on_connected() -> None:
@@ -374,7 +374,7 @@ class GossipNode:
         return answer
 
     def _count(self, name: str) -> None:
-        self.core.kernel.counters[name] += 1
+        self.core.context.counters[name] += 1
 
 
 def _bind(address: Address) -> tuple[socket.socket, socket.socket]:

@@ -51,25 +51,25 @@ class GossipView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def view(core: GossipCore) -> GossipView:
     """Build the full view in one pass over members and rows."""
-    kernel = core.kernel
-    me = kernel.me
+    context = core.context
+    me = context.me
     newest = core.rows.own.watermark
     state = core.members()[0].state.name.lower()
     this = msgspec.structs.replace(_member(core, me), state=state, since=0.0, heard=0.0, applied=newest, acked=newest)
     return GossipView(
         id=me.id,
-        health=kernel.awareness.score,
+        health=context.awareness.score,
         stall=me.stall / 10,
         version=newest,
-        queues=dict(zip(("membership", "own", "relayed"), kernel.queue.lengths(), strict=True)),
+        queues=dict(zip(("membership", "own", "relayed"), context.queue.lengths(), strict=True)),
         counters=core.stats(),
-        members=[this, *(_member(core, peer) for peer in sorted(kernel.members, key=lambda peer: peer.id))],
+        members=[this, *(_member(core, peer) for peer in sorted(context.members, key=lambda peer: peer.id))],
     )
 
 
 def _member(core: GossipCore, peer: Peer) -> MemberView:
-    kernel = core.kernel
-    now = kernel.timers.now
+    context = core.context
+    now = context.timers.now
     log = core.rows.log(peer.id) or RowLog(peer.id)
     applied = core.rows.acks.applied(peer.id)
     suspicion = peer.suspicion
@@ -82,7 +82,7 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
         heard=round(now - peer.heard, 1) if peer.heard >= 0 else None,
         verdict_in=round(max(0.0, suspicion.deadline - now), 1) if suspicion is not None else None,
         accusers=sorted(suspicion.accusers) if suspicion is not None else [],
-        flaps=round(peer.flapping(now, kernel.config.flap_memory), 1),
+        flaps=round(peer.flapping(now, context.config.flap_memory), 1),
         stall=peer.stall / 10,
         rows=_count(log),
         version=log.watermark,
@@ -94,17 +94,17 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
 
 def explain_member(core: GossipCore, id: str) -> list[str]:
     """Explain a member's state as this node sees it. Empty if the member is unknown."""
-    kernel = core.kernel
-    if id == kernel.me.id:
-        health = f"health score {kernel.awareness.score}" + (" (well)" if not kernel.awareness.score else "")
-        said = [f"{id} is this node: {health}; it has refuted {kernel.counters['refutations']} accusations."]
+    context = core.context
+    if id == context.me.id:
+        health = f"health score {context.awareness.score}" + (" (well)" if not context.awareness.score else "")
+        said = [f"{id} is this node: {health}; it has refuted {context.counters['refutations']} accusations."]
         if late := sorted(core.rows.acks.missing(core.rows.own.watermark)):
             said.append(f"Not all of its rows are applied yet by {', '.join(late)}.")
         return said
-    peer = kernel.members.get(id)
+    peer = context.members.get(id)
     if peer is None:
         return []
-    now, member = kernel.timers.now, _member(core, peer)
+    now, member = context.timers.now, _member(core, peer)
     heard = member.heard
     spoke = "never spoke to this node directly" if heard is None else f"last spoke to this node {heard:.1f} s ago"
     said = [f"{id} at {member.address} is {member.state} for {now - peer.since:.1f} s; it {spoke}."]
@@ -112,13 +112,13 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
         by = ", ".join(member.accusers) or "others, by hearsay"
         said.append(f"Accused by {by}; declared dead in {member.verdict_in:.1f} s unless it speaks.")
         if peer.accepted > peer.suspicion.start - 1:
-            said.append("Its host takes connections, so it has power, but its agent does not answer.")
+            said.append("Its host accepts connections, but its agent does not respond.")
         if peer.away > peer.suspicion.start - 1:
             said.append("Its host refuses connections, so it has power, but its agent does not run.")
     elif peer.state is State.DEAD:
-        said.append("It is called again and again; it returns with its first answer.")
+        said.append("This node keeps pinging it. It rejoins when it responds.")
     elif peer.state is State.LEFT:
-        said.append("It said farewell itself: its agent left the cluster or was stopped for good.")
+        said.append("It announced that it left: its agent left the cluster or stopped permanently.")
     if peer.stall:
         said.append(f"It stopped for up to {member.stall:.1f} s lately, so it is given more time.")
     if member.flaps:
@@ -153,7 +153,7 @@ def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
 def explain_row(core: GossipCore, table: str, key: str, owner: str) -> str:
     """Why this owner's row is, or is not, visible here."""
     name = f"row {key!r} of table {table!r} by {owner}"
-    log, peer = core.rows.log(owner), core.kernel.members.get(owner)
+    log, peer = core.rows.log(owner), core.context.members.get(owner)
     state = peer.state.name.lower() if peer is not None else ""
     if log is None:
         known = f"{state} and has published nothing that came here" if state else "no known member"

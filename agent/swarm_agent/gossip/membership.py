@@ -33,26 +33,26 @@ TELL_GAP = 0.1  # seconds between corrections of one peer
 
 
 class MembershipRules:
-    """Applies facts to kernel.members and spreads them."""
+    """Applies facts to context.members and spreads them."""
 
-    def __init__(self, kernel: GossipContext, rows: Rows, sync: AntiEntropy) -> None:
-        self.kernel = kernel
-        self.prober = Prober(kernel, self.suspect)
+    def __init__(self, context: GossipContext, rows: Rows, sync: AntiEntropy) -> None:
+        self.context = context
+        self.prober = Prober(context, self.suspect)
         self._rows = rows
         self._sync = sync
         self._announced = -1e9
         self._stall_over: Timer | None = None
 
     def alive(self, fact: m.Alive) -> None:
-        kernel = self.kernel
-        if fact.id == kernel.me.id:
+        context = self.context
+        if fact.id == context.me.id:
             self._alive_self(fact)
             return
-        peer = kernel.members.get(fact.id)
+        peer = context.members.get(fact.id)
         if peer is None:
             peer = self._new_peer(fact)
-            kernel.members.add(peer)
-            kernel.spread(fact)
+            context.members.add(peer)
+            context.spread(fact)
             self._rows.process(peer.id, peer.epoch)
             self._changed(peer, None)
         elif fact.incarnation > peer.incarnation:
@@ -61,9 +61,9 @@ class MembershipRules:
                 self._note_flap(peer)
             moved = self._take_info(peer, fact)
             peer.suspicion = None
-            kernel.queue.cancel_group(peer.id)
-            kernel.members.set_state(peer, State.ALIVE, kernel.timers.now)
-            kernel.spread(fact)
+            context.queue.cancel_group(peer.id)
+            context.members.set_state(peer, State.ALIVE, context.timers.now)
+            context.spread(fact)
             if old != State.ALIVE or moved:
                 self._changed(peer, old)
             else:
@@ -73,16 +73,16 @@ class MembershipRules:
             # reuses it. Accept the address, epoch and meta, but keep the state.
             self._take_info(peer, fact)
             self._lengthen(peer)
-            kernel.spread(fact)
+            context.spread(fact)
             self._changed(peer, peer.state)
 
     def suspect(self, id: str, incarnation: int, by: str, sender: str = "") -> None:
-        kernel = self.kernel
-        now = kernel.timers.now
-        if id == kernel.me.id:
+        context = self.context
+        now = context.timers.now
+        if id == context.me.id:
             self._accused(incarnation)
             return
-        peer = kernel.members.get(id)
+        peer = context.members.get(id)
         if peer is None:
             self._sync.unknown(sender)
             return
@@ -94,31 +94,31 @@ class MembershipRules:
         if peer.suspicion is not None and incarnation == peer.incarnation:
             if peer.suspicion.confirm(by):
                 self._schedule(peer, peer.suspicion)
-                kernel.spread(m.Suspect(id, incarnation, by))
+                context.spread(m.Suspect(id, incarnation, by))
             return
         peer.incarnation = incarnation
-        size = kernel.members.live_count
-        low = minimum(kernel.config, size)
-        low *= (1 + kernel.awareness.score / 2) * (1 + peer.flapping(now, kernel.config.flap_memory))
-        wanted = kernel.config.confirmations if size - 2 >= kernel.config.confirmations else 0
-        high = low * kernel.config.suspicion_max_mult
+        size = context.members.live_count
+        low = minimum(context.config, size)
+        low *= (1 + context.awareness.score / 2) * (1 + peer.flapping(now, context.config.flap_memory))
+        wanted = context.config.confirmations if size - 2 >= context.config.confirmations else 0
+        high = low * context.config.suspicion_max_mult
         low = max(low, self._patience(peer))
         peer.suspicion = Suspicion(now, low, max(low, high), wanted, by)
-        old = kernel.members.set_state(peer, State.SUSPECT, now)
-        kernel.counters["suspicions"] += 1
+        old = context.members.set_state(peer, State.SUSPECT, now)
+        context.counters["suspicions"] += 1
         self._schedule(peer, peer.suspicion)
-        kernel.spread(m.Suspect(id, incarnation, by))
+        context.spread(m.Suspect(id, incarnation, by))
         if old != State.SUSPECT:
             self._changed(peer, old)
         self.prober.prefer(peer)
 
     def dead(self, id: str, incarnation: int, by: str, sender: str = "", hearsay: bool = False) -> None:
         """Apply a Dead fact. `hearsay`: it came from anti-entropy."""
-        kernel = self.kernel
-        if id == kernel.me.id:
+        context = self.context
+        if id == context.me.id:
             self._accused(incarnation)  # it may also be the leave announcement of our previous process
             return
-        peer = kernel.members.get(id)
+        peer = context.members.get(id)
         if peer is None:
             if by != id:
                 self._sync.unknown(sender)
@@ -127,15 +127,15 @@ class MembershipRules:
             return
         if by == id:
             if peer.state != State.LEFT:
-                self._bury(peer, incarnation, State.LEFT, by)
+                self._mark_gone(peer, incarnation, State.LEFT, by)
             peer.incarnation = incarnation
         elif not peer.live:
             peer.incarnation = incarnation
-        elif hearsay or kernel.timers.now - peer.heard < kernel.config.contradiction:
-            kernel.counters["deaths_doubted"] += not hearsay
+        elif hearsay or context.timers.now - peer.heard < context.config.contradiction:
+            context.counters["deaths_doubted"] += not hearsay
             self.suspect(id, incarnation, "" if hearsay else by, sender)
         else:
-            self._bury(peer, incarnation, State.DEAD, by)
+            self._mark_gone(peer, incarnation, State.DEAD, by)
 
     def merge(self, messages: list[m.Message], sender: str) -> None:
         """Apply the facts and rows that a peer sent over a stream."""
@@ -143,7 +143,7 @@ class MembershipRules:
         for message in messages:
             if isinstance(message, m.Alive):
                 end = ends.get(message.id)
-                if end is None or end.incarnation < message.incarnation or self.kernel.member(message.id) is not None:
+                if end is None or end.incarnation < message.incarnation or self.context.member(message.id) is not None:
                     self.alive(message)
                 else:
                     self._learn_dead(message, end)
@@ -159,12 +159,12 @@ class MembershipRules:
         peer = self._new_peer(fact)
         peer.incarnation = end.incarnation
         peer.state = State.LEFT if end.by == end.id else State.DEAD
-        self.kernel.members.add(peer)
-        self.kernel.effects.append(MemberChanged(peer.public(), None))
+        self.context.members.add(peer)
+        self.context.effects.append(MemberChanged(peer.public(), None))
 
     def _alive_self(self, fact: m.Alive) -> None:
-        me = self.kernel.me
-        if self.kernel.leaving:
+        me = self.context.me
+        if self.context.leaving:
             return
         if fact.epoch > me.epoch:  # a peer remembers a later process of ours
             me.incarnation = max(me.incarnation, fact.incarnation)
@@ -172,67 +172,67 @@ class MembershipRules:
         same = (fact.host, fact.port, fact.meta) == (me.host, me.port, me.meta)
         if fact.incarnation > me.incarnation or (fact.incarnation == me.incarnation and not same):
             if not same:
-                self.kernel.counters["identity_conflicts"] += 1
+                self.context.counters["identity_conflicts"] += 1
                 text = (
                     f"{fact.host}:{fact.port} is known as node {me.id}, which is this node at {me.host}:{me.port}; "
                     "if this message repeats, two hosts run with the same node id"
                 )
-                self.kernel.effects.append(Notice(text))
+                self.context.effects.append(Notice(text))
             self._refute(fact.incarnation)
 
     def _accused(self, incarnation: int) -> None:
-        if self.kernel.leaving:
+        if self.context.leaving:
             return
-        if incarnation >= self.kernel.me.incarnation:
+        if incarnation >= self.context.me.incarnation:
             self._refute(incarnation)
-        elif self.kernel.timers.now - self._announced > TELL_GAP:
-            self._announced = self.kernel.timers.now
-            self.kernel.spread(self.kernel.me.alive())
+        elif self.context.timers.now - self._announced > TELL_GAP:
+            self._announced = self.context.timers.now
+            self.context.spread(self.context.me.alive())
 
     def _refute(self, incarnation: int) -> None:
-        kernel = self.kernel
-        kernel.awareness.add(1)
-        kernel.counters["refutations"] += 1
-        self._announced = kernel.timers.now
-        kernel.announce_anew(incarnation)
+        context = self.context
+        context.awareness.add(1)
+        context.counters["refutations"] += 1
+        self._announced = context.timers.now
+        context.announce_anew(incarnation)
 
     def set_meta(self, meta: bytes) -> None:
-        self.kernel.me.meta = meta
-        self.kernel.announce_anew()
+        self.context.me.meta = meta
+        self.context.announce_anew()
 
     def stalled(self, seconds: float) -> None:
         """Announce a pause of this process, so that peers wait that long next time."""
-        kernel, config = self.kernel, self.kernel.config
-        if not config.stall_min <= seconds <= config.stall_max or kernel.leaving:
+        context, config = self.context, self.context.config
+        if not config.stall_min <= seconds <= config.stall_max or context.leaving:
             return
         if self._stall_over is not None:
             self._stall_over.cancel()
-        self._stall_over = kernel.timers.after(config.stall_memory, self._set_stall, 0)
-        if seconds * 10 > kernel.me.stall * 1.1:
+        self._stall_over = context.timers.after(config.stall_memory, self._set_stall, 0)
+        if seconds * 10 > context.me.stall * 1.1:
             self._set_stall(round(seconds * 10))
 
     def _set_stall(self, tenths: int) -> None:
-        if not self.kernel.leaving:
-            self.kernel.me.stall = tenths
-            self.kernel.announce_anew()
+        if not self.context.leaving:
+            self.context.me.stall = tenths
+            self.context.announce_anew()
 
     def leave(self) -> None:
-        kernel = self.kernel
-        kernel.leaving = True
-        kernel.queue.cancel_group(kernel.me.id)
-        kernel.spread(m.Dead(kernel.me.id, kernel.me.incarnation, kernel.me.id))
+        context = self.context
+        context.leaving = True
+        context.queue.cancel_group(context.me.id)
+        context.spread(m.Dead(context.me.id, context.me.incarnation, context.me.id))
 
     def heard(self, header: m.Header, address: Address | None) -> Peer | None:
         """Record a packet's sender. If its header disagrees with our state, correct it or request its Alive."""
-        kernel = self.kernel
-        now = kernel.timers.now
-        peer = kernel.members.get(header.sender)
+        context = self.context
+        now = context.timers.now
+        peer = context.members.get(header.sender)
         if peer is None:
-            if address is not None and not kernel.leaving:
-                kernel.send(address, m.Who())
+            if address is not None and not context.leaving:
+                context.send(address, m.Who())
             return None
         peer.heard = now
-        if now - peer.told < TELL_GAP or kernel.leaving:
+        if now - peer.told < TELL_GAP or context.leaving:
             return peer
         reply: m.Message
         if (header.incarnation, header.epoch) > (peer.info, peer.epoch) and header.incarnation >= peer.incarnation:
@@ -244,44 +244,44 @@ class MembershipRules:
         else:
             return peer
         peer.told = now
-        kernel.send(address or peer.address, reply)
+        context.send(address or peer.address, reply)
         return peer
 
     def _schedule(self, peer: Peer, suspicion: Suspicion) -> None:
         """Set or reset the suspicion's timer: first the last check, then the verdict."""
-        kernel = self.kernel
+        context = self.context
         if suspicion.timer is not None:
             suspicion.timer.cancel()
         deadline = suspicion.deadline
-        if kernel.me.id not in suspicion.accusers and kernel.members.live_count > 3:
+        if context.me.id not in suspicion.accusers and context.members.live_count > 3:
             # We are not an accuser. Let the accusers go first, and add jitter so a large group does not check at once.
-            deadline += kernel.config.probe_interval * (1 + kernel.rng.random())
+            deadline += context.config.probe_interval * (1 + context.rng.random())
         if suspicion.asked:
-            suspicion.timer = kernel.timers.at(deadline, self._verdict, peer, suspicion)
+            suspicion.timer = context.timers.at(deadline, self._verdict, peer, suspicion)
         else:
-            check = max(kernel.timers.now, deadline - kernel.awareness.scale(kernel.config.probe_timeout))
-            suspicion.timer = kernel.timers.at(check, self._last_check, peer, suspicion)
+            check = max(context.timers.now, deadline - context.awareness.scale(context.config.probe_timeout))
+            suspicion.timer = context.timers.at(check, self._last_check, peer, suspicion)
 
     def accepted(self, peer: Peer) -> None:
         """The member's host accepted a TCP connection, so it is up. Its process may be paused."""
-        peer.accepted = self.kernel.timers.now
+        peer.accepted = self.context.timers.now
         self._lengthen(peer)
 
     def refused(self, peer: Peer) -> None:
         """The member's host refused a TCP connection, so it is up, but its agent is not running."""
-        peer.away = self.kernel.timers.now
+        peer.away = self.context.timers.now
         self._lengthen(peer)
 
     def _patience(self, peer: Peer) -> float:
         """Minimum suspicion of this member, in seconds, given its known pauses and restarts."""
-        kernel = self.kernel
+        context = self.context
         low = allowance(peer.stall / 10)
-        lately = kernel.timers.now - kernel.awareness.scale(kernel.config.probe_interval)
+        lately = context.timers.now - context.awareness.scale(context.config.probe_interval)
         if peer.accepted >= lately:
-            low = max(low, kernel.config.suspicion_standing)
+            low = max(low, context.config.suspicion_unresponsive)
         if peer.away >= lately:
-            lasted = kernel.timers.now - peer.suspicion.start if peer.suspicion is not None else 0.0
-            low = max(low, min(lasted + kernel.config.suspicion_standing, kernel.config.suspicion_away))
+            lasted = context.timers.now - peer.suspicion.start if peer.suspicion is not None else 0.0
+            low = max(low, min(lasted + context.config.suspicion_unresponsive, context.config.suspicion_away))
         return low
 
     def _lengthen(self, peer: Peer) -> None:
@@ -294,7 +294,7 @@ class MembershipRules:
             self._schedule(peer, suspicion)
 
     def _last_check(self, peer: Peer, suspicion: Suspicion) -> None:
-        kernel = self.kernel
+        context = self.context
         if peer.suspicion is not suspicion:
             return
         if peer.heard > suspicion.start:
@@ -302,8 +302,8 @@ class MembershipRules:
             return
         suspicion.asked = True
         self.prober.call(peer, True)
-        wait = max(suspicion.deadline - kernel.timers.now, kernel.awareness.scale(kernel.config.probe_timeout))
-        suspicion.timer = kernel.timers.after(wait, self._verdict, peer, suspicion)
+        wait = max(suspicion.deadline - context.timers.now, context.awareness.scale(context.config.probe_timeout))
+        suspicion.timer = context.timers.after(wait, self._verdict, peer, suspicion)
 
     def _verdict(self, peer: Peer, suspicion: Suspicion) -> None:
         if peer.suspicion is not suspicion:
@@ -311,41 +311,41 @@ class MembershipRules:
         if peer.heard > suspicion.start:
             self._renew(peer, suspicion)
         else:
-            self._bury(peer, peer.incarnation, State.DEAD, self.kernel.me.id)
+            self._mark_gone(peer, peer.incarnation, State.DEAD, self.context.me.id)
 
     def _renew(self, peer: Peer, suspicion: Suspicion) -> None:
         """Resend the accusation and restart the suspicion: the member sent us a packet but no refutation."""
-        kernel = self.kernel
-        kernel.counters["deaths_averted"] += 1
-        suspicion.start = kernel.timers.now
+        context = self.context
+        context.counters["deaths_averted"] += 1
+        suspicion.start = context.timers.now
         suspicion.asked = False
-        suspicion.accusers &= {kernel.me.id}
-        kernel.tell(peer, peer.fact())
+        suspicion.accusers &= {context.me.id}
+        context.tell(peer, peer.fact())
         self._schedule(peer, suspicion)
 
     def _note_flap(self, peer: Peer) -> None:
         """Count a flap if the refuting process was declared dead, or nearly so."""
-        config = self.kernel.config
-        now = self.kernel.timers.now
+        config = self.context.config
+        now = self.context.timers.now
         if peer.state is State.DEAD:
             peer.flap(1.0, now, config.flap_max, config.flap_memory)
         elif peer.suspicion is not None and now - peer.suspicion.start > peer.suspicion.low / 2:
             peer.flap(0.5, now, config.flap_max, config.flap_memory)
 
     def _new_peer(self, fact: m.Alive) -> Peer:
-        now = self.kernel.timers.now
+        now = self.context.timers.now
         return Peer(fact.id, fact.host, fact.port, fact.incarnation, fact.epoch, fact.meta, now, fact.stall)
 
-    def _bury(self, peer: Peer, incarnation: int, state: State, by: str) -> None:
-        kernel = self.kernel
+    def _mark_gone(self, peer: Peer, incarnation: int, state: State, by: str) -> None:
+        context = self.context
         peer.incarnation = incarnation
         peer.suspicion = None
-        old = kernel.members.set_state(peer, state, kernel.timers.now)
-        kernel.queue.cancel_group(peer.id)
-        kernel.spread(m.Dead(peer.id, incarnation, by))
+        old = context.members.set_state(peer, state, context.timers.now)
+        context.queue.cancel_group(peer.id)
+        context.spread(m.Dead(peer.id, incarnation, by))
         if state == State.DEAD:
-            kernel.counters["deaths"] += 1
-            kernel.tell(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
+            context.counters["deaths"] += 1
+            context.tell(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
         self._changed(peer, old)
 
     def _take_info(self, peer: Peer, fact: m.Alive) -> bool:
@@ -360,4 +360,4 @@ class MembershipRules:
 
     def _changed(self, peer: Peer, old: State | None) -> None:
         self._rows.member_changed(peer.id)
-        self.kernel.effects.append(MemberChanged(peer.public(), old))
+        self.context.effects.append(MemberChanged(peer.public(), old))

@@ -6,7 +6,7 @@
 
 All times stretch with our health score. Missing nacks raise that score: if the relays are silent too, the fault is
 probably local. An ack over TCP alone means that UDP is broken on the path. That is counted but causes no suspicion. The
-target's process must answer, not its kernel, so a frozen host is detected even if its TCP connections look alive.
+target's process must answer, not its context, so a frozen host is detected even if its TCP connections look alive.
 """
 
 from __future__ import annotations
@@ -37,115 +37,117 @@ class Round:
 class Prober:
     """`suspect(id, incarnation, by)` is called for a member that did not answer."""
 
-    def __init__(self, kernel: GossipContext, suspect: Callable[[str, int, str], None]) -> None:
-        self.kernel = kernel
+    def __init__(self, context: GossipContext, suspect: Callable[[str, int, str], None]) -> None:
+        self.context = context
         self._suspect = suspect
         self._rounds: dict[int, Round] = {}
         self._relays: dict[int, tuple[Address, int]] = {}  # relayed pings: (requester, its sequence number)
         self._urgent: list[str] = []
-        self._reconnect_at = kernel.timers.now + kernel.config.reconnect_interval
+        self._reconnect_at = context.timers.now + context.config.reconnect_interval
 
     def start(self) -> None:
         # Nodes started together should not probe in step.
-        self.kernel.timers.after(self.kernel.rng.random() * self.kernel.config.probe_interval, self._next)
+        self.context.timers.after(self.context.rng.random() * self.context.config.probe_interval, self._next)
 
     def prefer(self, peer: Peer) -> None:
         """Probe this suspect next, with a probability that makes about five members do so. They either confirm the
         suspicion or notify the suspect."""
-        chance = 5 / max(1, self.kernel.members.live_count)
-        if len(self._urgent) < 3 and peer.id not in self._urgent and self.kernel.rng.random() < chance:
+        chance = 5 / max(1, self.context.members.live_count)
+        if len(self._urgent) < 3 and peer.id not in self._urgent and self.context.rng.random() < chance:
             self._urgent.append(peer.id)
 
     def _next(self) -> None:
-        kernel = self.kernel
-        if kernel.leaving:
+        context = self.context
+        if context.leaving:
             return
         target = None
         while self._urgent and target is None:
-            target = kernel.members.get_live(self._urgent.pop(0))
+            target = context.members.get_live(self._urgent.pop(0))
         target = target or self._next_due()
         if target is not None:
             self._begin(target)
-        if kernel.timers.now >= self._reconnect_at:  # a separate timer would wake an idle host
+        if context.timers.now >= self._reconnect_at:  # a separate timer would wake an idle host
             self._reconnect()
-        kernel.timers.after(kernel.awareness.scale(kernel.config.probe_interval), self._next)
+        context.timers.after(context.awareness.scale(context.config.probe_interval), self._next)
 
     def _next_due(self) -> Peer | None:
         """The next member that has not sent us a packet recently. A node with a raised health score skips no member,
         because it needs acks to lower the score."""
-        kernel = self.kernel
-        others = kernel.members.live_count - 1
-        recent = kernel.config.skip_heard * min(2, others) * kernel.config.probe_interval
-        if kernel.awareness.score:
+        context = self.context
+        others = context.members.live_count - 1
+        recent = context.config.skip_heard * min(2, others) * context.config.probe_interval
+        if context.awareness.score:
             recent = 0.0
         for _ in range(min(others, MAX_SKIPS)):
-            target = kernel.members.next_target()
-            if target is None or target.state != State.ALIVE or kernel.timers.now - target.heard >= recent:
+            target = context.members.next_target()
+            if target is None or target.state != State.ALIVE or context.timers.now - target.heard >= recent:
                 return target
         return None
 
     def _begin(self, target: Peer) -> None:
-        kernel = self.kernel
-        seq = kernel.next_seq()
+        context = self.context
+        seq = context.next_seq()
         round = self._rounds[seq] = Round(target, True)
-        kernel.counters["probes"] += 1
+        context.counters["probes"] += 1
         self._ping(target, seq)
-        round.timer = kernel.timers.after(
-            kernel.awareness.scale(kernel.config.probe_timeout), self._indirect, seq, round
+        round.timer = context.timers.after(
+            context.awareness.scale(context.config.probe_timeout), self._indirect, seq, round
         )
 
     def _ping(self, target: Peer, seq: int) -> None:
         messages: list[m.Message] = [m.Ping(seq, target.id)]
         if target.state != State.ALIVE:
             messages.append(target.fact())  # the accused member receives the accusation with the ping
-        self.kernel.tell(target, *messages)
+        self.context.tell(target, *messages)
 
     def _indirect(self, seq: int, round: Round) -> None:
-        kernel = self.kernel
-        config = kernel.config
+        context = self.context
+        config = context.config
         target = round.target
-        kernel.counters["probes_indirect"] += 1
-        helpers = kernel.members.pick(config.indirect_checks, {target.id})
+        context.counters["probes_indirect"] += 1
+        helpers = context.members.pick(config.indirect_checks, {target.id})
         round.relays = len(helpers)
         for helper in helpers:
-            kernel.tell(helper, m.PingReq(seq, target.id, target.host, target.port))
-        kernel.open_stream(StreamKind.PING, target.address, target.id, [m.Ping(seq, target.id)])
-        rest = kernel.awareness.scale(config.probe_interval - config.probe_timeout)
-        round.timer = kernel.timers.after(rest, self._end, seq, round)
+            context.tell(helper, m.PingReq(seq, target.id, target.host, target.port))
+        context.open_stream(StreamKind.PING, target.address, target.id, [m.Ping(seq, target.id)])
+        rest = context.awareness.scale(config.probe_interval - config.probe_timeout)
+        round.timer = context.timers.after(rest, self._end, seq, round)
 
     def _end(self, seq: int, round: Round) -> None:
-        kernel = self.kernel
+        context = self.context
         del self._rounds[seq]
         if not round.verdict:
             return
-        kernel.counters["probes_failed"] += 1
-        kernel.awareness.add(max(0, round.relays - round.nacks) if round.relays else 1)
+        context.counters["probes_failed"] += 1
+        context.awareness.add(max(0, round.relays - round.nacks) if round.relays else 1)
         if round.target.live:
-            self._suspect(round.target.id, round.target.incarnation, kernel.me.id)
+            self._suspect(round.target.id, round.target.incarnation, context.me.id)
 
     def _reconnect(self) -> None:
         """Ping one dead member, so that a partition heals from both sides however long it lasted."""
-        kernel = self.kernel
-        self._reconnect_at = kernel.timers.now + kernel.config.reconnect_interval
-        dead = [peer for peer in kernel.members.gone() if peer.state == State.DEAD]
+        context = self.context
+        self._reconnect_at = context.timers.now + context.config.reconnect_interval
+        dead = [peer for peer in context.members.gone() if peer.state == State.DEAD]
         if dead:
-            self.call(kernel.rng.choice(dead), False)
+            self.call(context.rng.choice(dead), False)
 
     def call(self, peer: Peer, stream: bool) -> None:
         """Ping a suspect or dead member directly. Any reply counts as a sign of life."""
-        kernel = self.kernel
-        seq = kernel.next_seq()
+        context = self.context
+        seq = context.next_seq()
         round = self._rounds[seq] = Round(peer, False)
         self._ping(peer, seq)
         if stream:
-            kernel.open_stream(StreamKind.PING, peer.address, peer.id, [m.Ping(seq, peer.id)])
-        round.timer = kernel.timers.after(kernel.awareness.scale(kernel.config.probe_interval), self._end, seq, round)
+            context.open_stream(StreamKind.PING, peer.address, peer.id, [m.Ping(seq, peer.id)])
+        round.timer = context.timers.after(
+            context.awareness.scale(context.config.probe_interval), self._end, seq, round
+        )
 
     def ack(self, seq: int, sender: str, stream: bool = False) -> None:
-        kernel = self.kernel
+        context = self.context
         relay = self._relays.pop(seq, None)
         if relay is not None:
-            kernel.send(relay[0], m.Ack(relay[1]))
+            context.send(relay[0], m.Ack(relay[1]))
             return
         round = self._rounds.pop(seq, None)
         if round is None:
@@ -153,11 +155,11 @@ class Prober:
         if round.timer is not None:
             round.timer.cancel()
         if sender == round.target.id:
-            round.target.heard = kernel.timers.now
+            round.target.heard = context.timers.now
         if round.verdict:
-            kernel.awareness.add(-1)
+            context.awareness.add(-1)
             if stream:
-                kernel.counters["probes_tcp_only"] += 1
+                context.counters["probes_tcp_only"] += 1
 
     def nack(self, seq: int) -> None:
         round = self._rounds.get(seq)
@@ -165,18 +167,18 @@ class Prober:
             round.nacks += 1
 
     def relay(self, request: m.PingReq, asker: Address) -> None:
-        kernel = self.kernel
-        if len(self._relays) >= kernel.config.relays_limit:
-            kernel.counters["relays_refused"] += 1
+        context = self.context
+        if len(self._relays) >= context.config.relays_limit:
+            context.counters["relays_refused"] += 1
             return
-        seq = kernel.next_seq()
+        seq = context.next_seq()
         self._relays[seq] = asker, request.seq
-        kernel.send((request.host, request.port), m.Ping(seq, request.target))
-        kernel.timers.after(kernel.config.probe_timeout * 0.8, self._silent, seq)
+        context.send((request.host, request.port), m.Ping(seq, request.target))
+        context.timers.after(context.config.probe_timeout * 0.8, self._silent, seq)
 
     def _silent(self, seq: int) -> None:
         """Send a nack to the requester. A late ack is still relayed for a while."""
         if seq in self._relays:
             asker, asked = self._relays[seq]
-            self.kernel.send(asker, m.Nack(asked))
-            self.kernel.timers.after(self.kernel.config.probe_interval * 2, self._relays.pop, seq, None)
+            self.context.send(asker, m.Nack(asked))
+            self.context.timers.after(self.context.config.probe_interval * 2, self._relays.pop, seq, None)

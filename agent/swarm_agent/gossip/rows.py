@@ -32,10 +32,10 @@ class _Repair:
 
 
 class Rows:
-    def __init__(self, kernel: GossipContext) -> None:
-        self.kernel = kernel
-        self.own = RowLog(kernel.me.id, kernel.me.epoch)
-        self.acks = Acks(kernel, self.own)
+    def __init__(self, context: GossipContext) -> None:
+        self.context = context
+        self.own = RowLog(context.me.id, context.me.epoch)
+        self.acks = Acks(context, self.own)
         self._logs: dict[str, RowLog] = {}
         self._repairs: dict[str, _Repair] = {}
         self._pulling: set[str] = set()
@@ -43,7 +43,7 @@ class Rows:
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
         """Create or replace a row of this node; None withdraws it. An equal value is a no-op. Raises RowTooLarge."""
-        config = self.kernel.config
+        config = self.context.config
         if not table or len(table) > 255 or not key or len(key) > 255:
             raise ValueError(f"table {table!r} and key {key!r} must have 1 to 255 characters")
         if value is not None and len(value) > config.value_limit:
@@ -65,23 +65,25 @@ class Rows:
         return self._write(*BASELINE, b"")
 
     def _write(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        kernel = self.kernel
+        context = self.context
         record, before = self.own.write(table, key, value)
-        if before and kernel.queue.cancel(("row", self.own.owner, before)):
+        if before and context.queue.cancel(("row", self.own.owner, before)):
             replaced = (*self._replaces.pop(before, ()), before)[-MAX_REPLACES:]
             record = m.Record(record.owner, record.epoch, record.seq, table, key, value, replaced)
             self._replaces[record.seq] = replaced
             if len(self._replaces) > 1024:
-                self._replaces = {n: r for n, r in self._replaces.items() if ("row", self.own.owner, n) in kernel.queue}
-        self.own.trim(kernel.config.tombstone_limit)
+                self._replaces = {
+                    n: r for n, r in self._replaces.items() if ("row", self.own.owner, n) in context.queue
+                }
+        self.own.trim(context.config.tombstone_limit)
         self._own_moved()
-        if not kernel.broadcast(("row", self.own.owner, record.seq), "", Rank.OWN, record):
-            kernel.show_header()
+        if not context.broadcast(("row", self.own.owner, record.seq), "", Rank.OWN, record):
+            context.show_header()
         if (table, key) != BASELINE:
-            kernel.effects.append(RowsChanged())
+            context.effects.append(RowsChanged())
         return self.own.version
 
-    def heard_of_ours(self, epoch: int, sequence: int) -> None:
+    def bump_epoch_if_behind(self, epoch: int, sequence: int) -> None:
         """Move to a higher epoch if a peer reports a later version of our rows than we have. Such a version is forged,
         or comes from a process whose clock was ahead."""
         if (epoch, sequence) > self.own.version:
@@ -89,18 +91,18 @@ class Rows:
 
     def restamp(self, epoch: int) -> None:
         """Move our rows to this epoch, which invalidates all earlier epochs."""
-        kernel = self.kernel
+        context = self.context
         if epoch <= self.own.epoch:
             return
-        kernel.me.epoch = epoch
+        context.me.epoch = epoch
         self.own.restamp(epoch)
         self.acks.reset()
         self._own_moved()
-        kernel.announce_anew(epoch)
+        context.announce_anew(epoch)
 
     def _own_moved(self) -> None:
-        self.kernel.row_sequence = self.own.watermark
-        self.kernel.update_own_digest()
+        self.context.row_sequence = self.own.watermark
+        self.context.update_own_digest()
 
     def rows(self, table: str) -> list[Row]:
         """Visible rows of all owners, by owner and key."""
@@ -121,7 +123,7 @@ class Rows:
         return {owner: log.version for owner, log in self._logs.items()}
 
     def _visible(self, owner: str) -> bool:
-        return self.kernel.members.get_live(owner) is not None
+        return self.context.members.get_live(owner) is not None
 
     def member_changed(self, id: str) -> None:
         """Show or hide a member's rows after it joined, returned, died or left."""
@@ -129,7 +131,7 @@ class Rows:
         log = self._logs.get(id)
         self._update_digest(id)
         if log is not None and (log.entries or log.watermark):
-            self.kernel.effects.append(RowsChanged())
+            self.context.effects.append(RowsChanged())
 
     def process(self, id: str, epoch: int) -> None:
         """Record that the member runs a new process with this epoch."""
@@ -145,14 +147,14 @@ class Rows:
         self.acks.forget_owner(id)
 
     def orphans(self) -> list[str]:
-        return [owner for owner in self._logs if self.kernel.members.get(owner) is None]
+        return [owner for owner in self._logs if self.context.members.get(owner) is None]
 
     def _log(self, owner: str) -> RowLog | None:
         """The owner's log, created if missing: rows may arrive before their owner is known."""
         log = self._logs.get(owner)
         if log is None:
-            peer = self.kernel.members.get(owner)
-            if peer is None and len(self._logs) > len(self.kernel.members) + self.kernel.config.unknown_limit:
+            peer = self.context.members.get(owner)
+            if peer is None and len(self._logs) > len(self.context.members) + self.context.config.unknown_limit:
                 return None
             log = self._logs[owner] = RowLog(owner, peer.epoch if peer is not None else 0)
         return log
@@ -163,26 +165,26 @@ class Rows:
         if not self._visible(log.owner):
             log.drop_stale()  # the rows were hidden, so no grace period is needed, and those tasks ended
         else:
-            self.kernel.timers.after(self.kernel.config.takeover_grace, self._end_grace, log, epoch)
+            self.context.timers.after(self.context.config.takeover_grace, self._end_grace, log, epoch)
 
     def _end_grace(self, log: RowLog, epoch: int) -> None:
         if log.epoch == epoch and log.drop_stale() and self._visible(log.owner):
-            self.kernel.effects.append(RowsChanged())
+            self.context.effects.append(RowsChanged())
 
     def _update_digest(self, owner: str) -> None:
-        kernel = self.kernel
-        peer = kernel.members.get_live(owner)
+        context = self.context
+        peer = context.members.get_live(owner)
         if peer is None:
-            kernel.digest.drop(owner)
+            context.digest.drop(owner)
         else:
             log = self._logs.get(owner)
             watermark = log.watermark if log is not None and log.epoch == peer.epoch else 0
-            kernel.digest.put(owner, peer.info, peer.epoch, watermark)
+            context.digest.put(owner, peer.info, peer.epoch, watermark)
 
     def on_record(self, record: m.Record, sender: str) -> None:
-        kernel = self.kernel
+        context = self.context
         if record.owner == self.own.owner:
-            self.heard_of_ours(record.epoch, record.seq)
+            self.bump_epoch_if_behind(record.epoch, record.seq)
             return
         log = self._log(record.owner)
         if log is None:
@@ -190,47 +192,47 @@ class Rows:
         self._switch(log, record.epoch)
         if not log.merge_record(record):
             return
-        kernel.counters["rows_received"] += 1
+        context.counters["rows_received"] += 1
         for old in record.replaces:
-            kernel.queue.cancel(("row", record.owner, old))
+            context.queue.cancel(("row", record.owner, old))
         skip = frozenset((sender, record.owner))
-        kernel.broadcast(("row", record.owner, record.seq), "", Rank.RELAYED, record, skip)
+        context.broadcast(("row", record.owner, record.seq), "", Rank.RELAYED, record, skip)
         self._after_merge(log)
 
     def on_delta(self, delta: m.Delta) -> None:
         if delta.owner == self.own.owner:
-            self.heard_of_ours(delta.epoch, delta.upto)
+            self.bump_epoch_if_behind(delta.epoch, delta.upto)
             return
         log = self._log(delta.owner)
         if log is None:
             return
         self._switch(log, delta.epoch)
         if log.merge_delta(delta):
-            self.kernel.counters["rows_repaired"] += len(delta.rows)
+            self.context.counters["rows_repaired"] += len(delta.rows)
             self._after_merge(log)
 
     def _after_merge(self, log: RowLog) -> None:
-        log.trim(self.kernel.config.tombstone_limit)
+        log.trim(self.context.config.tombstone_limit)
         self._update_digest(log.owner)
         # Notify even without a visible change, because the host must acknowledge the version.
         if self._visible(log.owner):
-            self.kernel.effects.append(RowsChanged())
+            self.context.effects.append(RowsChanged())
         self._repair(log)
 
     def on_pull(self, pull: m.Pull, to: Address | None) -> list[m.Message]:
         """Send the reply as a packet to that address. Without an address, return it for the stream."""
         log = self.log(pull.owner)
         if log is self.own:
-            self.heard_of_ours(pull.epoch, pull.have)
+            self.bump_epoch_if_behind(pull.epoch, pull.have)
         if log is None or log.version <= (pull.epoch, pull.have):
             return []
         delta = log.delta_since(pull.epoch, pull.have)
         if to is None:
             return [delta]
-        if len(m.encode(delta)) + m.PACKET_FRAME <= self.kernel.room():
-            self.kernel.send(to, delta)
+        if len(m.encode(delta)) + m.PACKET_FRAME <= self.context.room():
+            self.context.send(to, delta)
         else:
-            self.kernel.send(to, m.TooBig(pull.owner))
+            self.context.send(to, m.TooBig(pull.owner))
         return []
 
     def on_too_big(self, owner: str, sender: Peer) -> None:
@@ -239,7 +241,7 @@ class Rows:
             return
         self._pulling.add(owner)
         pull = m.Pull(owner, log.epoch, log.watermark)
-        self.kernel.open_stream(StreamKind.PULL, sender.address, sender.id, [pull])
+        self.context.open_stream(StreamKind.PULL, sender.address, sender.id, [pull])
 
     def pull_ended(self, request: bytes) -> None:
         for message in m.unpack(request, m.STREAM_FRAME)[1]:
@@ -249,7 +251,7 @@ class Rows:
     def heard_version(self, owner: str, epoch: int, sequence: int) -> None:
         """Record a version of the owner's rows from a reliable source. Start a repair if we are behind."""
         if owner == self.own.owner:
-            self.heard_of_ours(epoch, sequence)
+            self.bump_epoch_if_behind(epoch, sequence)
         elif sequence and (log := self._log(owner)) is not None:
             log.heard = max(log.heard, RowVersion(epoch, sequence))
             self._repair(log)
@@ -258,19 +260,19 @@ class Rows:
         """Notify the owner if we hold its rows under a later epoch than it reports. Those rows are forged."""
         log = self._logs.get(owner.id)
         if log is not None and log.epoch > epoch:
-            self.kernel.tell(owner, m.Pull(owner.id, log.epoch, log.watermark))
+            self.context.tell(owner, m.Pull(owner.id, log.epoch, log.watermark))
 
     def _repair(self, log: RowLog) -> None:
         if log.behind and log.owner not in self._repairs:
-            repair = self._repairs[log.owner] = _Repair(self.kernel.config.repair_delay)
-            self.kernel.timers.after(repair.pause, self._ask, log.owner, repair)
+            repair = self._repairs[log.owner] = _Repair(self.context.config.repair_delay)
+            self.context.timers.after(repair.pause, self._ask, log.owner, repair)
 
     def _ask(self, owner: str, repair: _Repair) -> None:
-        kernel = self.kernel
+        context = self.context
         if self._repairs.get(owner) is not repair:
             return
         log = self._logs.get(owner)
-        holder = kernel.members.get_live(owner)
+        holder = context.members.get_live(owner)
         gone = holder is None
         if log is not None and log.version != repair.reached:
             repair.reached, repair.tries = log.version, 0
@@ -279,18 +281,18 @@ class Rows:
                 log.heard = log.version  # no member can supply the missing changes
             elif log is not None and log.behind:
                 log.doubt()
-                kernel.timers.after(kernel.config.takeover_grace, self._end_grace, log, log.epoch)
+                context.timers.after(context.config.takeover_grace, self._end_grace, log, log.epoch)
             del self._repairs[owner]
             return
         if holder is None or repair.tries % 3 == 2:
-            picked = kernel.members.pick(1, {owner})
+            picked = context.members.pick(1, {owner})
             holder = picked[0] if picked else None
         if holder is not None:
-            kernel.counters["pulls"] += 1
-            kernel.tell(holder, m.Pull(owner, log.epoch, log.watermark))
+            context.counters["pulls"] += 1
+            context.tell(holder, m.Pull(owner, log.epoch, log.watermark))
         repair.tries += 1
-        repair.pause = min(repair.pause * 2, kernel.config.repair_max)
-        kernel.timers.after(repair.pause, self._ask, owner, repair)
+        repair.pause = min(repair.pause * 2, context.config.repair_max)
+        context.timers.after(repair.pause, self._ask, owner, repair)
 
     def held(self) -> dict[str, int]:
         rows = sum(1 for log in self.logs() for entry in log.entries.values() if entry.value is not None)

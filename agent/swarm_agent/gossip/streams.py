@@ -28,7 +28,7 @@ IDLE_TIMEOUT = 10.0
 Guest = Callable[[asyncio.StreamWriter, Callable[[], None]], Awaitable[None]]
 """Serves a connection of another protocol. It calls the callback once the peer has authenticated as a member."""
 PROOF_TIMEOUT = 5.0  # seconds allowed for the first authenticated message
-MAX_STRANGERS, MAX_OF_SOURCE = 128, 16  # unauthenticated connections, in total and per address
+MAX_UNAUTHENTICATED, MAX_OF_SOURCE = 128, 16  # unauthenticated connections, in total and per address
 
 
 async def exchange(
@@ -107,7 +107,7 @@ class StreamServer:
         """Close the oldest unauthenticated connection if there are too many."""
         same = [task for task, other in self._strangers.items() if other == source]
         crowd = same if len(same) >= MAX_OF_SOURCE else list(self._strangers)
-        if len(same) >= MAX_OF_SOURCE or len(crowd) >= MAX_STRANGERS:
+        if len(same) >= MAX_OF_SOURCE or len(crowd) >= MAX_UNAUTHENTICATED:
             self._count("streams_too_many")
             del self._strangers[crowd[0]]
             crowd[0].cancel()

@@ -27,82 +27,82 @@ from .types import Address, OpenExchange, State, StreamKind
 
 
 class AntiEntropy:
-    def __init__(self, kernel: GossipContext, rows: Rows) -> None:
-        self.kernel = kernel
+    def __init__(self, context: GossipContext, rows: Rows) -> None:
+        self.context = context
         self.rows = rows
         self._differs: dict[str, tuple[int, float]] = {}  # peer: (our digest, since when it differs)
         self._running = 0
-        self._last = kernel.timers.now - kernel.config.sync_gap
+        self._last = context.timers.now - context.config.sync_gap
 
     def start(self) -> None:
-        config = self.kernel.config
-        self.kernel.timers.after(config.sync_interval * (0.5 + self.kernel.rng.random() / 2), self._periodic)
+        config = self.context.config
+        self.context.timers.after(config.sync_interval * (0.5 + self.context.rng.random() / 2), self._periodic)
 
     def note_digest(self, peer: Peer, digest: int) -> None:
         """Compare a live peer's digest with ours. Start an exchange if the difference persists."""
-        kernel = self.kernel
-        own = kernel.digest.value
+        context = self.context
+        own = context.digest.value
         if digest == own:
             self._differs.pop(peer.id, None)
             return
-        now = kernel.timers.now
+        now = context.timers.now
         seen = self._differs.get(peer.id)
         if seen is None or seen[0] != own:
             self._differs[peer.id] = (own, now)
-        elif now - seen[1] >= kernel.config.sync_patience and self._free():
+        elif now - seen[1] >= context.config.sync_patience and self._free():
             del self._differs[peer.id]
-            kernel.counters["digest_syncs"] += 1
+            context.counters["digest_syncs"] += 1
             self.begin(peer.address, peer.id)
 
     def unknown(self, sender: str) -> None:
         """Start an exchange with a sender that mentioned an unknown member."""
-        peer = self.kernel.members.get_live(sender)
+        peer = self.context.members.get_live(sender)
         if peer is not None and self._free():
             self.begin(peer.address, peer.id)
 
     def _free(self) -> bool:
-        return self._running == 0 and self.kernel.timers.now - self._last >= self.kernel.config.sync_gap
+        return self._running == 0 and self.context.timers.now - self._last >= self.context.config.sync_gap
 
     def _periodic(self) -> None:
-        kernel = self.kernel
-        if kernel.leaving:
+        context = self.context
+        if context.leaving:
             return
-        for peer in kernel.members.pick(1):
+        for peer in context.members.pick(1):
             self.begin(peer.address, peer.id)
-        scale = 1 + max(0, math.ceil(math.log2(kernel.members.live_count) - 5))
-        kernel.timers.after(kernel.config.sync_interval * scale, self._periodic)
+        scale = 1 + max(0, math.ceil(math.log2(context.members.live_count) - 5))
+        context.timers.after(context.config.sync_interval * scale, self._periodic)
 
     def begin(self, to: Address, peer: str = "") -> None:
         self._running += 1
-        self._last = self.kernel.timers.now
-        self.kernel.open_stream(StreamKind.SYNC, to, peer, self.opening())
+        self._last = self.context.timers.now
+        self.context.open_stream(StreamKind.SYNC, to, peer, self.opening())
 
     def opening(self) -> list[m.Message]:
-        return [self.kernel.me.alive(), m.Sync(tuple(self._entries()))]
+        return [self.context.me.alive(), m.Sync(tuple(self._entries()))]
 
     def answer(self, sync: m.Sync) -> list[m.Message]:
         """The reply to a Sync: news for the sender, then what we want from it."""
         theirs = {entry.id: entry for entry in sync.entries}
-        news, more = self._news(theirs, [self.kernel.me, *self.kernel.members])
+        news, more = self._news(theirs, [self.context.me, *self.context.members])
         wants = tuple(entry for entry in self._entries() if self._ahead(theirs.get(entry.id), entry))
         known = {entry.id for entry in wants}
         unknown = tuple(
             m.SyncEntry(entry.id, 0, 0, 0, 0, 0)
             for entry in sync.entries
-            if entry.id not in known and self.kernel.member(entry.id) is None and entry.state != State.LEFT
+            if entry.id not in known and self.context.member(entry.id) is None and entry.state != State.LEFT
         )
         return [*news, m.Want(wants + unknown, more)]
 
     def closing(self, want: m.Want) -> list[m.Message]:
         """The last message of an exchange: the facts and rows that the peer asked for."""
         asked = {entry.id: entry for entry in want.entries}
-        news, _ = self._news(asked, [member for id in asked if (member := self.kernel.member(id)) is not None])
+        news, _ = self._news(asked, [member for id in asked if (member := self.context.member(id)) is not None])
         return news
 
     def ended(self, request: OpenExchange, ok: bool, more: bool) -> None:
         self._running = max(0, self._running - 1)
         if not ok:
-            self.kernel.counters["syncs_failed"] += 1
+            self.context.counters["syncs_failed"] += 1
         elif more:
             self.begin(request.to, request.peer)
 
@@ -112,7 +112,7 @@ class AntiEntropy:
         return m.SyncEntry(member.id, member.incarnation, member.info, int(member.state), epoch, sequence)
 
     def _entries(self) -> list[m.SyncEntry]:
-        return [self._entry(member) for member in (self.kernel.me, *self.kernel.members)][: m.MAX_ENTRIES]
+        return [self._entry(member) for member in (self.context.me, *self.context.members)][: m.MAX_ENTRIES]
 
     @staticmethod
     def _ahead(theirs: m.SyncEntry | None, ours: m.SyncEntry) -> bool:
@@ -127,11 +127,11 @@ class AntiEntropy:
 
     def _news(self, theirs: dict[str, m.SyncEntry], members: Iterable[Peer]) -> tuple[list[m.Message], bool]:
         """The facts and rows that a node with these entries lacks, and whether the size limit left rows out."""
-        if (ours := theirs.get(self.kernel.me.id)) is not None:
-            self.rows.heard_of_ours(ours.epoch, ours.seq)  # the peer may hold forged rows in our name
+        if (ours := theirs.get(self.context.me.id)) is not None:
+            self.rows.bump_epoch_if_behind(ours.epoch, ours.seq)  # the peer may hold forged rows in our name
         facts: list[m.Message] = []
         rows: list[m.Message] = []
-        left = self.kernel.config.sync_bytes
+        left = self.context.config.sync_bytes
         more = False
         for member in members:
             entry = theirs.get(member.id)

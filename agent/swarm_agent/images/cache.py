@@ -103,7 +103,7 @@ class LayerCache:
         if entry is not None:
             entry.close("it could not get the image itself")
 
-    def tidy(self) -> None:
+    def evict_expired(self) -> None:
         """Remove the entries that have not been used for `TTL` seconds."""
         oldest = time.monotonic() - TTL
         for image, entry in list(self._entries.items()):
@@ -128,7 +128,7 @@ class LayerCache:
                 contents, files = self._engine.layers(image, entry.folder)
             entry.fill(contents, files)
         except (EngineRefusal, OSError) as error:
-            entry.close(f"its engine does not save the image: {error}")
+            entry.close(f"its engine cannot export the image: {error}")
             if self._entries.get(image) is entry:
                 del self._entries[image]
 

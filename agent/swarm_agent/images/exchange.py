@@ -48,10 +48,6 @@ class SourceError(Exception):
     """The source host cannot or will not send the data. The message says why."""
 
 
-class SlowSource(SourceError):
-    """The source host sends too slowly."""
-
-
 class LayerClient:
     """A connection to a host that has an image."""
 
@@ -97,7 +93,7 @@ class LayerClient:
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise SlowSource(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
+                    raise SourceError(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
                 since, got = now, 0
 
     def _answer(self) -> LayerAnswer:

@@ -16,10 +16,6 @@ from swarm_agent.model.images import ImageOffer
 from .references import digest_in
 
 
-class RootFs(msgspec.Struct, frozen=True, rename="pascal"):
-    layers: list[str] | None = None
-
-
 class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     """GET /images/NAME/json. `size` is bytes."""
 
@@ -30,7 +26,6 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     created: str | int = ""  # a timestamp; in image lists, seconds since the epoch
     architecture: str = ""
     os: str = ""
-    root_fs: RootFs = msgspec.field(default=RootFs(), name="RootFS")
 
 
 async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:

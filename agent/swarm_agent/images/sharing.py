@@ -102,7 +102,7 @@ class ImageSharing(OwnImages):
         while True:
             for _ in range(CLEANUPS_PER_PRUNE):
                 await asyncio.sleep(CLEANUP_INTERVAL)
-                self._cache.tidy()
+                self._cache.evict_expired()
             await self._remove_unused(self._keep)
 
     async def _remove_unused(self, keep: float) -> None:
@@ -127,7 +127,7 @@ class ImageSharing(OwnImages):
             answer = await self._post(ROUTE, msgspec.json.encode(request), patience)
             return msgspec.json.decode(answer, type=ImageOffer)
         except ClusterError as error:
-            return ImageOffer(reason=f"the cluster cannot help: {error}")
+            return ImageOffer(reason=f"cannot ask the leader for sources: {error}")
 
     async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
         loop = asyncio.get_running_loop()
@@ -195,7 +195,7 @@ class ImageSharing(OwnImages):
     async def _arrived(self, tag: str, reference: str) -> str:
         info = await find(self._engine, tag)
         if info is None:
-            raise ImageUnavailable("the engine has loaded the image, and does not have it")
+            raise ImageUnavailable("the image is missing from the engine after it was loaded")
         self._arrivals.add(info.id, Arrival(tag, reference, time.time()))
         return tag
 

@@ -162,7 +162,7 @@ def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
             return f"the task before it ended on node {node}: {what}" if node else f"the task before it ended: {what}"
         case Cause.RESTART:
             return "the task before it ended"
-    return task.cause or "of a reason that was not kept"
+    return task.cause or "of an unrecorded reason"
 
 
 def _step(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> HistoryStep:
@@ -195,7 +195,7 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         sentences.append(f"update {status.state}: {status.message}")
     sentences += _schedule_facts(service, now)
     if service.rebalance:
-        sentences.append(f"its tasks are being spread anew, as asked at {service.rebalance}")
+        sentences.append(f"its tasks are being rebalanced, as requested at {service.rebalance}")
     dead = [key for key, history in slots.items() if _is_given_up(service, history[-1], history)]
     if dead and not mode_of(service.spec).is_job:
         shown = ", ".join(str(key) for key in dead[:5])

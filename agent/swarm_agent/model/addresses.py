@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ipaddress
 
+DEFAULT_DATA_PATH_PORT = 4789  # UDP port of VXLAN
+
 
 def mac_of(ip: str) -> str:
     """The MAC for an IPv4 address, with or without prefix length: "10.0.0.5" → "02:42:0a:00:00:05". Engines before 28

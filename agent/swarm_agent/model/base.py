@@ -40,7 +40,7 @@ _HIDDEN = frozenset((
 ))  # fmt: skip
 
 
-def discreet(obj: msgspec.Struct) -> str:
+def redacted_repr(obj: msgspec.Struct) -> str:
     """The `repr` of a struct with its keys, tokens and secrets hidden, because it may end up in a log."""
     shown = []
     for field in obj.__struct_fields__:
@@ -54,7 +54,7 @@ class Object(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
     with 100,000 stored objects that halves the pauses of the garbage collector."""
 
     def __repr__(self) -> str:
-        return discreet(self)
+        return redacted_repr(self)
 
 
 def always(factory: Callable[[], Any]) -> Any:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from .base import discreet
+from .base import redacted_repr
 from .objects import Task
 
 ATTACH, BIND, DETACH = "/v1/attach", "/v1/attach/bind", "/v1/attach/release"
@@ -20,7 +20,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     hostname: str = ""
 
     def __repr__(self) -> str:
-        return discreet(self)
+        return redacted_repr(self)
 
 
 class CertificateAnswer(msgspec.Struct, frozen=True):

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
-from .base import discreet
+from .base import redacted_repr
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .rows import PeerRow
 
@@ -22,7 +22,7 @@ MAX_MESSAGE = 64 * 1024 * 1024  # bytes; fits the complete assignment of a busy 
 
 class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
     def __repr__(self) -> str:
-        return discreet(self)
+        return redacted_repr(self)
 
 
 class DataPath(msgspec.Struct, frozen=True, array_like=True):
@@ -104,7 +104,7 @@ class Assignments(_Message, frozen=True, tag="assignments"):
     gone_configs: list[str] = []
     signatures: dict[str, bytes] = {}  # task id → signature of its endpoint row (pki.row_signatures)
 
-    def bring_up_to_date(self, known: dict[str, T], news: Mapping[str, T]) -> None:
+    def apply_to(self, known: dict[str, T], news: Mapping[str, T]) -> None:
         """Apply this message to `known`, a dict by task id. `news` holds the entries derived from this message."""
         if self.complete:
             known.clear()

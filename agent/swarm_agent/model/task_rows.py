@@ -10,7 +10,7 @@ from .rows import AddressRow, EndpointRow, PortRow
 from .specs import NetworkAttachmentConfig
 
 
-def wishes(task: Task, network: Network) -> list[NetworkAttachmentConfig]:
+def attachment_configs(task: Task, network: Network) -> list[NetworkAttachmentConfig]:
     """The attachment configs in the task's spec that refer to this network, by id or by name."""
     return [config for config in task.spec.networks if config.target in (network.id, network.spec.name)]
 
@@ -26,7 +26,9 @@ def row_of_task(task: Task) -> EndpointRow:
             ip=ip_of(address),
             mac=mac_of(address),
             vip=vips.get(attachment.network.id, ""),
-            aliases=tuple(sorted({alias for wish in wishes(task, attachment.network) for alias in wish.aliases})),
+            aliases=tuple(
+                sorted({alias for wish in attachment_configs(task, attachment.network) for alias in wish.aliases})
+            ),
         )
         for attachment in task.networks_attachments
         for address in attachment.addresses

@@ -9,20 +9,19 @@ from .kernel.firewall import refusal
 from .plan.frontends import Balancer
 from .plan.iptables_balancer import IptablesBalancer
 from .plan.ipvs_balancer import IpvsBalancer
-from .plan.names import VIP_BIT
+from .plan.names import VIP_MARK
 from .plan.state import IPV6
-from .plan.tables import Lacking
+from .plan.tables import Ipv6Limitations
 
 AUTO = "auto"
 CHOICES = (AUTO, "ipvs", "iptables")
-_VIRTUAL = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
 _FILTER_TRIAL = f"""*filter
 -A FORWARD -o swb-trial -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
--A FORWARD -o swb-trial -m conntrack --ctstate DNAT -m connmark ! --mark {_VIRTUAL} -j ACCEPT
+-A FORWARD -o swb-trial -m conntrack --ctstate DNAT -m connmark ! --mark {VIP_MARK} -j ACCEPT
 COMMIT
 """
 _TRIAL = f"""*nat
--A POSTROUTING -o swb-trial -m connmark --mark {_VIRTUAL} -j SNAT --to-source fd00::1
+-A POSTROUTING -o swb-trial -m connmark --mark {VIP_MARK} -j SNAT --to-source fd00::1
 -A PREROUTING -d fd00::1/128 -m statistic --mode random --probability 0.5 -j DNAT --to-destination fd00::2
 COMMIT
 """
@@ -42,14 +41,16 @@ def choose(wanted: str) -> tuple[Balancer, str]:
     return IptablesBalancer(), lacking
 
 
-def lacking_for_ipv6() -> Lacking:
+def lacking_for_ipv6() -> Ipv6Limitations:
     """The IPv6 features that this host lacks."""
     if not Path("/proc/sys/net/ipv6/conf/all/forwarding").exists():
         reason = "this host's kernel runs without IPv6 (ipv6.disable=1, or built without)"
-        return Lacking(reason, reason, reason)
+        return Ipv6Limitations(reason, reason, reason)
     filtering = refusal(_FILTER_TRIAL, IPV6)
     if filtering:
         reason = f"ip6tables does not work: {filtering}"
-        return Lacking("", reason, reason)
+        return Ipv6Limitations("", reason, reason)
     translating = refusal(_TRIAL, IPV6)
-    return Lacking("", f"ip6tables has no nat with DNAT, SNAT and statistic: {translating}" if translating else "", "")
+    return Ipv6Limitations(
+        "", f"ip6tables has no nat with DNAT, SNAT and statistic: {translating}" if translating else "", ""
+    )

@@ -13,15 +13,15 @@ from typing import Any
 from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
 
 from .plan import operations as op
-from .plan.diff import in_turn, network_operations
+from .plan.diff import network_operations, postpone_name_conflicts
 from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork, KernelState
+from .plan.tables import MTU_OPTION
 
 TIMEOUT = 10.0  # seconds; creating a network takes about 0.1 s
 LIST_TIMEOUT = 1.0  # short, because listing is frequent and must not delay kernel updates
 PAUSE = 3.0  # seconds to wait before calling an unresponsive engine again
 _BRIDGE_NAME = "com.docker.network.bridge.name"
-_MTU = "com.docker.network.driver.mtu"
 
 
 class EngineNetworks:
@@ -83,14 +83,14 @@ class BridgeNetworks:
         self.networks: dict[str, EngineNetwork] = {}
         self._engine = engine
         self._clock = clock
-        self._postponed: dict[str, float] = {}  # see diff.in_turn
+        self._postponed: dict[str, float] = {}  # see diff.postpone_name_conflicts
         self.rests = 0.0  # do not call an unresponsive engine before this time
 
     async def create(self, wanted: KernelState, *, look: bool) -> tuple[list[str], list[op.NetworkOperation]]:
         """Create missing networks. Returns the failures, and the removals to run after the kernel is updated."""
         try:
             if self._clock() < self.rests:
-                raise EngineGone("the engine did not answer a moment ago")
+                raise EngineGone("the engine did not answer the previous request")
             if look:
                 self.networks = await self._engine.list()
         except EngineError as error:
@@ -98,7 +98,7 @@ class BridgeNetworks:
             self._rest()
             return [str(error)], []
         creations, removals = network_operations(KernelState(networks=self.networks), wanted)
-        creations, self._postponed = in_turn(creations, self.networks, self._postponed, self._clock())
+        creations, self._postponed = postpone_name_conflicts(creations, self.networks, self._postponed, self._clock())
         failures = [f"a removed network still has the name of network {network_id}" for network_id in self._postponed]
         return [*failures, *await self.change(creations)], removals
 
@@ -128,7 +128,7 @@ class BridgeNetworks:
 
 def creation_request(network: EngineNetwork, name: str) -> dict[str, Any]:
     """The body of POST /networks/create."""
-    options = {_BRIDGE_NAME: network.bridge, _MTU: str(network.mtu)}
+    options = {_BRIDGE_NAME: network.bridge, MTU_OPTION: str(network.mtu)}
     pools = [{"Subnet": network.subnet, "Gateway": network.gateway, "IPRange": network.ip_range}]
     if network.subnet6:
         pools.append({"Subnet": network.subnet6, "Gateway": network.gateway6, "IPRange": network.ip_range6})
@@ -152,7 +152,7 @@ def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
     if not entry.get("EnableIPv6"):
         own6 = {}
     options = entry.get("Options") or {}
-    mtu = options.get(_MTU, "")
+    mtu = options.get(MTU_OPTION, "")
     return EngineNetwork(
         network_id=network_id,
         name=entry.get("Name", ""),

@@ -19,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from swarm_agent.background import end, is_set_within
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.encryption import is_encrypted
 
 from .choice import AUTO, choose, lacking_for_ipv6
@@ -35,7 +36,7 @@ from .plan.plan_cache import PlanCache
 from .plan.state import KernelState
 from .plan.tables import HostFacts, NetworkTables, NetworkUnavailable, duals_of
 from .report import MeshReport, frontends
-from .saved_tables import TableMemory
+from .saved_tables import SavedTables
 
 log = logging.getLogger("swarm.network")
 
@@ -55,7 +56,7 @@ class NetworkManager:
         node_id: str,
         underlay: str,
         behind_nat: bool = False,
-        data_path_port: int = 4789,
+        data_path_port: int = DEFAULT_DATA_PATH_PORT,
         engine_socket: str = "/run/docker.sock",
         engine: EngineNetworks | None = None,
         balancer: str = AUTO,
@@ -73,7 +74,7 @@ class NetworkManager:
         self._reason = ""
         self._on_applied = on_applied
         self._key_file = memory.with_suffix(".key") if memory is not None else None
-        self._memory = TableMemory(memory, time.monotonic)
+        self._memory = SavedTables(memory, time.monotonic)
         self._engine = engine or EngineNetworks(engine_socket)
         self._bridges = BridgeNetworks(self._engine, time.monotonic)
         self._kernel = HostKernel()
@@ -182,7 +183,7 @@ class NetworkManager:
         if not await self._wait_until(
             lambda: self.applied_generation >= generation and not self.failures, REMOVE_TIMEOUT
         ):
-            reason = "; ".join(self.failures) or "the removal goes on"
+            reason = "; ".join(self.failures) or "the removal is still in progress"
             log.warning("cannot remove network state from this host: %s", reason)
 
     async def _wait_until(self, condition: Callable[[], bool], timeout: float) -> bool:
@@ -294,7 +295,7 @@ class NetworkManager:
         known = next((item for item in self._tables.networks if item.id == network_id), None)
         name = known.spec.name if known else network_id
         if self._impossible(network_id):
-            return f"network {name} cannot be had on this host: {LACKING}"
+            return f"network {name} is not available on this host: {LACKING}"
         if known is None:
             reason = "the manager has not told this host about it"
         elif network_id not in self._tables.own:

@@ -10,15 +10,14 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import msgspec
 
-from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
+from swarm_agent.model.rows import AddressRow, PortRow
 
+from .plan.drain import OwnedRow
 from .plan.frontends import Published, ingress_address
 from .plan.iptables_balancer import virtual_chain
 from .plan.names import PUBLISHED_BIT, VIP_BIT
 from .plan.state import IPV6, ChainKey, Destination, KernelState
 from .plan.tables import NetworkTables, duals_of
-
-OwnedRow = tuple[str, EndpointRow]
 
 
 class Backend(msgspec.Struct, frozen=True):

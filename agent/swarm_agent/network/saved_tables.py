@@ -23,7 +23,7 @@ log = logging.getLogger("swarm.network")
 SETTLE = 10.0  # seconds after startup during which saved rows fill in for missing hosts
 
 
-class TableMemory:
+class SavedTables:
     """Manages the file and the tables that the previous agent saved in it. Without a path, nothing is saved."""
 
     def __init__(self, path: Path | None, clock: Callable[[], float]) -> None:

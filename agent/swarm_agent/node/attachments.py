@@ -66,7 +66,7 @@ class Attachments:
         self._rng = secrets.SystemRandom()
         self._tasks: dict[str, Task] = {}
         self._rows: dict[str, EndpointRow] = {}
-        self._being_made: set[str] = set()  # requested attachments, until the leader sends their container id
+        self._pending: set[str] = set()  # requested attachments, until the leader sends their container id
         self._wake = asyncio.Event()
         self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
         self._running: set[asyncio.Task[None]] = set()
@@ -102,8 +102,8 @@ class Attachments:
     def assign(self, message: Assignments) -> Assignments:
         """Extract the attachment tasks from the message. Returns the rest, for the worker."""
         own = [task for task in message.tasks if is_attachment(task)]
-        message.bring_up_to_date(self._tasks, {task.id: task for task in own})
-        self._being_made -= {task.id for task in own if _container_id(task)}
+        message.apply_to(self._tasks, {task.id: task for task in own})
+        self._pending -= {task.id for task in own if _container_id(task)}
         self._wake.set()
         if not own:
             return message
@@ -124,11 +124,11 @@ class Attachments:
         Raises ClusterError: 404 for an unknown network, 403 when it is not attachable, 500 when it has no free address.
         """
         task_id = new_id(self._rng)  # chosen here, because the assignment may arrive before the answer
-        self._being_made.add(task_id)
+        self._pending.add(task_id)
         try:
             answer = await self._ask(ATTACH, msgspec.json.encode(AttachRequest(task_id, network, address)))
         except BaseException:
-            self._being_made.discard(task_id)
+            self._pending.discard(task_id)
             raise
         task = msgspec.json.decode(answer, type=AttachAnswer).task
         try:
@@ -148,7 +148,7 @@ class Attachments:
 
     async def release(self, task_id: str) -> None:
         """Release an attachment. After a failure, retry in the background until it succeeds."""
-        self._being_made.discard(task_id)
+        self._pending.discard(task_id)
         request = msgspec.json.encode(BindRequest(task_id, ""))
         try:
             await self._ask(DETACH, request)
@@ -198,10 +198,10 @@ class Attachments:
 
     async def _compare(self) -> None:
         for task_id in self._rows.keys() - self._tasks.keys():
-            await self._silence(task_id)
+            await self._withdraw(task_id)
         for task_id in list(self._tasks):
             task = self._tasks.get(task_id)
-            if task is None or task_id in self._being_made:
+            if task is None or task_id in self._pending:
                 continue
             async with self.steady:
                 container = await self._container(task)
@@ -212,13 +212,13 @@ class Attachments:
             ip = ip_of(task.networks_attachments[0].addresses[0])
             if container is None or not any(ip in place.addresses for place in container.places):
                 self._plane.names.ask_inside(ip, 0)
-                await self._silence(task.id)
+                await self._withdraw(task.id)
                 self._tasks.pop(task.id, None)
                 await self.release(task.id)
             elif container.state.running:
                 await self._tell(task, row_of(task, container))
             else:
-                await self._silence(task.id)
+                await self._withdraw(task.id)
 
     async def _container(self, task: Task) -> Container | None:
         """The task's container; None if it does not exist."""
@@ -240,7 +240,7 @@ class Attachments:
             status = TaskStatus(timestamp=times.now(), state=TaskState.RUNNING, message="started")
             self._report([TaskStatusUpdate(task.id, status)])
 
-    async def _silence(self, task_id: str) -> None:
+    async def _withdraw(self, task_id: str) -> None:
         row = self._rows.pop(task_id, None)
         if row is not None:
             self._plane.names.ask_inside(row.addresses[0].ip, 0)

@@ -19,7 +19,7 @@ from swarm_agent.pki import locking
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
-from .keys import lock_name, turn_is_due
+from .keys import lock_name, rotation_is_due
 
 if TYPE_CHECKING:
     from .certificates import CertificateHolder
@@ -54,7 +54,7 @@ class Autolock(SingleLoop):
             log.info("this manager's keys are %s", "locked" if wanted is not None else "no longer locked")
             if wanted is not None:
                 self._relocked()
-        if turn_is_due(await asyncio.to_thread(keys.raft_keys), wanted, time.time_ns()):
-            turning = await asyncio.to_thread(keys.begin_turning)
+        if rotation_is_due(await asyncio.to_thread(keys.raft_keys), wanted, time.time_ns()):
+            turning = await asyncio.to_thread(keys.begin_rotation)
             await self._raft.rotate_keys(turning.raw)
-            await asyncio.to_thread(keys.end_turning, turning, lock_name(wanted))
+            await asyncio.to_thread(keys.end_rotation, turning, lock_name(wanted))

@@ -101,7 +101,7 @@ def load(path: Path, secret: bytes) -> Backup:
     return Backup(head, view, kept)
 
 
-def lay_down(
+def write_initial_snapshot(
     folder: StateFolder, keys: list[bytes], head: ArchiveHead, parts: Iterable[bytes], state: SavedState
 ) -> None:
     """Write the state as raft's initial snapshot, with this host as the only member. Blocks."""
@@ -135,7 +135,7 @@ async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> Ne
         NodeCertificate(cluster.trust_bundle, cert, key),
         locking.parse_unlock_key(cluster.unlock_key),
         lambda tx: take_over(tx, state, hostname),
-        lambda folder, keys: lay_down(folder, keys.raft_keys().raw, saved.head, saved.parts, state),
+        lambda folder, keys: write_initial_snapshot(folder, keys.raft_keys().raw, saved.head, saved.parts, state),
     )
 
 

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import cluster as cluster_control
 from swarm_agent.manager.control import roots
 from swarm_agent.manager.control.roots import public_ca, tls_info
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.base import public
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import new_id
@@ -38,7 +39,6 @@ from .state import SavedState, StateFolder
 
 DEFAULT_POOL = "10.0.0.0/8"
 DEFAULT_SUBNET_SIZE = 24
-DEFAULT_DATA_PATH_PORT = 4789
 AVAILABILITIES = ("active", "pause", "drain")
 
 
@@ -90,7 +90,7 @@ def check_pools(pools: list[str], subnet_size: int) -> tuple[list[str], int]:
         except ValueError:
             raise BadRequest(f"invalid base pool {text}: invalid CIDR address: {text}") from None
         if str(pool.network_address) != text.partition("/")[0]:
-            raise BadRequest(f"invalid base pool {text}: it has host bits set, {pool} has not")
+            raise BadRequest(f"invalid base pool {text}: host bits are set; use {pool}")
         if size < pool.prefixlen:
             raise BadRequest(f'invalid CIDR: "{text}". Subnet size is too small for pool: {size}')
         for other in networks:
@@ -123,7 +123,9 @@ class NewCluster:
     certificate: NodeCertificate
     lock: bytes | None  # the unlock key that encrypts the manager's keys on disk
     change: Callable[[Tx], None]  # the first transaction
-    lay_down: Callable[[StateFolder, NodeKeys], None] | None = None  # puts the cluster's state on disk. Blocks
+    write_initial_snapshot: Callable[[StateFolder, NodeKeys], None] | None = (
+        None  # puts the cluster's state on disk. Blocks
+    )
 
 
 def begin(
@@ -133,7 +135,7 @@ def begin(
     request supplies an unusable root CA."""
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
     if not root.key:
-        raise InvalidArgument("a cluster is founded with a CA certificate and its key, not with one alone")
+        raise InvalidArgument("cannot create a cluster from a CA certificate without its key")
     state = first_manager(where, new_id(rng), new_id(rng))
     first = found(settings, state, hostname, root, rng)
     key, identity = authority.new_key(), Identity(state.node_id, "manager", state.cluster_id)

@@ -52,7 +52,7 @@ class ContainerNames:
     def assigned(self, message: Assignments) -> None:
         """Remember the tasks' own DNS servers."""
         servers = {task.id: _own_dns(task) for task in message.tasks}
-        message.bring_up_to_date(self._own_dns, servers)
+        message.apply_to(self._own_dns, servers)
 
     def resolvers(self, task: Task) -> list[str]:
         """The DNS servers of a task: this host's addresses on the task's networks, in order. Other hosts on the first

@@ -23,6 +23,7 @@ import msgspec
 from swarm_agent.background import end
 from swarm_agent.dns.service import DnsService
 from swarm_agent.gossip import Alive, GossipNode, Guest
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
@@ -52,7 +53,7 @@ START_RETRY = 1.0  # seconds between attempts to start it
 
 _NOTHING = Welcome(
     node=Node(), cluster_id="", heartbeat=0, managers=[], gossip_keys=[], gossip_seeds=[], root_ca="",
-    data_path_port=4789, networks=[],
+    data_path_port=DEFAULT_DATA_PATH_PORT, networks=[],
 )  # fmt: skip
 
 
@@ -271,7 +272,7 @@ class DataPlane:
     def assigned(self, message: Assignments) -> None:
         """Remember the signatures of the tasks' rows, and the tasks' own DNS servers."""
         self.names.assigned(message)
-        message.bring_up_to_date(self._signatures, message.signatures)
+        message.apply_to(self._signatures, message.signatures)
         for task_id in message.signatures:
             row = self._rows.get(task_id)
             if row is not None and not row.signature:  # the worker publishes a new row for a changed task

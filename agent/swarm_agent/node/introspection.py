@@ -96,7 +96,9 @@ class Introspection:
             return
         yield from metrics.node(membership.state.cluster_id, membership.state.node_id, membership.manager is not None)
         yield gauge(
-            "swarm_session_connected", "1 while the leader hears this node.", membership.session.connected.is_set()
+            "swarm_session_connected",
+            "1 while this node has a session with the leader.",
+            membership.session.connected.is_set(),
         )
         yield from metrics.worker(membership.worker)
         if membership.data_plane.parts is not None:

@@ -21,7 +21,7 @@ from swarm_agent.pki.tokens import JoinToken, parse_token
 
 from .address_change import state_at
 from .addresses import Resolved
-from .management_client import RemoteError, Silent, Unreachable, ask_leader, call
+from .management_client import ConnectTimeout, RemoteError, Unreachable, ask_leader, call
 from .state import SavedState
 
 CONNECT_TIMEOUT = 10.0  # seconds; a firewall that drops packets must not keep the user waiting for minutes
@@ -91,7 +91,7 @@ async def _ask_for_root(remote: str) -> tuple[int, bytes]:
             context = tls.first_contact_context()
             return await call("GET", remote, "/v1/root", context, connect_timeout=CONNECT_TIMEOUT)
         except Unreachable as error:
-            if not was_silent and not isinstance(error, Silent):
+            if not was_silent and not isinstance(error, ConnectTimeout):
                 raise
             if not was_silent:
                 log.info("the manager at %s does not answer; retrying: %s", remote, error)

@@ -75,7 +75,7 @@ class NodeKeys:
                 self._write(keys, self.lock)
             return keys
 
-    def begin_turning(self) -> RaftKeys:
+    def begin_rotation(self) -> RaftKeys:
         """Put a new raft key before the current one. Returns both, also after an interrupted rotation."""
         with self._busy:
             keys = self._read()
@@ -85,7 +85,7 @@ class NodeKeys:
                 self._write(keys, self.lock)
             return keys
 
-    def end_turning(self, keys: RaftKeys, lock: str) -> None:
+    def end_rotation(self, keys: RaftKeys, lock: str) -> None:
         """Remove all keys but the first. `lock`: the lock's name when the rotation began."""
         with self._busy:
             self._write(RaftKeys(keys.keys[:1], times.now(), lock), self.lock)
@@ -105,7 +105,7 @@ def lock_name(lock: bytes | None) -> str:
     return hashlib.sha256(b"swarm unlock key id" + lock).hexdigest()[:16] if lock is not None else ""
 
 
-def turn_is_due(keys: RaftKeys, lock: bytes | None, now: int) -> bool:
+def rotation_is_due(keys: RaftKeys, lock: bytes | None, now: int) -> bool:
     """Whether the raft key must rotate: a rotation was interrupted, the key is old, or the lock is newer. Pure; `now`
     is in nanoseconds."""
     if len(keys.keys) > 1 or not keys.since or now - times.parse_rfc3339(keys.since) >= KEY_LIFE:

@@ -40,5 +40,5 @@ class LeaderClient:
         answer = msgspec.json.decode(await self.post("/v1/renew", msgspec.json.encode(request)), type=CertificateAnswer)
         root = self._holder.present.root
         if not authority.trusted(answer.certificate, root):
-            raise ClusterError("the manager sent a certificate that leads to no root which this node trusts")
+            raise ClusterError("the manager sent a certificate that is not signed by a trusted root")
         return NodeCertificate(root, answer.certificate, key)

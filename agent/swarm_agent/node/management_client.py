@@ -33,7 +33,7 @@ class Unreachable(Unavailable):
     """The connection failed before the request was sent, so it is safe to try another manager."""
 
 
-class Silent(Unreachable):
+class ConnectTimeout(Unreachable):
     """Nothing answers at the address: the host is down or busy, or a firewall drops the packets."""
 
 
@@ -106,7 +106,7 @@ async def call(
             return response.status, await response.read()
     except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
         silent = isinstance(error, TimeoutError) or getattr(error, "errno", 0) in _SILENCE
-        raise (Silent if silent else Unreachable)(_dialing(remote, error)) from None
+        raise (ConnectTimeout if silent else Unreachable)(_dialing(remote, error)) from None
     except (aiohttp.ClientError, TimeoutError, OSError, ValueError) as error:
         raise Unavailable(_dialing(remote, error)) from None
 

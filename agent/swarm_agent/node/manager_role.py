@@ -246,11 +246,11 @@ class ManagerRole:
         unreachable = sum(status.reachability == UNREACHABLE for status in known)
         return leave_warning(len(known) - unreachable, unreachable)
 
-    async def no_member(self, timeout: float) -> None:
+    async def wait_until_removed(self, timeout: float) -> None:
         """Return when this node has been removed from raft. Raises TimeoutError."""
         await _told(self.raft.on_membership, lambda members: members.get(self._state.raft_id) is None, timeout)
 
-    async def raft_leads(self, timeout: float) -> None:
+    async def wait_until_leader(self, timeout: float) -> None:
         """Return when this member leads its raft group; the only member does at once. Raises TimeoutError."""
         await _told(self.raft.on_leadership, bool, timeout)
 

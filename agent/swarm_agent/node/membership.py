@@ -138,7 +138,7 @@ class Membership:
         await self.role.start_manager(bootstrap=True)
         manager = self.manager
         assert manager is not None
-        await manager.raft_leads(timeout)
+        await manager.wait_until_leader(timeout)
         await manager.store.update(change)
         await self.start()
         async with asyncio.timeout(timeout):
@@ -148,8 +148,8 @@ class Membership:
     async def found(self, new: NewCluster, timeout: float) -> None:
         """Start as the only manager of a new or restored cluster."""
         await asyncio.to_thread(self.certificates.keys.save_certificate, new.certificate)
-        if new.lay_down is not None:
-            await asyncio.to_thread(new.lay_down, self._folder, self.certificates.keys)
+        if new.write_initial_snapshot is not None:
+            await asyncio.to_thread(new.write_initial_snapshot, self._folder, self.certificates.keys)
         await self.lead_alone(new.change, timeout)
 
     async def start(self) -> None:

@@ -153,7 +153,7 @@ def gossip(stats: Mapping[str, int]) -> list[Family]:
 
 
 _GOSSIP_HELP = {
-    "health": "This node's trust in itself: 0 is well, 7 the worst; its timers stretch by health + 1.",
+    "health": "Local health score, 0 (healthy) to 7. Timeouts are multiplied by the score + 1.",
     "rows": "Rows held, of all owners.",
     "owners": "Owners of rows held.",
     "repairs": "Owners whose rows are being repaired now.",

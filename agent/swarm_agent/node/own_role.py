@@ -105,7 +105,7 @@ class OwnRole:
         try:
             await self._member.leader.post("/v1/raft/leave", b"")
             if self.manager is manager:  # else this node has become a worker already
-                await manager.no_member(LEAVE_RAFT_TIMEOUT)
+                await manager.wait_until_removed(LEAVE_RAFT_TIMEOUT)
         except (ClusterError, TimeoutError) as error:
             log.warning("leaving without being removed from raft: %s", reason_of(error))
 

@@ -109,14 +109,14 @@ class RoleManager(SingleLoop):
     def __init__(self, store: Store, raft: RaftNode) -> None:
         super().__init__(store, every=PERIOD, retry=PERIOD)
         self._raft = raft
-        self._deaf: Callable[[], None] = lambda: None
+        self._stop_watching_raft: Callable[[], None] = lambda: None
 
     async def start(self) -> None:
-        self._deaf = self._raft.on_membership(lambda membership: self.wake())
+        self._stop_watching_raft = self._raft.on_membership(lambda membership: self.wake())
         await super().start()
 
     async def stop(self) -> None:
-        self._deaf()
+        self._stop_watching_raft()
         await super().stop()
 
     async def reconcile(self) -> None:

@@ -40,22 +40,22 @@ class TrustedRows:
         found = self._read[table] = {}
         for row in gossip.rows(table):
             source = (row.value, row.owner, "" if row.owner == own else key)
-            found[source] = before[source] if source in before else _believed(decode, *source)
+            found[source] = before[source] if source in before else _verified(decode, *source)
         return [(owner, row) for (_, owner, _), row in found.items() if row is not None]
 
 
-def _believed(decode: Callable[[bytes], R], value: bytes, owner: str, key: str) -> R | None:
+def _verified(decode: Callable[[bytes], R], value: bytes, owner: str, key: str) -> R | None:
     try:
         row = decode(value)
     except msgspec.MsgspecError:
         return None  # from another version of the agent, or forged
     if not key or is_signed(key, owner, row):
         return row
-    _complain(owner)
+    _warn_once(owner)
     return None
 
 
 @lru_cache(maxsize=1 << 10)
-def _complain(owner: str) -> None:
+def _warn_once(owner: str) -> None:
     """Log this once for each node."""
     log.warning("ignoring announcements in the name of node %s: the leader did not sign them", owner)

@@ -23,14 +23,14 @@ _WORDS = ("true", "false", "yes", "no", "on", "off", "null", "y", "n")
 _UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 1000, "ms"))
 
 
-def compose(view: Reader, service: Service, *, secretive: bool = False) -> str:
-    """Render the service as YAML. `secretive`: hide the values of environment variables, which are often passwords."""
+def compose(view: Reader, service: Service, *, redact_env: bool = False) -> str:
+    """Render the service as YAML. `redact_env`: hide the values of environment variables, which are often passwords."""
     spec, container = service.spec, service.spec.task_template.container_spec or ContainerSpec()
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
     used = [names[one.target] for one in networks]
     body = {
-        **_container(container, secretive=secretive),
+        **_container(container, redact_env=redact_env),
         "networks": {names[one.target]: {"aliases": one.aliases or [spec.name]} for one in networks},
         "ports": _ports(spec),
         "secrets": [_file(one.secret_name, one.file) for one in container.secrets],
@@ -55,7 +55,7 @@ def network_name(view: Reader, target: str) -> str:
     return network.spec.name if network is not None else target
 
 
-def _container(spec: ContainerSpec, *, secretive: bool) -> dict[str, Any]:
+def _container(spec: ContainerSpec, *, redact_env: bool) -> dict[str, Any]:
     pairs = [entry.partition("=") for entry in spec.env]
     dns = spec.dns_config
     return {
@@ -66,7 +66,7 @@ def _container(spec: ContainerSpec, *, secretive: bool) -> dict[str, Any]:
         "user": spec.user,
         "group_add": spec.groups,
         "working_dir": spec.dir,
-        "environment": Texts({name: HIDDEN if secretive and value else value for name, _, value in pairs}),
+        "environment": Texts({name: HIDDEN if redact_env and value else value for name, _, value in pairs}),
         "labels": _labels(spec.labels),
         "init": spec.init,
         "tty": spec.tty or None,

@@ -22,9 +22,9 @@ HISTORY = 10
 
 
 def service_page(
-    view: Reader, facts: ClusterFacts, service: Service, why: list[str], *, now: int, secretive: bool = False
+    view: Reader, facts: ClusterFacts, service: Service, why: list[str], *, now: int, redact_env: bool = False
 ) -> ServicePage:
-    """Build the page. `why`: the service's explanation. `secretive`: hide the values of environment variables."""
+    """Build the page. `why`: the service's explanation. `redact_env`: hide the values of environment variables."""
     slots = facts.of_service(service.id)
     return ServicePage(
         id=service.id,
@@ -33,7 +33,7 @@ def service_page(
         update=_progress(facts, service, slots.values(), now),
         can_roll_back=service.previous_spec is not None,
         reach=_reach(view, service),
-        compose=compose(view, service, secretive=secretive),
+        compose=compose(view, service, redact_env=redact_env),
         why=why,
     )
 

@@ -63,7 +63,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     )
     restarted = [task for task in live if task.cause == Cause.RESTART and is_running(task)] if failed else []
     steady = max(map(_steady_from, restarted), default=0) if not mode.is_job else 0
-    text, reason = _trouble(view, service, live, failed, wanted - running, shaky=steady > now)
+    text, reason = _trouble(view, service, live, failed, wanted - running, flapping=steady > now)
     if not text:
         active = status is not None and status.state in ACTIVE
         return ServiceSummary(row, shown, busy=active or (running < wanted and not mode.is_job))
@@ -132,14 +132,14 @@ def _steady_from(task: Task) -> int:
 
 
 def _trouble(
-    view: Reader, service: Service, live: Sequence[Task], failed: Task | None, missing: int, *, shaky: bool
+    view: Reader, service: Service, live: Sequence[Task], failed: Task | None, missing: int, *, flapping: bool
 ) -> tuple[str, str]:
     """What is wrong with the service, and why; two empty strings if it is healthy."""
     status = service.update_status
     if status is not None and status.state in PAUSED_STATES:
         return "its update is paused", status.message
     error = (failed.status.err or failed.status.message) if failed is not None else ""
-    if shaky:
+    if flapping:
         return "its tasks keep failing", error
     if missing <= 0:
         return "", ""

@@ -397,7 +397,7 @@ class RaftNode:
     def _failed(self, error: BaseException) -> None:
         if not isinstance(error, FatalError):
             log.error("a task of raft member %x failed", self.id, exc_info=error)
-            error = InvariantBroken(f"raft: a part failed: {error!r}")
+            error = InvariantBroken(f"raft: a background task failed: {error!r}")
         self._die(error)
 
     async def changed(self, seconds: float) -> None:

@@ -71,11 +71,6 @@ def write(head: ArchiveHead, parts: Iterable[bytes], secret: bytes) -> Iterator[
     yield _seal(cipher, bound, number, _END + _NUMBER.pack(number))
 
 
-def read_head(file: BinaryIO) -> ArchiveHead:
-    """The head at the file's beginning. Raises ArchiveError."""
-    return _head(file)[0]
-
-
 def read(file: BinaryIO, secret: bytes) -> tuple[ArchiveHead, Iterator[bytes]]:
     """Return the head and the parts. Raises ArchiveError, also during iteration: only a full read verifies the file."""
     head, data = _head(file)
@@ -101,7 +96,7 @@ def _parts(file: BinaryIO, cipher: AESGCM, bound: bytes) -> Iterator[bytes]:
             plain = cipher.decrypt(record[:_NONCE], record[_NONCE:], bound + _NUMBER.pack(number))
         except (InvalidTag, ValueError):
             if number == 0:
-                raise ArchiveError("the passphrase or key is not this snapshot's, or the file is damaged") from None
+                raise ArchiveError("cannot decrypt the snapshot: wrong passphrase or key, or damaged file") from None
             raise ArchiveError(f"the snapshot is damaged in part {number + 1}") from None
         if plain[:1] == _END:
             if file.read(1):

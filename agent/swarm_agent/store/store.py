@@ -240,7 +240,7 @@ class Store:
         entry = decode_entry(data)
         if entry.base != self._tables.index:
             log.error(
-                "skipped entry %d: made on the state at index %d, met the state at %d",
+                "skipped entry %d: its base index is %d, but the store is at %d",
                 index,
                 entry.base,
                 self._tables.index,

@@ -143,9 +143,6 @@ class Reader:
         over = self.overlay.get(kind)
         return [obj for obj in {**objects, **over}.values() if obj is not None] if over else list(objects.values())
 
-    def count(self, type_: type[T]) -> int:
-        return len(self.all(type_))
-
     def find(self, type_: type[T], **where: str) -> list[T]:
         """Objects found under a key of an index (see tables.py), e.g. `view.find(Task, service_id=s)`."""
         ((name, key),) = where.items()

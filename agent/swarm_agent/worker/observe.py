@@ -36,12 +36,12 @@ class HealthState(enum.Enum):
 
 # External causes of a container's exit.
 STOPPED = "stopped by the engine or by hand"
-ENGINE_WENT = "the engine went away while it ran"
+ENGINE_LOST = "the engine went away while it ran"
 
 
 @dataclass(frozen=True, slots=True)
 class ContainerView:
-    """The last observed state of a container. `cut_off` names the external cause of its exit, if any. The exit code
+    """The last observed state of a container. `exit_cause` names the external cause of its exit, if any. The exit code
     then shows how it handled the stop signal, not whether the work succeeded."""
 
     id: str
@@ -51,7 +51,7 @@ class ContainerView:
     exit_code: int = 0
     error: str = ""
     ports: tuple[specs.PortConfig, ...] = ()
-    cut_off: str = ""
+    exit_cause: str = ""
     hostname: str = ""
     exposed: frozenset[int] = frozenset()  # TCP ports that the image or the service exposes
     macs: tuple[tuple[str, str], ...] = ()  # (IPv4 address, MAC) on each network, while it runs
@@ -130,8 +130,8 @@ def port_status(view: ContainerView | None) -> objects.PortStatus:
 def exit_text(view: ContainerView, cause: str = "") -> str:
     """The error of a task whose container ended, in Swarm's words: "task: non-zero exit (N): cause"."""
     cause = cause or view.error
-    if view.cut_off and not cause and (view.exit_code == 0 or view.cut_off != STOPPED):
-        cause = view.cut_off
+    if view.exit_cause and not cause and (view.exit_code == 0 or view.exit_cause != STOPPED):
+        cause = view.exit_cause
     if view.exit_code == 0 and cause:
         return f"task: {cause}"
     text = f"task: non-zero exit ({view.exit_code})"

@@ -27,7 +27,7 @@ from swarm_agent.model.objects import Config, Network, Node, Secret, Task, TaskS
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.task_rows import wishes
+from swarm_agent.model.task_rows import attachment_configs
 from swarm_agent.model.times import rfc3339
 
 from . import container_config, task_state, templates
@@ -155,8 +155,8 @@ class Runner:
         self.view = view
         self.wake()
 
-    async def look(self, container_id: str | None = None, *, cut_off: str = "") -> None:
-        """Inspect the container and update `view`. `cut_off` is the external cause of its exit, if it has exited."""
+    async def look(self, container_id: str | None = None, *, exit_cause: str = "") -> None:
+        """Inspect the container and update `view`. `exit_cause` is the external cause of its exit, if it has exited."""
         known = container_id or (self.view.id if self.view else None)
         if known is None:
             return
@@ -173,8 +173,8 @@ class Runner:
             return
         self._shown = ticket
         if view is not None and view.life is Life.ENDED:
-            known_cause = self.view.cut_off if self.view is not None else ""
-            view = replace(view, cut_off=known_cause or cut_off)
+            known_cause = self.view.exit_cause if self.view is not None else ""
+            view = replace(view, exit_cause=known_cause or exit_cause)
         self.view = view
         self.wake()
 
@@ -365,7 +365,7 @@ class Runner:
             raise PrepareError(reason_of(error)) from error
         found = []
         for name, one in zip(names, attachments, strict=True):
-            wanted = wishes(self.task, one.network)
+            wanted = attachment_configs(self.task, one.network)
             options = {key: value for wish in wanted for key, value in wish.driver_opts.items()}
             found.append(container_config.engine_network(name, one.addresses, options))
         return found

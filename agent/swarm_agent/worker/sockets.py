@@ -24,7 +24,7 @@ from swarm_agent.netlink import NetlinkSocket, attributes
 QUIET = 0.25
 """Seconds without data after which a connection counts as idle, if the server sent last. Shorter than any keep-alive,
 longer than the pause between the parts of a response."""
-FIRST_WORD = 2.0
+FIRST_DATA_TIMEOUT = 2.0
 """Seconds that a client may take between connecting and sending its first data. A busy client needs more than QUIET. A
 browser that connects in advance delays a stop by at most this time."""
 
@@ -74,7 +74,7 @@ def _under_way(one: Socket) -> bool:
         return True
     if one.state not in (1, 8):  # ESTABLISHED, CLOSE_WAIT: the only states in which the server can still respond
         return False
-    return one.received < one.sent or min(one.received, one.sent) < (FIRST_WORD if one.new else QUIET)
+    return one.received < one.sent or min(one.received, one.sent) < (FIRST_DATA_TIMEOUT if one.new else QUIET)
 
 
 class Probe(NetlinkSocket):

@@ -118,7 +118,7 @@ def _alive(facts: TaskFacts) -> Decision:
 def _finish(facts: TaskFacts, view: ContainerView) -> Decision:
     """The final state of a task whose container exited by itself or was stopped as unhealthy."""
     cause = UNHEALTHY if facts.unhealthy else ""
-    if view.exit_code == 0 and not cause and not view.error and not view.cut_off:
+    if view.exit_code == 0 and not cause and not view.error and not view.exit_cause:
         return Decision(Step.REPORT, TaskState.COMPLETE, "finished")
     return Decision(Step.REPORT, TaskState.FAILED, facts_message(facts), exit_text(view, cause))
 

@@ -30,7 +30,7 @@ from . import statefile
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
 from .engine import Container, Engine, Event, ListedContainer
 from .files import FileStore
-from .observe import ENGINE_WENT, STOPPED, Life, describe
+from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
 from .runner import Endpoints, Runner, RunnerContext, TaskNetworks
 
@@ -39,10 +39,10 @@ log = logging.getLogger(__name__)
 STATE_FILE = "worker.json"
 SAVE_DELAY = 0.1  # seconds; changes within this time share one write
 RECONNECT_FIRST, RECONNECT_LONGEST = 0.05, 1.0  # seconds between attempts to reconnect to the engine
-LOOKS_AT_ONCE = 16
+INSPECTIONS_AT_ONCE = 16
 # When the engine stops, it stops its containers, and programs may end with exit 0. That is not a success: a task has
-# failed when its container ends within STOP_TAKES seconds of a signal that was not ours (except HUP, USR1, USR2).
-STOP_TAKES = 60.0
+# failed when its container ends within ENGINE_STOP_WINDOW of a signal that was not ours (except HUP, USR1, USR2).
+ENGINE_STOP_WINDOW = 60.0
 HARMLESS_SIGNALS = ("1", "10", "12")
 START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
 LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
@@ -111,7 +111,7 @@ class Worker:
         self._reconnect = RECONNECT_FIRST
         self._saver: asyncio.Task[None] | None = None
         self._save_wanted = asyncio.Event()
-        self._first_look = asyncio.Event()
+        self._first_inspection = asyncio.Event()
 
     # --- life cycle ---------------------------------------------------------------------------------------------------
 
@@ -125,7 +125,7 @@ class Worker:
                 self._add(task)
         self._saver = asyncio.create_task(self._save_loop(), name="worker state file")
         self._follower = asyncio.create_task(self._follow(), name="engine events")
-        await is_set_within(self._first_look, START_SECONDS)
+        await is_set_within(self._first_inspection, START_SECONDS)
 
     async def stop(self) -> None:
         """Stop the worker. The containers keep running."""
@@ -292,7 +292,7 @@ class Worker:
             except EngineError as error:
                 log.warning("the engine refuses to report its state: %s", error)
             self._host.up.clear()
-            self._first_look.set()
+            self._first_inspection.set()
             await asyncio.sleep(self._reconnect)
             self._reconnect = min(self._reconnect * 2, RECONNECT_LONGEST)
 
@@ -302,26 +302,26 @@ class Worker:
             if event is not None:
                 self._heard(event)
                 continue
-            await self._look_at_all()
+            await self._inspect_all()
             self._outage = True  # the next full inspection follows a disconnect
             self._reconnect = RECONNECT_FIRST
             self._host.up.set()
-            self._first_look.set()
+            self._first_inspection.set()
             log.info("engine connected, API %d.%d", *self._engine.api_version)
 
-    async def _look_at_all(self) -> None:
+    async def _inspect_all(self) -> None:
         """Compare all containers of this node with the tasks."""
         listed = await self._engine.list_containers([f"{NODE_ID_LABEL}={self._node_id}"])
         by_task = {(one.labels or {}).get(TASK_ID_LABEL, ""): one for one in listed}
-        gate = asyncio.Semaphore(LOOKS_AT_ONCE)
+        gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
 
         async def look(runner: Runner, one: ListedContainer) -> None:
             # If the container exited unobserved during an engine or host outage, blame the outage, not the work.
             was_running = runner.view is None or runner.view.life is not Life.ENDED
             on_the_way = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
-            cut_off = was_running and on_the_way and self._outage
+            exit_cause = was_running and on_the_way and self._outage
             async with gate:
-                await runner.look(one.id, cut_off=ENGINE_WENT if cut_off else "")
+                await runner.look(one.id, exit_cause=ENGINE_LOST if exit_cause else "")
 
         self._strays = {task_id: one.id for task_id, one in by_task.items() if task_id not in self._runners}
         await asyncio.gather(
@@ -348,13 +348,13 @@ class Worker:
         elif event.action in ("die", "start") or event.action.startswith("health_status"):
             if event.action == "start" and runner.status.state is TaskState.STARTING:
                 return  # our own start; the runner inspects the container itself
-            since = time.monotonic() - self._signalled.pop(runner.task.id, -STOP_TAKES)
-            cut_off = STOPPED if event.action == "die" and since < STOP_TAKES else ""
-            self._host.spawn(self._look(runner, event.actor.id, cut_off), f"look at {event.actor.id[:12]}")
+            since = time.monotonic() - self._signalled.pop(runner.task.id, -ENGINE_STOP_WINDOW)
+            exit_cause = STOPPED if event.action == "die" and since < ENGINE_STOP_WINDOW else ""
+            self._host.spawn(self._look(runner, event.actor.id, exit_cause), f"look at {event.actor.id[:12]}")
 
-    async def _look(self, runner: Runner, container_id: str, cut_off: str) -> None:
+    async def _look(self, runner: Runner, container_id: str, exit_cause: str) -> None:
         try:
-            await runner.look(container_id, cut_off=cut_off)
+            await runner.look(container_id, exit_cause=exit_cause)
         except EngineGone:
             self._engine_lost()
         except EngineError as error:

@@ -51,7 +51,7 @@ async def found(folder: Path) -> ManagerRole:
     holder = CertificateHolder(new.certificate, NodeKeys(home))
     role = ManagerRole(home, new.state, holder, liveness=lambda _: None, on_fatal=fatal)
     await role.start(bootstrap=True)
-    await role.raft_leads(20)
+    await role.wait_until_leader(20)
     await role.store.update(new.change)
     return role
 

@@ -188,7 +188,7 @@ async def test_an_address_is_asked_for(door):
     ("given", "text"),
     [
         ({"IPv4Address": "odd"}, "invalid IPv4 address: odd"),
-        ({"IPv6Address": "fd00::9"}, "follow from those of IPv4"),
+        ({"IPv6Address": "fd00::9"}, "are derived from IPv4"),
     ],
 )
 async def test_addresses_that_are_none_or_cannot_be_chosen(door, given, text):

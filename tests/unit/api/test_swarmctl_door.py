@@ -144,7 +144,7 @@ async def test_tasks_are_spread_on_request_and_the_node_tells_why_they_came(led:
     assert "2 tasks would be moved" in plan and "node first has 4 tasks of the service, node second has 0" in plan
     printed = await ctl(led, "rebalance")
     assert "2 tasks are being moved, one of a service at a time" in printed
-    await shows(led, "everything is even", "rebalance", "--dry-run")
+    await shows(led, "all services are balanced", "rebalance", "--dry-run")
     there = Counter(task.node_id for task in led.store.view().all(Task) if is_live(task))
     assert sorted(there.values()) == [2, 2]
     assert "node first had more than its share (rebalancing)" in await ctl(led, "explain", "second")
@@ -152,7 +152,7 @@ async def test_tasks_are_spread_on_request_and_the_node_tells_why_they_came(led:
 
 
 async def test_the_clusters_setting_is_written_and_taken_back(led: Door) -> None:
-    assert "rebalancing by itself is on" in await ctl(led, "rebalance", "--auto", "on")
+    assert "automatic rebalancing is on" in await ctl(led, "rebalance", "--auto", "on")
     assert (await led.call("GET", "/v1.41/swarm"))[1]["Spec"]["Labels"] == {"swarm.rebalance": "auto"}
     await ctl(led, "rebalance", "--auto", "off")
     assert (await led.call("GET", "/v1.41/swarm"))[1]["Spec"]["Labels"] == {}

@@ -36,7 +36,7 @@ class Agent:
                 raise CommandError("This node is not a swarm manager.")
             return [{"ID": "aa", "Description": {"Hostname": "host1"}}]
         if path.startswith("/swarm-agent/v1/explain"):
-            return {"Lines": ["aa is this node: health score 0 (well)", "[brackets] stay"]}
+            return {"Lines": ["aa is this node: health score 0 (healthy)", "[brackets] stay"]}
         self.looks += 1
         counters = dict.fromkeys(members.RATES, 10 * self.looks) | {"refused_replayed": 2, "deaths": 1}
         queues = {"membership": 0, "own": 1, "relayed": 2}
@@ -57,7 +57,7 @@ def show(agent: Agent, *arguments: str) -> str:
 
 def test_states_reasons_queues_and_rates_are_shown() -> None:
     text = show(Agent(), "--seconds", "0.01")
-    for words in ("health: 0 (well)", "own 1, relayed 2", "packets/s out", "host1", "6/7", "2 replayed", "never",
+    for words in ("health: 0 (healthy)", "own 1, relayed 2", "packets/s out", "host1", "6/7", "2 replayed", "never",
                   "accused by aa, dead in 1.2 s; stopped up to 4.5 s", "for 61 s; 2 changes missing here"):  # fmt: skip
         assert words in text
 

@@ -101,5 +101,5 @@ def test_a_key_files_line_end_does_not_count(content, tmp_path):
     (tmp_path / "key").write_text(PASSPHRASE + "\n")
     main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])
     (tmp_path / "key").write_text("another one\n")
-    with pytest.raises(SystemExit, match="not this snapshot's"):
+    with pytest.raises(SystemExit, match="wrong passphrase or key"):
         main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])

@@ -81,7 +81,7 @@ def test_what_is_missing_is_named() -> None:
 
 
 async def test_an_engine_without_swarm_cannot_be_adopted(door: Door, module: Module) -> None:
-    assert "cannot tell what its cluster holds" in (await module("swarm_export_info"))["msg"]
+    assert "cannot export the cluster" in (await module("swarm_export_info"))["msg"]
 
 
 # --- the gate --------------------------------------------------------------------------------------------------------

@@ -374,7 +374,7 @@ def test_durations_come_back(nanoseconds: int) -> None:
 
 @given(st.integers(min_value=0, max_value=2**50))
 def test_sizes_come_back(count: int) -> None:
-    assert values.size(values.spoken_size(count)) == count
+    assert values.size(values.format_size(count)) == count
 
 
 @pytest.mark.parametrize("text", ["", "s", "10 parsecs", "-1s", "1h-2m"])

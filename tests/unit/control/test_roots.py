@@ -243,21 +243,23 @@ def test_an_update_needs_the_external_authorities_that_it_makes_the_cluster_rely
     def outside(url: str, root: str = "") -> CAConfig:
         return CAConfig(external_cas=[ExternalCA(protocol="cfssl", url=url, ca_cert=root)])
 
-    def needed(cluster: Cluster, ca: CAConfig) -> roots.Reliance | None:
-        return roots.new_reliance(cluster, ca, NOW)
+    def needed(cluster: Cluster, ca: CAConfig) -> roots.ExternalCADependency | None:
+        return roots.new_ca_dependency(cluster, ca, NOW)
 
     cluster = cluster_of(old)
     desired = replace(outside("https://new", new.cert), signing_ca_cert=new.cert)
-    assert needed(cluster, desired) == roots.Reliance(new.cert, ["https://new"], "desired")
+    assert needed(cluster, desired) == roots.ExternalCADependency(new.cert, ["https://new"], "desired")
     assert needed(cluster, replace(desired, signing_ca_key=new.key)) is None
     assert needed(cluster, outside("https://old")) is None, "the cluster signs itself"
 
     keyless = replace(cluster, ca_key="", spec=SwarmSpec(ca_config=outside("https://old")))
     assert needed(keyless, outside("https://old")) is None, "nothing new"
-    assert needed(keyless, outside("https://other")) == roots.Reliance(old.cert, ["https://other"], "current")
+    assert needed(keyless, outside("https://other")) == roots.ExternalCADependency(
+        old.cert, ["https://other"], "current"
+    )
     assert needed(keyless, brought(old)) is None
     during = replace(keyless, next_ca_cert=new.cert)
-    assert needed(during, outside("https://x", new.cert)) == roots.Reliance(new.cert, ["https://x"], "next")
+    assert needed(during, outside("https://x", new.cert)) == roots.ExternalCADependency(new.cert, ["https://x"], "next")
 
 
 def test_the_only_external_authority_cannot_be_taken_away(old):

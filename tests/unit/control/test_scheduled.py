@@ -87,7 +87,7 @@ async def test_bad_labels_are_refused_and_nothing_is_kept(
     store = memory_store()
     with pytest.raises(InvalidArgument, match=words):
         await create(store, spec(labels, **mode))
-    assert store.view().count(Service) == 0
+    assert len(store.view().all(Service)) == 0
     good = await create(store, spec({}, **mode))
     with pytest.raises(InvalidArgument, match=words):
         await update(store, good, spec(labels, **mode))

@@ -141,7 +141,7 @@ async def test_services_bound_to_different_addresses_share_a_port(store: Store) 
         (2377, "tcp", "is the cluster's own; publish another one"),
         (7946, "udp", "is the cluster's own; publish another one"),
         (4789, "udp", "is the cluster's own; publish another one"),
-        (22, "tcp", "is ssh's on every host; publish another one, or bind it to other addresses"),
+        (22, "tcp", "is reserved for SSH; publish another one, or bind it to other addresses"),
     ],
 )
 async def test_ports_that_hosts_need_cannot_be_taken(store: Store, published: int, protocol: str, reason: str) -> None:

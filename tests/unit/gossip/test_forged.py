@@ -19,7 +19,7 @@ def core(id: str = "n1", **more: object) -> GossipCore:
         id, "10.0.0.1", 7946, label=b"lab", ring=RING, rng=random.Random(1), now=0.0, incarnation=NOW,
         session=id.encode().ljust(12), **more,
     )  # type: ignore[arg-type]  # fmt: skip
-    made.tell_time(NOW)
+    made.set_wall_clock(NOW)
     made.start(0.0)
     return made
 
@@ -45,18 +45,18 @@ def test_an_accusation_from_the_future_is_ignored_and_others_can_be_refuted() ->
     latest = NOW + CLOCKS_DIFFER
     for incarnation in (2**63 - 1, latest + 1):
         liar.tell(victim, m.Suspect("n2", incarnation, "n9"), m.Dead("n2", incarnation, "n2"))
-        assert victim.kernel.members.get("n2").state is State.ALIVE
+        assert victim.context.members.get("n2").state is State.ALIVE
         liar.tell(victim, m.Suspect("n1", incarnation, "n9"))
-        assert victim.kernel.me.incarnation == NOW
+        assert victim.context.me.incarnation == NOW
     liar.tell(victim, m.Dead("n1", latest, "n9"))
-    assert victim.kernel.me.incarnation == latest + 1
+    assert victim.context.me.incarnation == latest + 1
     # That is a moment too early for the others; it is not a moment later.
     other, witness = core("n3"), Liar()
-    witness.tell(other, victim.kernel.me.alive())
-    assert "n1" not in other.kernel.members
-    other.tell_time(NOW + 1)
-    witness.tell(other, victim.kernel.me.alive())
-    assert "n1" in other.kernel.members
+    witness.tell(other, victim.context.me.alive())
+    assert "n1" not in other.context.members
+    other.set_wall_clock(NOW + 1)
+    witness.tell(other, victim.context.me.alive())
+    assert "n1" in other.context.members
 
 
 def test_rows_forged_in_our_name_end_with_a_new_epoch_of_ours() -> None:
@@ -73,5 +73,5 @@ def test_only_admitted_members_are_taken_from_packets_and_streams() -> None:
     liar.tell(victim, honest(), *(honest(f"invented{number}") for number in range(20)))
     said = m.pack(m.begin(m.Header("n9", NOW, NOW, 0, 0)), [m.encode(honest("another"))], m.STREAM_FRAME)
     victim.serve(2.0, said)
-    assert [peer.id for peer in victim.kernel.members] == ["n2"]
-    assert victim.kernel.counters["members_refused"] == 21
+    assert [peer.id for peer in victim.context.members] == ["n2"]
+    assert victim.context.counters["members_refused"] == 21

@@ -48,7 +48,7 @@ def test_a_dead_and_a_departed_member_are_told_apart_and_hidden_rows_are_named()
     n0 = world.nodes["n0"]
     assert world.run_until(lambda: n0.state("n2") is State.DEAD and n0.state("n3") is State.LEFT, 10)
     assert "is dead" in said(world, "n0", "n2") and "hidden until it returns" in said(world, "n0", "n2")
-    assert "farewell" in said(world, "n0", "n3")
+    assert "announced that it left" in said(world, "n0", "n3")
     assert "hidden: n2 is dead" in " ".join(inspect.explain_key(n0.core, "t", "task"))
 
 

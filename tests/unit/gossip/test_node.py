@@ -13,7 +13,7 @@ import pytest
 from swarm_agent.gossip import GossipConfig, GossipNode, Member, RowTooLarge, State, inspect, streams
 from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE
-from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_STRANGERS
+from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
 
 KEY = bytes(32)
 ANY = ("127.0.0.1", 0)
@@ -207,7 +207,7 @@ async def test_garbage_on_both_sockets_costs_a_counter(make: Callable[..., objec
 async def test_silent_connections_keep_no_member_out(make: Callable[..., object]) -> None:
     a = await make("a")
     writers = []
-    for number in range(MAX_STRANGERS + 20):
+    for number in range(MAX_UNAUTHENTICATED + 20):
         _, writer = await asyncio.open_connection(*a.address, local_addr=(f"127.0.1.{number % 200 + 1}", 0))
         writers.append(writer)
     await until(lambda: a.stats().get("streams_too_many", 0) >= 20)
@@ -260,11 +260,11 @@ async def test_a_member_whose_host_takes_connections_without_an_answer_is_given_
     a = await make("a")
     with socket.create_server(ANY) as listener, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mute:
         mute.bind(listener.getsockname())
-        core, config = a.core, a.core.kernel.config
+        core, config = a.core, a.core.context.config
         core.membership.alive(m.Alive("stopped", 1, *listener.getsockname(), 1, b""))
-        peer = core.kernel.members.get("stopped")
-        await until(lambda: peer.suspicion is not None and peer.suspicion.low >= config.suspicion_standing)
-        assert any("has power" in sentence for sentence in inspect.explain_member(a.core, "stopped"))
+        peer = core.context.members.get("stopped")
+        await until(lambda: peer.suspicion is not None and peer.suspicion.low >= config.suspicion_unresponsive)
+        assert any("accepts connections" in sentence for sentence in inspect.explain_member(a.core, "stopped"))
 
 
 async def test_a_member_whose_host_refuses_connections_is_given_the_time_of_a_restart(
@@ -274,10 +274,10 @@ async def test_a_member_whose_host_refuses_connections_is_given_the_time_of_a_re
     a = await make("a")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as gone:
         gone.bind(ANY)
-        core, config = a.core, a.core.kernel.config
+        core, config = a.core, a.core.context.config
         core.membership.alive(m.Alive("restarting", 1, *gone.getsockname(), 1, b""))
-        peer = core.kernel.members.get("restarting")
-        await until(lambda: peer.suspicion is not None and peer.suspicion.low > config.suspicion_standing)
+        peer = core.context.members.get("restarting")
+        await until(lambda: peer.suspicion is not None and peer.suspicion.low > config.suspicion_unresponsive)
         assert any("does not run" in sentence for sentence in inspect.explain_member(a.core, "restarting"))
 
 

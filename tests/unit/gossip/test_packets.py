@@ -180,13 +180,13 @@ def test_a_packet_is_acted_upon_once() -> None:
     assert core.take()
     core.receive(0.2, ("10.0.0.1", 7946), packet)
     assert core.take() == []
-    assert core.kernel.counters["refused_replayed"] == 1
+    assert core.context.counters["refused_replayed"] == 1
 
 
 def picture(core: GossipCore) -> tuple[object, ...]:
     members = [(member.id, member.state, member.incarnation) for member in core.members()]
     logs = [(log.owner, log.version, log.heard, sorted(log.entries)) for log in core.rows.logs()]
-    return members, logs, core.kernel.digest.value, core.kernel.queue.lengths()
+    return members, logs, core.context.digest.value, core.context.queue.lengths()
 
 
 @given(st.binary(max_size=1500))
@@ -197,7 +197,7 @@ def test_a_stranger_s_bytes_change_nothing_but_a_counter(data: bytes) -> None:
     core.receive(0.1, ("10.6.6.6", 1), data)
     assert picture(core) == before
     assert core.take() == []
-    assert core.kernel.counters["refused_foreign"] + core.kernel.counters["refused_undecryptable"] == 1
+    assert core.context.counters["refused_foreign"] + core.context.counters["refused_undecryptable"] == 1
 
 
 @given(st.binary(max_size=300))
@@ -256,8 +256,8 @@ def test_no_sequence_of_valid_messages_breaks_a_node(story: list[tuple[list[m.Me
             core.tick(deadline)
         for effect in core.take():
             data = getattr(effect, "data", b"")
-            assert len(data) <= core.kernel.config.packet_size
-    assert len(core.kernel.queue) < 500
+            assert len(data) <= core.context.config.packet_size
+    assert len(core.context.queue) < 500
     assert core.members()[0].incarnation >= 100
 
 

@@ -41,8 +41,8 @@ def test_a_task_gets_the_address_that_it_wants_or_none() -> None:
     world.plan()
     assert world.get(wants[0]).networks_attachments[0].addresses == ["10.5.0.77/24"]
     why = [world.get(each).status.err.partition(": ")[2] for each in wants[1:]]
-    assert why == ["it is in use", "the network has no such address to give", "it is in use", why[1]]
-    assert world.get(wants[2]).status.err.startswith("cannot have address 10.9.0.1 on network front: ")
+    assert why == ["it is in use", "it is outside the allocatable range", "it is in use", why[1]]
+    assert world.get(wants[2]).status.err.startswith("cannot allocate address 10.9.0.1 on network front: ")
     world.drop(wants[0])
     world.plan()
     assert world.get(wants[1]).networks_attachments[0].addresses == ["10.5.0.77/24"]

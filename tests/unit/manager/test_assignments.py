@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.manager.dispatcher.assignments import Outbox, gossip_seeds, nodes_to_tell
+from swarm_agent.manager.dispatcher.assignments import Outbox, gossip_seeds, nodes_to_notify
 from swarm_agent.model.objects import (
     Cluster,
     Config,
@@ -79,7 +79,7 @@ def mark(outbox: Outbox, changes: list[Change]) -> None:
     """As the dispatcher does."""
     for change in changes:
         if change.kind is Task:
-            if "me" in nodes_to_tell(change.old, change.new):
+            if "me" in nodes_to_notify(change.old, change.new):
                 outbox.mark_task(change.id)
         elif change.kind in (Secret, Config):
             outbox.mark_file(change.kind, change.id)

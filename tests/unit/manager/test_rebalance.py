@@ -332,13 +332,13 @@ def test_a_move_that_finds_no_node_is_given_up_and_the_old_task_stays() -> None:
 def count_looks(w: World) -> list[None]:
     """Gets an entry for each look that the rebalancer takes from now on."""
     rebalancer = next(part for part in w.leader if isinstance(part, Rebalancer))
-    look, looks = rebalancer._by_itself, []
+    look, looks = rebalancer._run_automatic, []
 
     async def counted(core: Any) -> None:
         looks.append(None)
         await look(core)
 
-    rebalancer._by_itself = counted  # type: ignore[method-assign]
+    rebalancer._run_automatic = counted  # type: ignore[method-assign]
     return looks
 
 

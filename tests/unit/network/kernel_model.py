@@ -50,7 +50,7 @@ class KernelModel:
     destinations: dict[tuple[int, str, int], int] = field(default_factory=dict)
     timeouts: Timeouts | None = None
     wireguards: dict[str, WireGuard] = field(default_factory=dict)
-    sealed: dict[tuple[str, str], str] = field(default_factory=dict)
+    wireguard_peers: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def state(self) -> KernelState:
         """What an observation of this host would give."""
@@ -70,7 +70,7 @@ class KernelModel:
             dict(self.destinations),
             self.timeouts,
             dict(self.wireguards),
-            dict(self.sealed),
+            dict(self.wireguard_peers),
         )
 
     def bring_to(self, wanted: KernelState) -> list[Operation | NetworkOperation]:
@@ -107,11 +107,11 @@ class KernelModel:
             case Set("wireguards", link, wireguard):
                 assert link not in self.wireguards
                 self.wireguards[link] = wireguard
-            case Set("sealed", (link, key), (underlay, port)):
+            case Set("wireguard_peers", (link, key), (underlay, port)):
                 assert self.wireguards[link].port == port
-                for other in [other for other, address in self.sealed.items() if address == underlay]:
-                    self.sealed[other] = ""  # an address is one peer's
-                self.sealed[link, key] = underlay
+                for other in [other for other, address in self.wireguard_peers.items() if address == underlay]:
+                    self.wireguard_peers[other] = ""  # an address is one peer's
+                self.wireguard_peers[link, key] = underlay
             case Set("port_fdb", (link, mac)):
                 assert self.vxlans[link].bridge
                 self.port_fdb.add((link, mac))
@@ -173,7 +173,7 @@ class KernelModel:
         self.port_fdb = {key for key in self.port_fdb if key[0] not in links}
         self.neighbours = {key: value for key, value in self.neighbours.items() if key[0] not in links}
         self.routes = {key: value for key, value in self.routes.items() if value[1] not in links}
-        self.sealed = {key: value for key, value in self.sealed.items() if key[0] not in links}
+        self.wireguard_peers = {key: value for key, value in self.wireguard_peers.items() if key[0] not in links}
         self.sysctls = {path: value for path, value in self.sysctls.items() if link_of_sysctl(path) not in links}
 
     # --- accidents ----------------------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
 from swarm_agent.network.plan.drain import LINGER, Draining, OwnedRow, advance, stale_connections
-from swarm_agent.network.plan.state import Answers, SentTo
+from swarm_agent.network.plan.state import RepliesFrom, SentTo
 
 HOSTS = {"a": "192.168.0.1", "b": "192.168.0.2"}
 
@@ -63,16 +63,16 @@ def test_an_address_goes_to_its_next_task_at_once() -> None:
 
 def test_inactive_endpoints_lose_udp_and_removed_ones_all() -> None:
     item = ("a", row("t"))
-    assert stale_connections([item], [inactive(item)]) == [Answers("10.0.0.5", "udp")]
-    assert stale_connections([inactive(item)], []) == [Answers("10.0.0.5")]
-    assert stale_connections([item], []) == [Answers("10.0.0.5")]
+    assert stale_connections([item], [inactive(item)]) == [RepliesFrom("10.0.0.5", "udp")]
+    assert stale_connections([inactive(item)], []) == [RepliesFrom("10.0.0.5")]
+    assert stale_connections([item], []) == [RepliesFrom("10.0.0.5")]
     assert stale_connections([item], [item]) == []
 
 
 def test_an_address_that_goes_over_to_another_task_loses_all() -> None:
     old, new = ("a", row("old")), ("b", row("new"))
-    assert stale_connections([inactive(old)], [new]) == [Answers("10.0.0.5"), SentTo("udp", 5353)]
-    assert stale_connections([old], [inactive(new)]) == [Answers("10.0.0.5")]
+    assert stale_connections([inactive(old)], [new]) == [RepliesFrom("10.0.0.5"), SentTo("udp", 5353)]
+    assert stale_connections([old], [inactive(new)]) == [RepliesFrom("10.0.0.5")]
     assert stale_connections([inactive(old), new], [new]) == [], "its next task's connections stay"
 
 

@@ -18,7 +18,7 @@ from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.diff import kernel_operations
 from swarm_agent.network.plan.encryption import LACKING
 from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
-from swarm_agent.network.plan.names import MESH_LINK, SEAL_LINK, SEAL_TABLE
+from swarm_agent.network.plan.names import MESH_LINK, WIREGUARD_LINK, WIREGUARD_TABLE
 from swarm_agent.network.plan.operations import Remove, Set
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.state import KernelPlan, KernelState, Rule, WireGuard
@@ -64,14 +64,14 @@ def planned(facts: HostFacts = FACTS, *, networks: list[Network] | None = None, 
 def test_vxlan_of_an_encrypted_network_has_a_port_of_its_own_that_leads_through_wireguard() -> None:
     state = planned().state
     assert (state.vxlans["swv-secret"].port, state.vxlans["swv-open"].port) == (VXLAN_PORT, 4789)
-    assert Rule(0, 0, SEAL_TABLE, VXLAN_PORT) in state.rules
-    assert state.wireguards == {SEAL_LINK: WireGuard(key(1), WIREGUARD_PORT, 1440, "169.254.77.2/32")}
+    assert Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT) in state.rules
+    assert state.wireguards == {WIREGUARD_LINK: WireGuard(key(1), WIREGUARD_PORT, 1440, "169.254.77.2/32")}
 
 
 def test_only_hosts_on_an_encrypted_network_of_this_host_are_peers() -> None:
     state = planned().state
-    assert state.sealed == {(SEAL_LINK, key(2)): "192.168.7.2"}
-    assert {prefix for table, prefix in state.routes if table == SEAL_TABLE} == {"192.168.7.2/32"}
+    assert state.wireguard_peers == {(WIREGUARD_LINK, key(2)): "192.168.7.2"}
+    assert {prefix for table, prefix in state.routes if table == WIREGUARD_TABLE} == {"192.168.7.2/32"}
 
 
 def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:
@@ -82,18 +82,18 @@ def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:
 
 def test_clear_packets_of_an_encrypted_network_are_dropped_both_ways() -> None:
     chains = planned().state.chains
-    assert chains["mangle", "SWARM-MARK-OUT"][0] == f"! -o {SEAL_LINK} -p udp -m udp --dport {VXLAN_PORT} -j DROP"
+    assert chains["mangle", "SWARM-MARK-OUT"][0] == f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -j DROP"
     assert chains["raw", "SWARM-RAW"][:3] == (
-        f"-i {SEAL_LINK} -p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j RETURN",
-        f"-i {SEAL_LINK} -j DROP",
+        f"-i {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j RETURN",
+        f"-i {WIREGUARD_LINK} -j DROP",
         f"-p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j DROP",
     )
 
 
 def test_a_cluster_without_encrypted_networks_has_nothing_of_it() -> None:
     state = planned(networks=[OPEN]).state
-    assert not state.wireguards and not state.sealed
-    assert not any(SEAL_LINK in rule for chain in state.chains.values() for rule in chain)
+    assert not state.wireguards and not state.wireguard_peers
+    assert not any(WIREGUARD_LINK in rule for chain in state.chains.values() for rule in chain)
 
 
 def test_published_ports_are_encrypted_when_the_ingress_network_is() -> None:
@@ -112,7 +112,7 @@ def test_a_host_without_wireguard_leaves_the_network_out_and_sends_nothing_in_th
 
 def test_a_malformed_key_is_named_and_the_host_is_no_peer() -> None:
     result = planned(peers=[("other", PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", "; rm -rf"))])
-    assert result.state.sealed == {}
+    assert result.state.wireguard_peers == {}
     assert "peer row of network secret from node other" in result.problems[0]
 
 
@@ -126,18 +126,18 @@ def test_a_host_without_key_gets_no_entry_on_an_encrypted_network() -> None:
 def test_the_way_is_there_before_packets_are_sent_to_it() -> None:
     operations = kernel_operations(KernelState(networks=planned().state.networks), planned().state)
     tables = [one.table for one in operations if isinstance(one, Set)]
-    positions = [tables.index(table) for table in ("wireguards", "sealed", "routes", "rules", "fdb")]
+    positions = [tables.index(table) for table in ("wireguards", "wireguard_peers", "routes", "rules", "fdb")]
     assert positions == sorted(positions)
-    assert Set("routes", (SEAL_TABLE, "192.168.7.2/32"), ("192.168.7.2", SEAL_LINK)) in operations
-    assert Set("rules", Rule(0, 0, SEAL_TABLE, VXLAN_PORT)) in operations
+    assert Set("routes", (WIREGUARD_TABLE, "192.168.7.2/32"), ("192.168.7.2", WIREGUARD_LINK)) in operations
+    assert Set("rules", Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT)) in operations
 
 
 def test_a_host_that_comes_back_with_another_key_replaces_its_old_one() -> None:
     fresh = PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", key(9))
     before, after = planned().state, planned(peers=[PEERS[0], ("other", fresh), PEERS[2]]).state
     assert kernel_operations(before, after) == [
-        Set("sealed", (SEAL_LINK, key(9)), ("192.168.7.2", WIREGUARD_PORT)),
-        Remove("sealed", (SEAL_LINK, key(2))),
+        Set("wireguard_peers", (WIREGUARD_LINK, key(9)), ("192.168.7.2", WIREGUARD_PORT)),
+        Remove("wireguard_peers", (WIREGUARD_LINK, key(2))),
     ]
 
 
@@ -150,7 +150,7 @@ async def test_a_task_is_told_at_once_that_its_host_cannot_encrypt() -> None:
     manager.update(NetworkTables(networks=[SECRET], own={"secret": "10.0.2.2/24"}))
     with pytest.raises(NetworkUnavailable) as caught:
         await manager.attach("secret")
-    assert str(caught.value) == f"network secret cannot be had on this host: {LACKING}"
+    assert str(caught.value) == f"network secret is not available on this host: {LACKING}"
     await manager.stop()
 
 
@@ -174,7 +174,7 @@ def test_the_key_outlives_the_agent_and_is_for_its_owner_only(tmp_path: Path) ->
 
 
 def test_a_peer_may_send_as_its_own_address_only() -> None:
-    body = wireguard.encoded(Set("sealed", (SEAL_LINK, key(2)), ("192.168.7.2", WIREGUARD_PORT)))
+    body = wireguard.encoded(Set("wireguard_peers", (WIREGUARD_LINK, key(2)), ("192.168.7.2", WIREGUARD_PORT)))
     ((kind, peers),) = attributes(body, 0)
     ((_, peer),) = attributes(peers, 0)
     found = dict(attributes(peer, 0))
@@ -185,6 +185,6 @@ def test_a_peer_may_send_as_its_own_address_only() -> None:
 
 
 def test_a_peer_is_removed_by_its_key() -> None:
-    ((_, peers),) = attributes(wireguard.encoded(Remove("sealed", (SEAL_LINK, key(2)))), 0)
+    ((_, peers),) = attributes(wireguard.encoded(Remove("wireguard_peers", (WIREGUARD_LINK, key(2)))), 0)
     ((_, peer),) = attributes(peers, 0)
     assert dict(attributes(peer, 0)) == {1: bytes([2]) * 32, 3: b"\x01\0\0\0"}

@@ -16,8 +16,8 @@ from swarm_agent.network.plan.drain import stale_connections
 from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.ipvs_balancer import IpvsBalancer
 from swarm_agent.network.plan.plan import plan
-from swarm_agent.network.plan.state import Answers, KernelPlan, SentTo
-from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, Lacking, NetworkTables, duals_of
+from swarm_agent.network.plan.state import KernelPlan, RepliesFrom, SentTo
+from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, Ipv6Limitations, NetworkTables, duals_of
 from swarm_agent.network.report import frontends
 
 FACTS = HostFacts("me", "192.168.7.1")
@@ -111,7 +111,7 @@ def test_nothing_is_forwarded_to_the_network_but_answers() -> None:
 
 
 def test_a_host_without_ip6tables_nat_says_so_and_has_all_but_vips() -> None:
-    result = planned(dataclasses.replace(FACTS, lacking=Lacking(vips="no nat table")))
+    result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations(vips="no nat table")))
     assert result.problems == ("VIPs of IPv6 on front: no nat table; there names have tasks' addresses of IPv6 alone",)
     full = planned().state
     assert result.state.neighbours == {key: mac for key, mac in full.neighbours.items() if key[1] != "fd00:9::5"}
@@ -120,7 +120,7 @@ def test_a_host_without_ip6tables_nat_says_so_and_has_all_but_vips() -> None:
 
 
 def test_a_host_without_ip6tables_has_no_rules_of_it_and_forwards_all_else() -> None:
-    result = planned(dataclasses.replace(FACTS, lacking=Lacking("", "not installed", "not installed")))
+    result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations("", "not installed", "not installed")))
     assert not [table for table, _ in result.state.chains if table.endswith("6")]
     assert not [jump for jump in result.state.jumps if jump.table.endswith("6")]
     assert result.state.neighbours[LINK, "fd00:9::11"] == mac_of("10.9.0.17")
@@ -134,7 +134,7 @@ def test_a_host_without_the_program_is_told_so(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_host_without_ipv6_has_no_such_network_and_says_why() -> None:
-    result = planned(dataclasses.replace(FACTS, lacking=Lacking(*["the kernel has none"] * 3)))
+    result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations(*["the kernel has none"] * 3)))
     assert result.state.networks == {}
     assert result.problems[0] == "network front (dual) has IPv6: the kernel has none"
 
@@ -151,7 +151,12 @@ def test_networks_without_ipv6_need_nothing_of_it() -> None:
 
 def test_connections_of_both_families_are_forgotten() -> None:
     found = stale_connections(ROWS, [], duals_of([dual()]))
-    assert found == [Answers("10.9.0.16"), Answers("10.9.0.17"), Answers("fd00:9::10"), Answers("fd00:9::11")]
+    assert found == [
+        RepliesFrom("10.9.0.16"),
+        RepliesFrom("10.9.0.17"),
+        RepliesFrom("fd00:9::10"),
+        RepliesFrom("fd00:9::11"),
+    ]
     assert SentTo("udp", ip="fd00:9::5") in stale_connections([], ROWS, duals_of([dual()]))
 
 

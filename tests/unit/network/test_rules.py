@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.network.plan.rules import JUMPS, surrounding_chains
+from swarm_agent.network.plan.rules import JUMPS, base_chains
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import HostFacts
 
@@ -17,7 +17,7 @@ def rules_on_arrival(size: int) -> int:
         )
         for n in range(size)
     ]  # fmt: skip
-    chains = surrounding_chains(HostFacts("h1", "10.99.0.1"), hosts, networks, (), (), encrypted=False)
+    chains = base_chains(HostFacts("h1", "10.99.0.1"), hosts, networks, (), (), encrypted=False)
     count = 0
     for jump in JUMPS:
         if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat":

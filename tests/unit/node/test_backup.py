@@ -71,7 +71,7 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
         raft_id=77,
     )
     keys = NodeKeys(folder).raft_keys().raw
-    backup.lay_down(folder, keys, head, parts, state)
+    backup.write_initial_snapshot(folder, keys, head, parts, state)
     store = Store()
     raft = await RaftNode.start(
         OsFiles(folder.raft), 77, keys, store, Nowhere(), rng=random.Random(1), bootstrap="x", force_new_cluster=True
@@ -100,7 +100,7 @@ async def test_a_host_takes_the_identity_of_its_name_unless_that_is_not_clear(fi
 
 
 async def test_a_wrong_secret_and_a_missing_file_are_told(file):
-    with pytest.raises(BadRequest, match="not this snapshot's"):
+    with pytest.raises(BadRequest, match="wrong passphrase or key"):
         backup.load(file, b"another secret")
     with pytest.raises(BadRequest, match="No such file"):
         backup.load(file.with_name("none"), SECRET)

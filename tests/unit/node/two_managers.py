@@ -85,7 +85,7 @@ async def two(tmp_path):
     root, port = Authority.create(NOW), free_port()
     first, second = (Manager(tmp_path, root, number, port) for number in (1, 2))
     await first.start(bootstrap=True)
-    await first.role.raft_leads(PATIENCE)
+    await first.role.wait_until_leader(PATIENCE)
     settings = bootstrap.ClusterSettings(SwarmSpec(name="default"), ["10.0.0.0/8"], 24, 4789, "active")
     found = bootstrap.found(settings, first.state, "h1", root, random.Random(1))
     other = Node(id=second.id, spec=NodeSpec(role="manager"), status=NodeStatus(state="ready"))

@@ -61,13 +61,13 @@ SPEC = ServiceSpec(
 )
 
 
-async def page_of(*objects: object, secretive: bool = False) -> ServicePage:
+async def page_of(*objects: object, redact_env: bool = False) -> ServicePage:
     """The page of the service among the objects."""
     store = memory_store()
     await store.update(lambda tx: [tx.create(obj) for obj in objects])
     view, facts = store.view(), ClusterFacts(store.view())
     (service,) = view.all(Service)
-    return service_page(view, facts, service, [], now=time.time_ns(), secretive=secretive)
+    return service_page(view, facts, service, [], now=time.time_ns(), redact_env=redact_env)
 
 
 async def test_a_service_becomes_a_compose_file_that_yaml_reads() -> None:
@@ -90,7 +90,7 @@ async def test_a_service_becomes_a_compose_file_that_yaml_reads() -> None:
         "update_config": {"parallelism": 2, "delay": "90s", "order": "start-first"},
     }
     assert document["networks"] == {"shop_front": {"external": True}}
-    hidden = compose(store.view(), Service(id="s", spec=SPEC), secretive=True)
+    hidden = compose(store.view(), Service(id="s", spec=SPEC), redact_env=True)
     assert "secret=1" not in hidden
     assert "PASSWORD" in hidden
 

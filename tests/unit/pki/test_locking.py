@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from swarm_agent.node.keys import KEY_LIFE, NodeKeys, is_locked, lock_name, opens, turn_is_due
+from swarm_agent.node.keys import KEY_LIFE, NodeKeys, is_locked, lock_name, opens, rotation_is_due
 from swarm_agent.node.state import StateFolder
 from swarm_agent.pki import authority, files, locking
 from swarm_agent.pki.authority import Authority, Identity
@@ -126,7 +126,7 @@ def test_key_files_are_for_their_owner_only(folder):
     keys = NodeKeys(folder, A)
     keys.save_certificate(certificate())
     keys.raft_keys()
-    keys.begin_turning()
+    keys.begin_rotation()
     found = [path for path in folder.root.rglob("*") if path.is_file()]
     assert len(found) == 4 and {path.stat().st_mode & 0o777 for path in found} == {0o600}
     shutil.rmtree(folder.root)
@@ -135,20 +135,20 @@ def test_key_files_are_for_their_owner_only(folder):
 def test_a_turn_of_raft_keys_keeps_the_old_one_until_the_end(folder):
     keys = NodeKeys(folder)
     (old,) = keys.raft_keys().keys
-    turning = keys.begin_turning()
+    turning = keys.begin_rotation()
     assert turning.keys[1] == old and turning.keys[0] != old
-    assert keys.begin_turning() == turning == NodeKeys(folder).raft_keys()  # an interrupted turn goes on with the same
-    keys.end_turning(turning, "")
+    assert keys.begin_rotation() == turning == NodeKeys(folder).raft_keys()  # an interrupted turn goes on with the same
+    keys.end_rotation(turning, "")
     assert keys.raft_keys().keys == turning.keys[:1]
 
 
 def test_raft_keys_turn_when_the_lock_is_new_or_the_key_is_old(folder):
     keys = NodeKeys(folder, A).raft_keys()
     now = time.time_ns()
-    assert not turn_is_due(keys, A, now)
-    assert turn_is_due(keys, B, now)
-    assert not turn_is_due(keys, None, now)  # what was under a lock need not be replaced when it goes
-    assert turn_is_due(keys, A, now + KEY_LIFE + 10**11)
+    assert not rotation_is_due(keys, A, now)
+    assert rotation_is_due(keys, B, now)
+    assert not rotation_is_due(keys, None, now)  # what was under a lock need not be replaced when it goes
+    assert rotation_is_due(keys, A, now + KEY_LIFE + 10**11)
     assert keys.lock == lock_name(A)
 
 

@@ -68,7 +68,7 @@ async def test_acknowledged_writes_survive_a_restart_with_their_versions(tmp_pat
     await leading(node)
     assert store.view().all(Service) == made
     await create(store, "more")
-    assert (await store.read()).count(Service) == 11
+    assert len((await store.read()).all(Service)) == 11
     await node.stop()
 
 
@@ -76,7 +76,7 @@ async def test_many_concurrent_writers_all_get_their_answer(tmp_path):
     node, store = await start(tmp_path / "raft")
     await leading(node)
     results = await asyncio.gather(*(create(store, f"s{n}") for n in range(500)))
-    assert len({r.id for r in results}) == 500 == store.view().count(Service)
+    assert len({r.id for r in results}) == 500 == len(store.view().all(Service))
     await node.stop()
 
 
@@ -92,7 +92,7 @@ async def test_snapshots_are_made_and_old_segments_removed(tmp_path):
     await node.stop()
     node, store = await start(path, settings=settings)
     await leading(node)
-    assert store.view().count(Service) == 70
+    assert len(store.view().all(Service)) == 70
     await node.stop()
 
 
@@ -149,7 +149,7 @@ async def test_after_a_key_rotation_the_old_key_is_not_needed(tmp_path):
         await start(path, keys=[KEY])
     node, store = await start(path, keys=[OTHER_KEY])
     await leading(node)
-    assert store.view().count(Service) == 51
+    assert len(store.view().all(Service)) == 51
     await node.stop()
 
 
@@ -183,7 +183,7 @@ async def test_stop_waits_for_a_snapshot_that_is_being_written(tmp_path):
     for round_ in range(25):
         node, store = await start(tmp_path / "raft", settings=settings)
         await leading(node)
-        assert store.view().count(Service) == 3 * round_
+        assert len(store.view().all(Service)) == 3 * round_
         for n in range(3):
             await create(store, f"r{round_}s{n}")
         await node.stop()

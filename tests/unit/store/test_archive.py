@@ -38,7 +38,7 @@ def test_what_was_written_comes_back():
 
 
 def test_the_head_can_be_read_without_the_secret():
-    assert archive.read_head(io.BytesIO(made())).cluster_id == "c"
+    assert taken(made())[0].cluster_id == "c"
 
 
 def test_the_content_cannot_be_seen_in_the_file():
@@ -46,7 +46,7 @@ def test_the_content_cannot_be_seen_in_the_file():
 
 
 def test_another_secret_opens_nothing():
-    with pytest.raises(ArchiveError, match="passphrase or key is not this snapshot's"):
+    with pytest.raises(ArchiveError, match="wrong passphrase or key"):
         taken(made(), b"incorrect horse")
 
 

@@ -98,14 +98,14 @@ async def _unavailable(data):
 
 async def test_writes_that_queue_up_become_one_entry(store):
     await asyncio.gather(*(store.update(lambda tx, n=n: tx.create(service(f"s{n}"))) for n in range(20)))
-    assert store.view().count(Service) == 20
+    assert len(store.view().all(Service)) == 20
     assert len(store.proposer.entries) == 1
 
 
 async def test_a_batch_closes_at_its_limit_of_changes(store):
     writes = MAX_CHANGES * 2 + 1
     await asyncio.gather(*(store.update(lambda tx, n=n: tx.create(service(f"s{n}"))) for n in range(writes)))
-    assert store.view().count(Service) == writes
+    assert len(store.view().all(Service)) == writes
     assert len(store.proposer.entries) == 3
 
 
@@ -138,7 +138,7 @@ async def test_a_transaction_sees_its_own_writes(store):
 
 
 async def test_nothing_is_proposed_when_nothing_is_changed(store):
-    assert await store.update(lambda tx: tx.count(Service)) == 0
+    assert await store.update(lambda tx: len(tx.all(Service))) == 0
     await store.update(lambda tx: (tx.create(service("a")), tx.delete(Service, "id-a")))
     assert store.proposer.entries == []
 
@@ -190,7 +190,7 @@ async def test_a_view_stays_as_it_was(store):
     await store.update(lambda tx: tx.delete(Service, "id-a"))
     assert view.all(Service) == [first] and view.get(Service, "id-b") is None and view.by_name(Service, "a") == first
     assert [t.id for t in view.find(Task, node_id="n1")] == ["t"] and view.find(Task, node_id="n2") == []
-    assert view.index == 2 and view.count(Service) == 1
+    assert view.index == 2 and len(view.all(Service)) == 1
     assert [s.id for s in store.view().all(Service)] == ["id-b"]
 
 
@@ -219,7 +219,7 @@ async def test_large_transactions_are_spread_over_entries_within_the_limit(store
         return Secret(id=f"s{n}", spec=SecretSpec(name=f"s{n}", data="x" * 700_000))
 
     await asyncio.gather(*(store.update(lambda tx, n=n: tx.create(secret(n))) for n in range(5)))
-    assert store.view().count(Secret) == 5
+    assert len(store.view().all(Secret)) == 5
     assert all(len(entry) <= MAX_ENTRY + 4096 for entry in store.proposer.entries)
     assert len(store.proposer.entries) >= 3
 
@@ -231,10 +231,10 @@ async def test_without_a_leader_writes_and_linearizable_reads_fail_and_views_wor
         await store.update(lambda tx: tx.create(service("b")))
     with pytest.raises(Unavailable):
         await store.read()
-    assert store.view().count(Service) == 1
+    assert len(store.view().all(Service)) == 1
     store.proposer.refusal = None
     await store.update(lambda tx: tx.create(service("b")))
-    assert (await store.read()).count(Service) == 2
+    assert len((await store.read()).all(Service)) == 2
 
 
 async def test_subscribers_get_every_change_of_an_entry_at_once_and_in_order(store):
@@ -329,7 +329,7 @@ async def test_installing_a_snapshot_tells_watchers_the_differences(store):
         ("id-b", True, True),
         ("id-d", False, True),
     ]
-    assert old_view.count(Service) == 3 and old_view.get(Service, "id-d") is None
+    assert len(old_view.all(Service)) == 3 and old_view.get(Service, "id-d") is None
 
 
 async def test_an_entry_made_on_another_state_is_skipped_by_all(clock):
@@ -346,7 +346,7 @@ async def test_an_entry_made_on_another_state_is_skipped_by_all(clock):
     await store.update(lambda tx: tx.create(service("a")))
     with pytest.raises(OutOfSequence):
         await store.update(lambda tx: tx.create(service("b")))
-    assert store.view().count(Service) == 1
+    assert len(store.view().all(Service)) == 1
 
 
 async def test_a_caller_that_gives_up_while_waiting_writes_nothing(store):
@@ -367,7 +367,7 @@ async def test_close_refuses_what_still_waits(store):
     await store.close()
     with pytest.raises((asyncio.CancelledError, StoreError)):
         await running
-    assert store.view().count(Service) == 0
+    assert len(store.view().all(Service)) == 0
 
 
 class Stuck(MemoryProposer):
@@ -398,7 +398,7 @@ async def test_writes_beyond_the_limit_are_refused_and_the_others_carried_out(mo
         assert "too many writes are waiting (3); try again later" in str(refused.exception())
     stuck.go.set()
     await asyncio.gather(first, *waiting[:3])
-    assert store.view().count(Service) == 4
+    assert len(store.view().all(Service)) == 4
 
 
 async def test_one_object_beyond_the_limit_is_refused_and_nothing_is_lost(store):

@@ -35,7 +35,7 @@ from swarm_agent.model.specs import (
     Ulimit,
     VolumeOptions,
 )
-from swarm_agent.model.task_rows import wishes
+from swarm_agent.model.task_rows import attachment_configs
 from swarm_agent.worker.container_config import (
     ContainerNetwork,
     attaches,
@@ -307,7 +307,7 @@ def test_options_for_a_networks_driver_are_handed_to_the_engine() -> None:
 def test_what_a_task_wishes_of_a_network_is_named_by_id_or_by_name() -> None:
     by_name, by_id = NetworkAttachmentConfig("front", aliases=["a"]), NetworkAttachmentConfig("n1")
     task = a_task(template={"networks": [by_name, NetworkAttachmentConfig("other"), by_id]})
-    assert wishes(task, Network(id="n1", spec=NetworkSpec(name="front"))) == [by_name, by_id]
+    assert attachment_configs(task, Network(id="n1", spec=NetworkSpec(name="front"))) == [by_name, by_id]
 
 
 def test_the_mac_follows_from_the_address() -> None:

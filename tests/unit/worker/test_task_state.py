@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarm_agent.model.states import TaskState
-from swarm_agent.worker.observe import ENGINE_WENT, ContainerView, HealthState, Life
+from swarm_agent.worker.observe import ENGINE_LOST, ContainerView, HealthState, Life
 from swarm_agent.worker.task_state import Decision, Step, TaskFacts, decide, failed
 
 S = TaskState
@@ -81,7 +81,7 @@ def test_what_does_not_run_is_shut_down_at_once(state: TaskState, view: Containe
         (replace(BROKEN, error="oom"), False, S.FAILED, "task: non-zero exit (3): oom"),
         (BROKEN, True, S.FAILED, "task: non-zero exit (3): dockerexec: unhealthy container"),
         (DONE, True, S.FAILED, "task: dockerexec: unhealthy container"),
-        (replace(DONE, cut_off=ENGINE_WENT), False, S.FAILED, f"task: {ENGINE_WENT}"),
+        (replace(DONE, exit_cause=ENGINE_LOST), False, S.FAILED, f"task: {ENGINE_LOST}"),
         (None, False, S.FAILED, "container vanished: removed by someone else"),
     ],
 )

@@ -186,7 +186,7 @@ class AllocatorCore:
             for kind, waiting in self._waiting.items():
                 self._dirty[kind].update(waiting)
                 waiting.clear()
-        self._call_in_unused(now)
+        self._mark_expired_addresses(now)
         decisions: list[Any] = []
         for network_id in self._drain(Network, limit):
             network = self._networks.get(network_id)
@@ -206,10 +206,10 @@ class AllocatorCore:
         for node_id in self._drain(Node, limit - len(decisions)):
             if node_id in self._nodes:
                 self._decide(self._plan_node(self._nodes[node_id], now), decisions)
-        self._call_in_unused(now)
+        self._mark_expired_addresses(now)
         return decisions
 
-    def _call_in_unused(self, now: int) -> None:
+    def _mark_expired_addresses(self, now: int) -> None:
         """Mark nodes for planning if an unused address has lingered long enough or its network is exhausted."""
         for node_id, times in self._unused.items():
             if now - min(times.values()) >= LINGER or not self._scarce.isdisjoint(times):
@@ -283,8 +283,8 @@ class AllocatorCore:
         pool, number = self._reservations.pool(network.id), to_int(task.wanted_address)
         if pool is None or not pool.can_give(number):
             held = pool is not None and pool.is_held(number)
-            why = "it is in use" if held else "the network has no such address to give"
-            raise Shortage(f"cannot have address {task.wanted_address} on network {network.spec.name}: {why}")
+            why = "it is in use" if held else "it is outside the allocatable range"
+            raise Shortage(f"cannot allocate address {task.wanted_address} on network {network.spec.name}: {why}")
         return pool, number
 
     # --- services ----------------------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from functools import cached_property
 
 from msgspec.structs import replace
 
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.extensions import PUBLISH_ADDRESSES, publish_addresses
 from swarm_agent.model.objects import Cluster, Service
 from swarm_agent.model.specs import EndpointSpec, PortConfig, ServiceSpec
@@ -67,14 +68,14 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
     """Return an error message if the spec publishes a reserved port in ingress mode, else None. Such a port would cut
     the hosts off from each other or from their operators."""
     cluster = next(iter(view.all(Cluster)), None)
-    vxlan = (cluster.data_path_port if cluster is not None else 0) or 4789
+    vxlan = (cluster.data_path_port if cluster is not None else 0) or DEFAULT_DATA_PATH_PORT
     own = {("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", vxlan - 1), ("udp", vxlan), ("udp", vxlan + 1)}
     for port in spec.endpoint_spec.ports if spec.endpoint_spec is not None else ():
         if is_ingress(port) and (protocol(port), port.published_port) in own:
             return f"port '{port.published_port}/{protocol(port)}' is the cluster's own; publish another one"
         if is_ingress(port) and (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
             return (
-                "port '22/tcp' is ssh's on every host; publish another one, or bind it to other addresses of the hosts "
+                "port '22/tcp' is reserved for SSH; publish another one, or bind it to other addresses of the hosts "
                 f"with the service label {PUBLISH_ADDRESSES}"
             )
     return None

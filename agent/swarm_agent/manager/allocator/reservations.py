@@ -78,7 +78,7 @@ class Reservations:
         self._held: dict[tuple[type[Holder], str], Holder] = {}
         self._expected: list[Holder] = []
         # Addresses on networks that currently have no pool. This lets holders and networks arrive in any order.
-        self._homeless: dict[str, list[int]] = {}
+        self._without_pool: dict[str, list[int]] = {}
 
     def pool(self, network_id: str) -> AddressPool | None:
         """The network's address pool; None if the network is unknown or not allocated."""
@@ -136,7 +136,7 @@ class Reservations:
             if pool is not None:
                 pool.hold(address)
             else:
-                self._homeless.setdefault(network_id, []).append(address)
+                self._without_pool.setdefault(network_id, []).append(address)
 
     def _release(self, obj: Holder) -> bool:
         freed = False
@@ -152,8 +152,8 @@ class Reservations:
             pool = self._pools.get(network_id)
             if pool is not None:
                 freed |= pool.release(address)
-            elif address in self._homeless.get(network_id, ()):
-                self._homeless[network_id].remove(address)
+            elif address in self._without_pool.get(network_id, ()):
+                self._without_pool[network_id].remove(address)
         return freed
 
     def _open(self, network: Network) -> None:
@@ -162,7 +162,7 @@ class Reservations:
             return
         reserved = [*config.auxiliary_addresses.values(), *_beside_reserved(network)]
         pool = self._pools[network.id] = AddressPool(config.subnet, config.range, config.gateway, reserved)
-        for address in self._homeless.pop(network.id, ()):
+        for address in self._without_pool.pop(network.id, ()):
             pool.hold(address)
 
 

@@ -31,7 +31,7 @@ from .names import validate_name
 
 OVERLAY = "overlay"
 LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's drivers for single-host networks
-NO_IPV4 = "networks without IPv4 are not supported: an IPv6 address follows from the IPv4 address beside it"
+NO_IPV4 = "networks without IPv4 are not supported: IPv6 addresses are derived from IPv4 addresses"
 NO_ENCRYPTION = "encrypted networks need hosts with WireGuard in their kernel, and no node of this cluster has it"
 
 

@@ -55,7 +55,7 @@ def no_external(which: str) -> InvalidArgument:
 
 
 @dataclass(frozen=True, slots=True)
-class Reliance:
+class ExternalCADependency:
     """A root that only external CAs can sign for: its certificate, their URLs, and its role (see `no_external`)."""
 
     root: str
@@ -63,16 +63,18 @@ class Reliance:
     which: str
 
 
-def new_reliance(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Reliance | None:
+def new_ca_dependency(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> ExternalCADependency | None:
     """The external CAs that an update makes the cluster depend on; one should respond before it is applied. None if
     there is no new dependency, so tokens can be rotated while the external CA is down. Raises InvalidArgument."""
     desired = checked_root(ca, now)
     if desired is not None:
-        return None if desired.key else Reliance(desired.cert, external_urls(ca, desired.cert, ""), "desired")
+        return (
+            None if desired.key else ExternalCADependency(desired.cert, external_urls(ca, desired.cert, ""), "desired")
+        )
     (root, key), before = cluster.wanted_root, cluster.spec.ca_config
     if key or ca.force_rotate != before.force_rotate or ca.external_cas == before.external_cas:
         return None
-    return Reliance(root, external_urls(ca, root, cluster.ca_cert), _which(cluster))
+    return ExternalCADependency(root, external_urls(ca, root, cluster.ca_cert), _which(cluster))
 
 
 def _which(cluster: Cluster) -> str:

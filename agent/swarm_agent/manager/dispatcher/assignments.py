@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.model.addresses import ip_of, mac_of
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, TaskStatus, Version
 from swarm_agent.model.rows import PeerRow
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
@@ -30,7 +30,6 @@ from swarm_agent.store.view import Reader
 from .liveness import BEATS_PER_PERIOD
 
 DEFAULT_HEARTBEAT = 5.0
-DEFAULT_DATA_PATH_PORT = 4789
 SEEDS = 5
 """Number of gossip seeds that a node gets. It gets more if there are more managers."""
 
@@ -79,18 +78,18 @@ def _may_be_seed(node: Node, asking: str) -> bool:
     return node.id != asking
 
 
-def is_told(task: Task) -> bool:
+def is_in_assignments(task: Task) -> bool:
     """Whether the task belongs in its node's assignments."""
     state = task.status.state
     return state.rank >= TaskState.ASSIGNED.rank and state is not TaskState.ORPHANED
 
 
-def nodes_to_tell(old: Task | None, new: Task | None) -> set[str]:
+def nodes_to_notify(old: Task | None, new: Task | None) -> set[str]:
     """The nodes to notify of a task change. Usually empty, because most changes are the node's own reports."""
-    nodes = {task.node_id for task in (old, new) if task is not None and is_told(task)}
-    if not nodes or old is None or new is None or is_told(old) != is_told(new):
+    nodes = {task.node_id for task in (old, new) if task is not None and is_in_assignments(task)}
+    if not nodes or old is None or new is None or is_in_assignments(old) != is_in_assignments(new):
         return nodes
-    same = old.status.state.is_terminal == new.status.state.is_terminal and _essence(old) == _essence(new)
+    same = old.status.state.is_terminal == new.status.state.is_terminal and _without_status(old) == _without_status(new)
     return set() if same else nodes
 
 
@@ -163,7 +162,7 @@ class Outbox:
         for task_id in looked_at:
             task = view.get(Task, task_id)
             known = self._tasks.get(task_id)
-            if task is None or task.node_id != self._node_id or not is_told(task):
+            if task is None or task.node_id != self._node_id or not is_in_assignments(task):
                 if known is not None:
                     del self._tasks[task_id]
                     gone.append(task_id)
@@ -172,7 +171,7 @@ class Outbox:
             self._tasks[task_id] = task
             if known is None or known.status.state.is_terminal != task.status.state.is_terminal:
                 self._welcome_marked |= bool(task.networks_attachments)
-            if known is None or _essence(known) != _essence(task):
+            if known is None or _without_status(known) != _without_status(task):
                 tasks.append(task)
         if self._named or any(any(_files_of(task)) for task in tasks):
             self._named = dict.fromkeys(named for task in self._tasks.values() for named in _files_of(task))
@@ -262,7 +261,7 @@ def _files_of(task: Task) -> Iterator[tuple[type[Secret | Config], str]]:
         yield from ((Config, reference.config_id) for reference in container.configs)
 
 
-def _essence(task: Task) -> Task:
+def _without_status(task: Task) -> Task:
     """The task without the fields that the node's own reports change."""
     return replace(task, status=_NO_STATUS, version=_NO_VERSION, updated_at="")
 

@@ -32,7 +32,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
 from . import reported
-from .assignments import Outbox, heartbeat_period, nodes_to_tell
+from .assignments import Outbox, heartbeat_period, nodes_to_notify
 from .liveness import Gossip, Liveness
 from .session import Channel, Session
 from .task_reports import Reports
@@ -192,7 +192,7 @@ class Dispatcher:
         for change in changes:
             old, new = change.old, change.new
             if change.kind is Task:
-                for node_id in nodes_to_tell(old, new):
+                for node_id in nodes_to_notify(old, new):
                     self._mark(node_id, functools.partial(Outbox.mark_task, task_id=change.id))
             elif change.kind is Node:
                 everybody |= _as_manager(old) != _as_manager(new)

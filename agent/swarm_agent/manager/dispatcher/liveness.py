@@ -43,7 +43,7 @@ Gossip = Callable[[str], bool | None]
 
 
 @dataclass(slots=True)
-class _Witness:
+class _LastContact:
     heard: float
     registered: bool
     closed: bool = False  # the node's side ended the session
@@ -54,7 +54,7 @@ class Liveness:
 
     def __init__(self, period: float = 5.0) -> None:
         self._period = period
-        self._nodes: dict[str, _Witness] = {}
+        self._nodes: dict[str, _LastContact] = {}
         self._checked: float | None = None
 
     @property
@@ -71,13 +71,13 @@ class Liveness:
 
     def expect(self, node_id: str, now: float) -> None:
         """Start tracking a member that should report to this leader soon."""
-        self._nodes.setdefault(node_id, _Witness(now, registered=False))
+        self._nodes.setdefault(node_id, _LastContact(now, registered=False))
 
     def heard(self, node_id: str, now: float) -> None:
         """Record a message from the node."""
         witness = self._nodes.get(node_id)
         if witness is None:
-            self._nodes[node_id] = _Witness(now, registered=True)
+            self._nodes[node_id] = _LastContact(now, registered=True)
         else:
             witness.heard = now
             witness.registered = True
@@ -96,7 +96,7 @@ class Liveness:
     def check(self, now: float, gossip: Gossip) -> list[tuple[str, str]]:
         """Return the nodes to mark as down, each with its status message. They are not tracked again until they send a
         message."""
-        self._forgive(now)
+        self._discount_leader_stall(now)
         dead = []
         for node_id, witness in self._nodes.items():
             silent = now - witness.heard
@@ -106,7 +106,7 @@ class Liveness:
             del self._nodes[node_id]
         return dead
 
-    def _is_dead(self, witness: _Witness, silent: float, alive: bool | None) -> bool:
+    def _is_dead(self, witness: _LastContact, silent: float, alive: bool | None) -> bool:
         if witness.closed:
             return silent >= RESTART * self._period
         patience = 1 if witness.registered else 2
@@ -117,7 +117,7 @@ class Liveness:
             return silent >= (beats if witness.registered else max(beats, REGISTRATION * self._period))
         return silent >= patience * SILENT_PERIODS * self._period
 
-    def _forgive(self, now: float) -> None:
+    def _discount_leader_stall(self, now: float) -> None:
         late = now - self._checked - 2 * self.interval if self._checked is not None else 0.0
         self._checked = now
         if late > 0:

@@ -24,7 +24,7 @@ from .global_ import plan_global
 from .jobs import plan_global_job, plan_replicated_job
 from .reaper import reap_removed, remove_all
 from .replicated import plan_replicated
-from .service_plan import MOST_ROOM, ServicePlan, TaskPlan
+from .service_plan import MAX_PLAN_CHANGES, ServicePlan, TaskPlan
 from .tasks import Cause
 from .update import UpdateMemory
 
@@ -135,7 +135,7 @@ class Orchestrator:
     # --- plans -------------------------------------------------------------------------------------------------------
 
     async def _plan_service(self, service_id: str) -> None:
-        room = used = self._room.get(service_id, MOST_ROOM)
+        room = used = self._room.get(service_id, MAX_PLAN_CHANGES)
 
         def run(tx: Tx) -> TaskPlan:
             nonlocal used

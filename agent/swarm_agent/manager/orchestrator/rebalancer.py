@@ -78,11 +78,11 @@ class Rebalancer(SingleLoop):
         auto = any(cluster.spec.labels.get(REBALANCE) == "auto" for cluster in view.all(Cluster))
         self._active = auto or bool(asked)
         if asked:
-            await self._as_asked(view, asked)
+            await self._run_requested(view, asked)
         elif auto:
-            await self._by_itself(view)
+            await self._run_automatic(view)
 
-    async def _picture(self, view: View) -> NodeSet:
+    async def _load_node_set(self, view: View) -> NodeSet:
         core, now = SchedulerCore(), self._clock()
         objects: list[Node | Task] = [*view.all(Node), *view.all(Task)]
         for begin in range(0, len(objects), SLICE):
@@ -90,7 +90,7 @@ class Rebalancer(SingleLoop):
             await asyncio.sleep(0)
         return core.nodes
 
-    async def _as_asked(self, view: View, services: list[Service]) -> None:
+    async def _run_requested(self, view: View, services: list[Service]) -> None:
         """Run one step of the requested rebalancing."""
         even, moving, ready = [], False, []
         for service in services:
@@ -101,7 +101,7 @@ class Rebalancer(SingleLoop):
                 ready.append((service, tasks))
             else:  # its next change triggers another pass
                 moving |= any(it.cause == Cause.REBALANCE and is_live(it) and not is_running(it) for it in tasks)
-        picture = await self._picture(view) if ready else NodeSet()
+        picture = await self._load_node_set(view) if ready else NodeSet()
         for service, tasks in ready:
             moved = moved_since(tasks, parse_rfc3339(service.rebalance))
             move = find_move(picture, service, tasks, now=self._clock(), moved=moved)
@@ -115,7 +115,7 @@ class Rebalancer(SingleLoop):
             await self._store.update(lambda tx: _forget_requests(tx, even))
             log.info("balanced services: %s", ", ".join(even))
 
-    async def _by_itself(self, view: View) -> None:
+    async def _run_automatic(self, view: View) -> None:
         now = self._clock()
         due = max(self._calm_from, self._next_look)
         if now < due:
@@ -125,7 +125,7 @@ class Rebalancer(SingleLoop):
         task = view.get(Task, self._under_way)
         if task is not None and is_live(task) and not is_running(task) and not has_ended(task):
             return  # its change wakes us
-        picture = await self._picture(view)
+        picture = await self._load_node_set(view)
         for service in view.all(Service):
             tasks = view.find(Task, service_id=service.id)
             if why_not(service, tasks, named=False):

@@ -94,7 +94,7 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
             _leave_drained(plan, task, tasks)
         elif task.cause == Cause.REBALANCE and not was_assigned(task):
             _give_up_move(plan, task, tasks)
-    _shed(plan, tasks)
+    _stop_surplus(plan, tasks)
     for task in plan.current(tasks):
         if is_live(task) and is_waiting(task) and not has_ended(task):
             lift(plan, task, tasks)
@@ -213,7 +213,7 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         if not any(is_live(other) and other.id != task.id for other in plan.current(tasks)):
             plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
         return
-    # `_shed` stops the old task once a replacement runs. An unschedulable replacement must not block the drain forever.
+    # `_stop_surplus` stops the old task once a replacement runs. An unschedulable one must not block the drain.
     if any(was_assigned(other) for other in others):
         return
     if plan.is_due(max(created_ns(other) for other in others) + STOP_TIMEOUT):
@@ -242,7 +242,7 @@ def _replacement(plan: ServicePlan, task: Task, cause: Cause, delay: int) -> Non
     )
 
 
-def _shed(plan: ServicePlan, tasks: Sequence[Task]) -> None:
+def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
     """Stop surplus tasks in a slot with several live tasks. Keep the newest one that runs, has the current spec and is
     on a usable node. Until there is one, a running outdated task may stay next to the new one."""
     live = [task for task in plan.current(tasks) if is_live(task)]

@@ -29,7 +29,7 @@ from .tasks import Cause, SlotKey, age_order, is_dirty, new_task, slot_of
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
 
-MOST_ROOM = 1000
+MAX_PLAN_CHANGES = 1000
 """Maximum changes per plan for a very large service. With typical tasks, this is about two thirds of a log entry."""
 
 MAX_BATCHES = 10
@@ -39,7 +39,7 @@ MAX_BATCHES = 10
 class TaskPlan:
     """The tasks of one service, which may have been removed. `now` is in ns; `room` limits the number of changes."""
 
-    def __init__(self, reader: Reader, service_id: str, *, now: int, room: int = MOST_ROOM) -> None:
+    def __init__(self, reader: Reader, service_id: str, *, now: int, room: int = MAX_PLAN_CHANGES) -> None:
         self.reader = reader
         self.now = now
         self.now_text = rfc3339(now)
@@ -105,7 +105,7 @@ class ServicePlan(TaskPlan):
     """A service with its tasks."""
 
     def __init__(
-        self, reader: Reader, service: Service, *, now: int, rng: random.Random, room: int = MOST_ROOM
+        self, reader: Reader, service: Service, *, now: int, rng: random.Random, room: int = MAX_PLAN_CHANGES
     ) -> None:
         super().__init__(reader, service.id, now=now, room=room)
         self.service = service

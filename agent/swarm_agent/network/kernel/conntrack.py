@@ -18,7 +18,7 @@ import struct
 from collections.abc import Iterable
 
 from swarm_agent.netlink import Message, NetfilterSocket, attribute, attributes
-from swarm_agent.network.plan.state import Answers, Selection
+from swarm_agent.network.plan.state import RepliesFrom, Selection
 
 _GET, _DELETE = (1 << 8) | 1, (1 << 8) | 2  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET and _DELETE
 _NESTED = 0x8000
@@ -84,7 +84,7 @@ def _delete(link: NetfilterSocket, entries: Iterable[bytes]) -> None:
 
 def selected(selection: Selection) -> bytes:
     """The part of a message that selects IPv4 entries."""
-    if isinstance(selection, Answers):
+    if isinstance(selection, RepliesFrom):
         direction, flags_kind = _TUPLE_REPLY, _FILTER_REPLY_FLAGS
         flags, address_kind, port = _BY_IP_SRC, _IP_V4_SRC, 0
     else:
@@ -111,7 +111,7 @@ def selected(selection: Selection) -> bytes:
 
 def matches(selection: Selection, entry: bytes) -> bool:
     """Whether an entry, as the kernel lists it, has the selected IPv6 address."""
-    direction, kind = (_TUPLE_REPLY, _IP_V6_SRC) if isinstance(selection, Answers) else (_TUPLE_ORIG, _IP_V6_DST)
+    direction, kind = (_TUPLE_REPLY, _IP_V6_SRC) if isinstance(selection, RepliesFrom) else (_TUPLE_ORIG, _IP_V6_DST)
     if _field(entry, direction, _TUPLE_IP, kind) != ipaddress.IPv6Address(selection.ip).packed:
         return False
     protocol = _number(entry, direction, _TUPLE_PROTO, _PROTO_NUM)
@@ -119,7 +119,7 @@ def matches(selection: Selection, entry: bytes) -> bool:
 
 
 def _only_closed(selection: Selection) -> bool:
-    return isinstance(selection, Answers) and selection.closed
+    return isinstance(selection, RepliesFrom) and selection.closed
 
 
 def _state_fits(selection: Selection, entry: bytes) -> bool:

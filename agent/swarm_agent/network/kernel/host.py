@@ -72,7 +72,7 @@ class HostKernel:
         match operation:
             case op.Restore():
                 return self._firewall.execute
-            case op.Set("wireguards" | "sealed") | op.Remove("sealed"):
+            case op.Set("wireguards" | "wireguard_peers") | op.Remove("wireguard_peers"):
                 return self._execute_wireguard
         return ipvs.execute if operation.table in ipvs.TABLES else netlink.execute
 

@@ -165,7 +165,7 @@ def vxlan_options(found: Link) -> VxlanOptions | None:
     )
 
 
-def raise_link(kernel: NetlinkSocket, index: int, *, mac: str = "") -> None:
+def set_link_up(kernel: NetlinkSocket, index: int, *, mac: str = "") -> None:
     """Set a link up, and give it a MAC address."""
     kernel.ask(Message(_SET_LINK, 0, _LINK.pack(socket.AF_UNSPEC, 0, index, _UP, _UP) + _mac(mac)))
 

@@ -54,7 +54,7 @@ def underlay_mtu(address: str, *, behind_nat: bool = False) -> int:
                 index = links.link_towards(kernel, address)
         if index:
             return links.link(kernel, index).mtu
-    raise LookupError(f"no link of this host has the address {address}, through which it should reach the others")
+    raise LookupError(f"no interface of this host has the data path address {address}")
 
 
 def numbers(links: Iterable[str]) -> frozenset[int]:
@@ -209,7 +209,7 @@ class _Writer:
             links.stop_learning(self._kernel, index)
         if vxlan.address:
             links.set_address(self._kernel, Address.parse(index, vxlan.address), scope=links.SCOPE_LINK)
-        links.raise_link(self._kernel, index)
+        links.set_link_up(self._kernel, index)
 
     def _set_bridge(self, name: str, bridge: Bridge) -> None:
         try:
@@ -217,7 +217,7 @@ class _Writer:
         except LookupError:
             index, created = links.add_link(self._kernel, name, "bridge", mac=bridge.mac, mtu=bridge.mtu), True
             self._indexes[name] = index
-        links.raise_link(self._kernel, index, mac=bridge.mac)
+        links.set_link_up(self._kernel, index, mac=bridge.mac)
         subnet = ipaddress.IPv4Interface(bridge.address).network
         links.set_address(self._kernel, Address.parse(index, bridge.address), broadcast=str(subnet.broadcast_address))
         if bridge.address6:

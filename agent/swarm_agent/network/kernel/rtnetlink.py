@@ -114,7 +114,7 @@ def open_hairpins(bridges: Container[int]) -> None:
         )
     for code in codes:
         if code and code not in ALREADY_GONE:
-            raise OSError(code, f"a bridge's port cannot be opened: {os.strerror(code)}")
+            raise OSError(code, f"cannot set the options of a bridge port: {os.strerror(code)}")
 
 
 def _closed_ports(link: NetlinkSocket, bridges: Container[int]) -> Iterator[int]:

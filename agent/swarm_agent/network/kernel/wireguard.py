@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from swarm_agent.netlink import GenericSocket, NetlinkSocket, attribute, attributes
 from swarm_agent.network.plan import operations as op
-from swarm_agent.network.plan.names import SEAL_LINK
+from swarm_agent.network.plan.names import WIREGUARD_LINK
 from swarm_agent.network.plan.state import KernelState, WireGuard
 from swarm_agent.pki.files import write_private
 
@@ -100,7 +100,7 @@ def public_key(private: bytes) -> str:
 @functools.cache
 def available() -> str:
     """Why WireGuard is unusable, or "" if it works. Tests this once by creating and removing a link."""
-    if _number_of(SEAL_LINK):
+    if _number_of(WIREGUARD_LINK):
         return ""
     with NetlinkSocket() as kernel:
         try:
@@ -128,7 +128,7 @@ def _number_of(link: str) -> int:
 
 def observe() -> KernelState:
     """Our WireGuard link and its peers. A link that is down or cannot be read has no key."""
-    index = _number_of(SEAL_LINK)
+    index = _number_of(WIREGUARD_LINK)
     if not index:
         return KernelState()
     with NetlinkSocket() as kernel:
@@ -136,12 +136,12 @@ def observe() -> KernelState:
         addresses = [found.cidr for found in links.addresses(kernel, socket.AF_INET) if found.link == index]
     try:
         with WireGuardSocket() as wireguard:
-            key, port, peers = wireguard.get(SEAL_LINK)
+            key, port, peers = wireguard.get(WIREGUARD_LINK)
     except OSError:
         key, port, peers = "", 0, {}
     found = WireGuard(key if link.up else "", port, link.mtu, next(iter(addresses), ""))
-    sealed = {(SEAL_LINK, peer): underlay for peer, underlay in peers.items()}
-    return KernelState(wireguards={SEAL_LINK: found}, sealed=sealed)
+    wireguard_peers = {(WIREGUARD_LINK, peer): underlay for peer, underlay in peers.items()}
+    return KernelState(wireguards={WIREGUARD_LINK: found}, wireguard_peers=wireguard_peers)
 
 
 def undisturbed(wanted: KernelState) -> bool:
@@ -151,7 +151,7 @@ def undisturbed(wanted: KernelState) -> bool:
             with WireGuardSocket() as wireguard:
                 key, port, peers = wireguard.get(link)
             there = {(link, peer): underlay for peer, underlay in peers.items()}
-            if (key, port, there) != (planned.key, planned.port, wanted.sealed):
+            if (key, port, there) != (planned.key, planned.port, wanted.wireguard_peers):
                 return False
     except OSError:
         return False
@@ -159,7 +159,7 @@ def undisturbed(wanted: KernelState) -> bool:
 
 
 def encoded(operation: op.Change) -> bytes:
-    """The attributes that carry out an operation on `sealed`."""
+    """The attributes that carry out an operation on `wireguard_peers`."""
     peer = attribute(_PEER_KEY, base64.b64decode(operation.key[1]))
     if isinstance(operation, op.Remove):
         peer += attribute(_PEER_FLAGS, struct.pack("=I", _REMOVE))
@@ -201,4 +201,4 @@ def _add(name: str, wireguard: WireGuard, private: bytes) -> None:
             port = attribute(_LISTEN_PORT, struct.pack("=H", wireguard.port))
             link.set(name, attribute(_PRIVATE_KEY, private) + port)
         links.set_address(kernel, Address.parse(index, wireguard.address), scope=links.SCOPE_LINK)
-        links.raise_link(kernel, index)
+        links.set_link_up(kernel, index)

@@ -16,13 +16,13 @@ from .state import IPV6, EngineNetwork, KernelState
 K = TypeVar("K")
 V = TypeVar("V")
 TABLES = tuple(table + family for family in ("", IPV6) for table in ("raw", "mangle", "nat", "filter"))
-# Fields of KernelState. Encrypted traffic must never take an unencrypted route, so `sealed`, `routes` and `rules` come
+# Fields of KernelState. Encrypted traffic must not take a clear route, so `wireguard_peers`, `routes` and `rules` come
 # before the tunnel entries.
 NEW_FIRST = (
-    "wireguards", "vxlans", "sysctls", "sealed", "routes", "rules", "port_fdb", "fdb", "neighbours", "services",
-    "destinations",
+    "wireguards", "vxlans", "sysctls", "wireguard_peers", "routes", "rules", "port_fdb", "fdb", "neighbours",
+    "services", "destinations",
 )  # fmt: skip
-OLD_LAST = ("destinations", "services", "rules", "routes", "neighbours", "fdb", "port_fdb", "sealed")
+OLD_LAST = ("destinations", "services", "rules", "routes", "neighbours", "fdb", "port_fdb", "wireguard_peers")
 NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
 CHOSEN_ONCE = ("name", "mtu", "ip_range", "ip_range6")  # a change in these does not recreate an engine network
 
@@ -64,7 +64,7 @@ def network_operations(
     return creations, removals
 
 
-def in_turn(
+def postpone_name_conflicts(
     creations: Sequence[op.NetworkOperation], there: Mapping[str, EngineNetwork], since: Mapping[str, float], now: float
 ) -> tuple[list[op.NetworkOperation], dict[str, float]]:
     """Postpone new networks whose name is in use. Returns (operations to run now, network id → start of its wait). A
@@ -120,7 +120,7 @@ def additions(there: KernelState, wanted: KernelState, table: str) -> list[op.Se
     old, new = getattr(there, table), getattr(wanted, table)
     if isinstance(new, frozenset):
         return [op.Set(table, key) for key in sorted(new - old)]
-    if table == "sealed":
+    if table == "wireguard_peers":
         return [op.Set(table, key, (to, wanted.wireguards[key[0]].port)) for key, to in changed(old, new)]
     return [op.Set(table, key, value) for key, value in changed(old, new)]
 
@@ -157,7 +157,7 @@ def without_links(state: KernelState, links: Set[str]) -> KernelState:
         port_fdb=frozenset(key for key in state.port_fdb if key[0] not in links),
         neighbours={key: value for key, value in state.neighbours.items() if key[0] not in links},
         routes={key: value for key, value in state.routes.items() if value[1] not in links},
-        sealed={key: value for key, value in state.sealed.items() if key[0] not in links},
+        wireguard_peers={key: value for key, value in state.wireguard_peers.items() if key[0] not in links},
         sysctls={path: value for path, value in state.sysctls.items() if link_of_sysctl(path) not in links},
     )
 

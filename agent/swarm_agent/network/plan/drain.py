@@ -16,7 +16,7 @@ import msgspec
 from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.rows import EndpointRow
 
-from .state import Answers, Selection, SentTo
+from .state import RepliesFrom, Selection, SentTo
 
 LINGER = 30.0  # seconds; with a longer stop grace period, other hosts cut the remaining connections early
 
@@ -73,11 +73,11 @@ def stale_connections(
     """
     old, new = _Served(before), _Served(after)
     gone = {ip for ip, tasks in old.tasks.items() if ip not in new.tasks or new.tasks[ip] - tasks}
-    selections: list[Selection] = [Answers(ip) for ip in sorted(gone)]
+    selections: list[Selection] = [RepliesFrom(ip) for ip in sorted(gone)]
     stopping = sorted(old.active - new.active - gone)
-    selections += [Answers(ip, "udp") for ip in stopping]
+    selections += [RepliesFrom(ip, "udp") for ip in stopping]
     own = {address.ip for owner, row in after if owner == node_id for address in row.addresses}
-    selections += [Answers(ip, "tcp", closed=True) for ip in stopping if ip in own]
+    selections += [RepliesFrom(ip, "tcp", closed=True) for ip in stopping if ip in own]
     selections += [SentTo("udp", port) for port in sorted(new.udp_ports - old.udp_ports)]
     selections += [SentTo("udp", ip=vip) for vip in sorted(new.vips - old.vips)]
     if not duals:

@@ -70,7 +70,7 @@ class VirtualAddress:
     draining: tuple[Target, ...] = ()
 
 
-Door = tuple[str, str, int]  # protocol, address and target port of a task with a published port
+TaskPort = tuple[str, str, int]  # protocol, address and target port of a task with a published port
 PublishedKey = tuple[str, int, tuple[str, ...]]  # protocol, port, addresses to which it is bound
 VirtualKey = tuple[str, str]  # network id, VIP
 K = TypeVar("K")
@@ -173,7 +173,7 @@ def _joined(one: F, other: F) -> F:
     return replace(one, targets=tuple(sorted(targets)), draining=tuple(sorted(draining)))
 
 
-def doors(rows: Iterable[EndpointRow]) -> frozenset[Door]:
+def task_ports(rows: Iterable[EndpointRow]) -> frozenset[TaskPort]:
     """The destinations that other hosts may use for these tasks' published ports, on any task address.
 
     Starting and stopping tasks are included, so that no port closes too early.

@@ -15,12 +15,11 @@ from swarm_agent.model.dualstack import DualStack
 
 from .frontends import Target, VirtualAddress, kept
 from .iptables_balancer import REFUSE_CHAIN, virtual_chains
-from .names import MESH_LINK, VIP_BIT, vxlan_name
+from .names import MESH_LINK, VIP_MARK, vxlan_name
 from .rules import guard
 from .state import IPV6, EngineNetwork, Jump, KernelState
-from .tables import Lacking
+from .tables import Ipv6Limitations
 
-_VIRTUAL = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
 NAT, FILTER = f"nat{IPV6}", f"filter{IPV6}"
 FORWARD_JUMP = Jump(FILTER, "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD")
 VIP_JUMPS = frozenset(
@@ -45,7 +44,9 @@ def _beside(vip: VirtualAddress, dual: DualStack) -> VirtualAddress:
     return VirtualAddress(vip.network_id, dual.beside(vip.vip), targets)
 
 
-def additions(networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Lacking) -> KernelState:
+def additions(
+    networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Ipv6Limitations
+) -> KernelState:
     """The sysctls and rules for these IPv6 networks, limited to what the host supports."""
     overlays = sorted(networks, key=lambda network: network.bridge)
     sysctls = {} if lacking.ipv6 else {f"net/ipv6/conf/{MESH_LINK}/disable_ipv6": "1"}
@@ -66,7 +67,7 @@ def additions(networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddr
     chains = virtual_chains(virtual, {network.network_id: network.subnet6 for network in overlays}, IPV6)
     chains[NAT, "SWARM-PRE"] = ("-j SWARM-VIP",)
     chains[NAT, "SWARM-POST"] = tuple(
-        f"-o {network.bridge} -m connmark --mark {_VIRTUAL} -j SNAT --to-source {network.gateway6}"
+        f"-o {network.bridge} -m connmark --mark {VIP_MARK} -j SNAT --to-source {network.gateway6}"
         for network in overlays
     )
     chains[FILTER, "SWARM-FORWARD"] = (f"-j {REFUSE_CHAIN}", *forward)

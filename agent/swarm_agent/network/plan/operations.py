@@ -26,7 +26,7 @@ class RemoveNetwork(msgspec.Struct, frozen=True):
 class Set(msgspec.Struct, frozen=True):
     """Create or change a kernel entry. `table` names a field of KernelState; `key` and `value` are an entry of it.
 
-    The value of `sealed` also has the UDP port of the other host. `timeouts` has no key, and sets have no values.
+    The value of `wireguard_peers` also has the other host's UDP port. `timeouts` has no key, and sets have no values.
     """
 
     table: str

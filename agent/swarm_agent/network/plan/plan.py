@@ -15,7 +15,7 @@ from swarm_agent.model.encryption import is_encrypted
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 
-from .encryption import LACKING, seal
+from .encryption import LACKING, plan_encryption
 from .frontends import Balancer
 from .ipv6 import additions, virtual_addresses
 from .names import (
@@ -25,17 +25,17 @@ from .names import (
     MESH_VNI,
     PUBLISH_TABLE,
     PUBLISHED_BIT,
-    SEAL_OVERHEAD,
     TABLE_BASE,
     VXLAN_OVERHEAD,
+    WIREGUARD_OVERHEAD,
     bridge_name,
+    encrypted_vxlan_port,
     host_indexes,
     mesh_mac,
-    sealed_port,
     vxlan_name,
 )
-from .plan_cache import PlanCache, PlanContext, ServicePart, Ways, all_published, all_virtual
-from .rules import JUMPS, surrounding_chains
+from .plan_cache import ForwardingEntries, PlanCache, PlanContext, ServicePart, all_published, all_virtual
+from .rules import JUMPS, base_chains
 from .state import Bridge, EngineNetwork, KernelPlan, KernelState, Rule, Vxlan
 from .tables import HostFacts, NetworkTables, duals_of, mtu_of, vni_of
 
@@ -64,12 +64,12 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
         problems += part.problems
 
     places = [item for item in peers if item[0] != facts.node_id and item[1].network_id in networks]
-    sealing = KernelState()
+    encryption = KernelState()
     if encrypted:
-        sealing = seal(facts, [item for item in places if item[1].network_id in encrypted], hosts)
-    ways = _ways(parts, places, around)
+        encryption = plan_encryption(facts, [item for item in places if item[1].network_id in encrypted], hosts)
+    forwarding = _ways(parts, places, around)
     if encrypted:
-        _without_clear(ways, {vxlan_name(network_id) for network_id in encrypted}, sealing)
+        _without_clear(forwarding, {vxlan_name(network_id) for network_id in encrypted}, encryption)
 
     virtual = all_virtual(parts)
     virtual6 = virtual_addresses(virtual, duals) if not facts.lacking.vips else []
@@ -82,29 +82,29 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     own = {network_id: (vxlan_name(network_id), mac_of(network.gateway)) for network_id, network in networks.items()}
     for vip in (*virtual, *virtual6):
         link, mac = own[vip.network_id]
-        ways.neighbours[link, vip.vip] = mac
+        forwarding.neighbours[link, vip.vip] = mac
 
     numbers = host_indexes(hosts.values())
     others = {address: number for address, number in numbers.items() if address != facts.underlay}
-    doors = frozenset().union(*(part.doors for part in parts))
+    task_ports = frozenset().union(*(part.task_ports for part in parts))
     sources = {peer.source for owner, peer in peers if owner != facts.node_id and is_ipv4(peer.source)}
     balanced = balancer.balance(
         all_published(parts), virtual, {network_id: network.subnet for network_id, network in networks.items()}
     )
     state = KernelState(
-        fdb=ways.fdb,
-        port_fdb=frozenset(ways.fdb),
-        neighbours=ways.neighbours,
-        routes=ways.routes,
+        fdb=forwarding.fdb,
+        port_fdb=frozenset(forwarding.fdb),
+        neighbours=forwarding.neighbours,
+        routes=forwarding.routes,
         sysctls=_sysctls([MESH_LINK, *(network.bridge for network in networks.values())]),
-        chains=surrounding_chains(facts, others, networks.values(), doors, sources, encrypted=bool(encrypted)),
+        chains=base_chains(facts, others, networks.values(), task_ports, sources, encrypted=bool(encrypted)),
         jumps=JUMPS,
     )
     for addition in (
         _overlays(tables.networks, networks, facts),
         _mesh(facts, others, encrypted=ingress_id in encrypted),
         additions([networks[network_id] for network_id in duals], virtual6, facts.lacking),
-        sealing,
+        encryption,
         balanced.state,
     ):
         state |= addition
@@ -127,7 +127,7 @@ def _overlays(networks: Iterable[Network], made: Mapping[str, EngineNetwork], fa
         vxlans={
             vxlan_name(network.id): Vxlan(
                 vni_of(network),
-                sealed_port(facts.port) if is_encrypted(network) else facts.port,
+                encrypted_vxlan_port(facts.port) if is_encrypted(network) else facts.port,
                 facts.source,
                 made[network.id].mtu,
                 bridge=made[network.id].bridge,
@@ -143,9 +143,9 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
     macs = {underlay: mesh_mac(underlay) for underlay in others}
     tunnel = Vxlan(
         MESH_VNI,
-        sealed_port(facts.port) if encrypted else facts.port,
+        encrypted_vxlan_port(facts.port) if encrypted else facts.port,
         facts.source,
-        facts.mtu - (SEAL_OVERHEAD if encrypted else 0) - VXLAN_OVERHEAD,
+        facts.mtu - (WIREGUARD_OVERHEAD if encrypted else 0) - VXLAN_OVERHEAD,
         mac=mesh_mac(facts.underlay),
         address=MESH_ADDRESS,
         proxy=False,
@@ -167,25 +167,29 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
     )
 
 
-def _ways(parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext) -> Ways:
+def _ways(
+    parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext
+) -> ForwardingEntries:
     """The forwarding entries, neighbours and routes for other hosts' gateways (`places`) and tasks."""
-    ways = Ways()
+    forwarding = ForwardingEntries()
     for owner, peer in places:
-        ways.remote(around, peer.network_id, peer.gateway, peer.mac, around.hosts[owner])
+        forwarding.remote(around, peer.network_id, peer.gateway, peer.mac, around.hosts[owner])
     for part in parts:
-        ways.update(part.inactive)
+        forwarding.update(part.inactive)
     for part in parts:
-        ways.update(part.active)
-    return ways
+        forwarding.update(part.active)
+    return forwarding
 
 
-def _without_clear(ways: Ways, links: set[str], sealing: KernelState) -> None:
+def _without_clear(forwarding: ForwardingEntries, links: set[str], encryption: KernelState) -> None:
     """Remove the entries of encrypted networks (`links`) that lead to hosts without a key."""
-    known = set(sealing.sealed.values())
-    for key in [key for key, underlay in ways.fdb.items() if key[0] in links and underlay not in known]:
-        del ways.fdb[key]
-    for link, ip in [key for key, mac in ways.neighbours.items() if key[0] in links and (key[0], mac) not in ways.fdb]:
-        del ways.neighbours[link, ip]
+    known = set(encryption.wireguard_peers.values())
+    for key in [key for key, underlay in forwarding.fdb.items() if key[0] in links and underlay not in known]:
+        del forwarding.fdb[key]
+    for link, ip in [
+        key for key, mac in forwarding.neighbours.items() if key[0] in links and (key[0], mac) not in forwarding.fdb
+    ]:
+        del forwarding.neighbours[link, ip]
 
 
 def _networks(tables: NetworkTables, facts: HostFacts, problems: list[str]) -> dict[str, EngineNetwork]:
@@ -230,7 +234,7 @@ def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwo
         subnet=str(interface.network),
         gateway=str(interface.ip),
         ip_range=str(reserved),
-        mtu=mtu_of(network) or facts.mtu - (SEAL_OVERHEAD if is_encrypted(network) else 0) - VXLAN_OVERHEAD,
+        mtu=mtu_of(network) or facts.mtu - (WIREGUARD_OVERHEAD if is_encrypted(network) else 0) - VXLAN_OVERHEAD,
         internal=network.spec.internal,
         **six,
     )

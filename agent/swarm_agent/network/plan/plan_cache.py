@@ -13,21 +13,20 @@ from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.rows import EndpointRow
 
+from .drain import OwnedRow
 from .frontends import (
-    Door,
     Published,
     PublishedKey,
+    TaskPort,
     VirtualAddress,
     VirtualKey,
-    doors,
     ingress_address,
     merged,
     published_ports,
+    task_ports,
     virtual_addresses,
 )
 from .names import MESH_LINK, PUBLISH_TABLE, vxlan_name
-
-OwnedRow = tuple[str, EndpointRow]
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +41,7 @@ class PlanContext:
 
 
 @dataclass(frozen=True, slots=True)
-class Ways:
+class ForwardingEntries:
     """How remote tasks are reached; fields as in state.KernelState."""
 
     fdb: dict[tuple[str, str], str] = field(default_factory=dict)
@@ -58,7 +57,7 @@ class Ways:
         if dual is not None and (ip6 := dual.beside(ip)):
             self.neighbours[link, ip6] = mac
 
-    def update(self, other: Ways) -> None:
+    def update(self, other: ForwardingEntries) -> None:
         self.fdb.update(other.fdb)
         self.neighbours.update(other.neighbours)
         self.routes.update(other.routes)
@@ -69,11 +68,11 @@ class ServicePart:
     """One service's part of the plan. Inactive rows are kept separate, so that an active row wins a shared address."""
 
     problems: tuple[str, ...]
-    inactive: Ways
-    active: Ways
+    inactive: ForwardingEntries
+    active: ForwardingEntries
     published: Mapping[PublishedKey, Published]
     virtual: Mapping[VirtualKey, VirtualAddress]
-    doors: frozenset[Door]  # of the tasks on this host
+    task_ports: frozenset[TaskPort]  # of the tasks on this host
 
 
 class PlanCache:
@@ -114,7 +113,7 @@ def _part(owned: Sequence[OwnedRow], around: PlanContext, faults: Mapping[Endpoi
             problems.append(f"endpoint row of task {row.task_id} from node {owner}: {reason}")
         else:
             usable.append((owner, row))
-    inactive, active = Ways(), Ways()
+    inactive, active = ForwardingEntries(), ForwardingEntries()
     for owner, row in usable:
         if owner != around.node_id:
             _add_remote(active if row.active else inactive, around, around.hosts[owner], row)
@@ -125,17 +124,17 @@ def _part(owned: Sequence[OwnedRow], around: PlanContext, faults: Mapping[Endpoi
         active,
         published_ports(rows, around.ingress_id),
         virtual_addresses(rows, around.networks),
-        doors(row for owner, row in usable if owner == around.node_id),
+        task_ports(row for owner, row in usable if owner == around.node_id),
     )
 
 
-def _add_remote(ways: Ways, around: PlanContext, underlay: str, row: EndpointRow) -> None:
+def _add_remote(forwarding: ForwardingEntries, around: PlanContext, underlay: str, row: EndpointRow) -> None:
     for address in row.addresses:
         if address.network_id in around.networks:
-            ways.remote(around, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
+            forwarding.remote(around, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
     target = ingress_address(row, around.ingress_id)
     if target and any(port.published and port.mode != "host" for port in row.ports):
-        ways.routes[PUBLISH_TABLE, f"{target.ip}/32"] = (underlay, MESH_LINK)
+        forwarding.routes[PUBLISH_TABLE, f"{target.ip}/32"] = (underlay, MESH_LINK)
 
 
 def all_published(parts: Iterable[ServicePart]) -> list[Published]:

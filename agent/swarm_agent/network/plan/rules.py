@@ -23,16 +23,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from .encryption import guards
-from .frontends import Door
+from .frontends import TaskPort
 from .iptables_balancer import REFUSE_CHAIN
-from .names import BRIDGE_PREFIX, HOST_MASK, MESH_LINK, PUBLISHED_BIT, VIP_BIT, mesh_mac
+from .names import BRIDGE_PREFIX, HOST_MASK, MESH_LINK, PUBLISHED_BIT, VIP_MARK, mesh_mac
 from .state import Chain, ChainKey, EngineNetwork, Jump
 from .tables import HostFacts
 
 BRIDGES = BRIDGE_PREFIX + "+"  # iptables' wildcard for our bridges
 _FROM_HOST = f"-m connmark ! --mark 0x0/{HOST_MASK:#x}"
 _PUBLISHED = f"{PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"
-_VIRTUAL = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
 _KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
 _PORTED = ("tcp", "udp", "sctp")
 MESH_PORTS = "1024-32767"
@@ -58,40 +57,41 @@ JUMPS = frozenset(
 )
 
 
-def surrounding_chains(
+def base_chains(
     facts: HostFacts,
     others: Mapping[str, int],
     networks: Iterable[EngineNetwork],
-    doors: Iterable[Door],
+    task_ports: Iterable[TaskPort],
     sources: Iterable[str],
     *,
     encrypted: bool,
 ) -> dict[ChainKey, Chain]:
     """The chains that do not depend on endpoints. They jump to the balancer's chains (frontends.Balancer).
 
-    others: underlay address of every other host → its number; networks: every overlay network here; doors: published
-    ports of the tasks here; sources: additional source addresses of other hosts' VXLAN packets; encrypted: whether
-    the cluster has encrypted networks.
+    others: underlay address of every other host → its number; networks: every overlay network here; task_ports:
+    published ports of the tasks here; sources: additional source addresses of other hosts' VXLAN packets; encrypted:
+    whether the cluster has encrypted networks.
     """
     raw_guard, output_guard = guards(facts.port) if encrypted else ((), ())
     overlays = sorted(networks, key=lambda network: network.bridge)
-    subnets = [network.subnet for network in overlays]
-    zones = []
-    hosts = []
-    tunnel = ["-m addrtype --src-type LOCAL -j SWARM-OWN"]
-    for address, number in sorted(others.items()):
-        mac = mesh_mac(address)
-        zones.append(f"-m mac --mac-source {mac} -j CT --zone-orig {number}")
-        hosts.append(f"-m mac --mac-source {mac} -j CONNMARK --set-xmark {number << 16:#x}/{HOST_MASK:#x}")
-        tunnel.append(f"-s {address}/32 -j SWARM-OWN")
-    tunnel += [f"-s {subnet} -j SWARM-OWN" for subnet in subnets]
-    tunnel += [f"-p {protocol} -j SNAT --to-source :{MESH_PORTS}" for protocol in _PORTED]
-    own = [f"-p {protocol} -j SNAT --to-source {facts.underlay}:{MESH_PORTS}" for protocol in _PORTED]
-    masquerade = [f"-s {source} -o {BRIDGES} -j MASQUERADE" for source in ("127.0.0.0/8", *subnets)]
+    entry_hosts = [(f"-m mac --mac-source {mesh_mac(address)}", number) for address, number in sorted(others.items())]
+    return {
+        **_raw_table(facts.port, entry_hosts, sorted({*others, *sources}), raw_guard),
+        **_mangle_table(entry_hosts, task_ports, output_guard),
+        **_nat_table(facts.underlay, sorted(others), overlays),
+        **_filter_table(overlays),
+    }
+
+
+def _raw_table(
+    port: int, entry_hosts: list[tuple[str, int]], senders: list[str], raw_guard: Chain
+) -> dict[ChainKey, Chain]:
+    """Guard the data path, and give each entry host (its match, its number) a conntrack zone."""
+    zones = [f"{match} -j CT --zone-orig {number}" for match, number in entry_hosts]
     return {
         ("raw", "SWARM-RAW"): (
             *raw_guard,
-            f"-p udp -m udp --dport {facts.port} -j SWARM-PATH",
+            f"-p udp -m udp --dport {port} -j SWARM-PATH",
             f"-i {BRIDGES} -j SWARM-LINKS",
             f"-i {MESH_LINK} -j SWARM-ZONES",
         ),
@@ -99,7 +99,16 @@ def surrounding_chains(
         # Engines from 28 on drop packets for a container that do not enter through its bridge. That would affect mesh
         # packets and replies to plain containers. Accept them here; SWARM-FORWARD filters them.
         ("raw", "SWARM-LINKS"): ("-d 127.0.0.0/8 -j DROP", "-j ACCEPT"),
-        ("raw", "SWARM-PATH"): _data_path(sorted({*others, *sources})),
+        ("raw", "SWARM-PATH"): _data_path(senders),
+    }
+
+
+def _mangle_table(
+    entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskPort], output_guard: Chain
+) -> dict[ChainKey, Chain]:
+    """Mark mesh connections with their entry host, and limit them to published ports."""
+    hosts = [f"{match} -j CONNMARK --set-xmark {number << 16:#x}/{HOST_MASK:#x}" for match, number in entry_hosts]
+    return {
         ("mangle", "SWARM-MARK"): (
             f"-i {MESH_LINK} -m conntrack --ctstate NEW -j SWARM-HOSTS",
             f"! -i {MESH_LINK} {_FROM_HOST} -m conntrack --ctdir REPLY "
@@ -110,23 +119,42 @@ def surrounding_chains(
         ("mangle", "SWARM-DOORS"): (
             *(
                 f"-d {ip}/32 -p {protocol} -m {protocol} --dport {number} -j RETURN"
-                for protocol, ip, number in sorted(doors)
+                for protocol, ip, number in sorted(task_ports)
             ),
             "-j DROP",
         ),
         ("mangle", "SWARM-MARK-OUT"): (*output_guard, "-j SWARM-FRONT-OUT"),
         # Outer VXLAN packets inherit the inner packet's mark and would be routed into the tunnel again.
         ("mangle", "SWARM-UNMARK"): (f"-o {MESH_LINK} -j MARK --set-xmark 0x0/{HOST_MASK:#x}",),
+    }
+
+
+def _nat_table(underlay: str, others: list[str], overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
+    """Rewrite the source where replies would otherwise take another path."""
+    subnets = [network.subnet for network in overlays]
+    tunnel = ["-m addrtype --src-type LOCAL -j SWARM-OWN"]
+    tunnel += [f"-s {address}/32 -j SWARM-OWN" for address in others]
+    tunnel += [f"-s {subnet} -j SWARM-OWN" for subnet in subnets]
+    tunnel += [f"-p {protocol} -j SNAT --to-source :{MESH_PORTS}" for protocol in _PORTED]
+    own = [f"-p {protocol} -j SNAT --to-source {underlay}:{MESH_PORTS}" for protocol in _PORTED]
+    masquerade = [f"-s {source} -o {BRIDGES} -j MASQUERADE" for source in ("127.0.0.0/8", *subnets)]
+    return {
         ("nat", "SWARM-POST"): (
             *(
-                f"-o {network.bridge} -m connmark --mark {_VIRTUAL} -j SNAT --to-source {network.gateway}"
+                f"-o {network.bridge} -m connmark --mark {VIP_MARK} -j SNAT --to-source {network.gateway}"
                 for network in overlays
             ),
             f"-m mark --mark {_PUBLISHED} -j SWARM-SOURCE",
         ),
         ("nat", "SWARM-SOURCE"): (f"-o {MESH_LINK} -j SWARM-TUNNEL", *masquerade),
         ("nat", "SWARM-TUNNEL"): tuple(tunnel),
-        ("nat", "SWARM-OWN"): (*own, f"-j SNAT --to-source {facts.underlay}"),
+        ("nat", "SWARM-OWN"): (*own, f"-j SNAT --to-source {underlay}"),
+    }
+
+
+def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
+    """Decide which packets may reach tasks and this host's DNS server."""
+    return {
         ("filter", "SWARM-FORWARD"): (
             f"-i {BRIDGES} -o {BRIDGES} {_KNOWN} -j ACCEPT",  # most packets
             f"-m connmark --mark {_PUBLISHED} -j ACCEPT",
@@ -173,6 +201,6 @@ def guard(networks: Iterable[EngineNetwork]) -> Chain:
         *(f"{way} {BRIDGES} {_KNOWN} -j ACCEPT" for way in ("-i", "-o")),
         *(f"-i {link} -o {link} -j ACCEPT" for link, _ in links),
         *(f"{way} {link} -j DROP" for link in internal for way in ("-i", "-o")),
-        f"-o {BRIDGES} -m conntrack --ctstate DNAT -m connmark ! --mark {_VIRTUAL} -j ACCEPT",
+        f"-o {BRIDGES} -m conntrack --ctstate DNAT -m connmark ! --mark {VIP_MARK} -j ACCEPT",
         f"-o {BRIDGES} -j DROP",
     )

@@ -121,7 +121,9 @@ class KernelState:
     destinations: Mapping[Destination, int] = field(default_factory=dict)  # IPVS: weight (0: no new connections)
     timeouts: Timeouts | None = None  # IPVS: None leaves them as they are
     wireguards: Mapping[str, WireGuard] = field(default_factory=dict)  # by link
-    sealed: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (link, a host's public key) → its underlay
+    wireguard_peers: Mapping[tuple[str, str], str] = field(
+        default_factory=dict
+    )  # (link, a host's public key) → its underlay
 
     def __or__(self, other: KernelState) -> KernelState:
         """The union of both states. On conflict, `other` wins."""
@@ -141,7 +143,7 @@ class KernelPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class Answers:
+class RepliesFrom:
     """Selects conntrack entries whose replies come from this task address, for one protocol or all ("").
 
     `closed`: only TCP connections that this host has balanced to the address and that have ended.
@@ -161,4 +163,4 @@ class SentTo:
     ip: str = ""
 
 
-Selection = Answers | SentTo
+Selection = RepliesFrom | SentTo

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from swarm_agent.model.addresses import ip_of, mac_of
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
@@ -37,7 +37,7 @@ class NetworkTables:
 
 
 @dataclass(frozen=True, slots=True)
-class Lacking:
+class Ipv6Limitations:
     """Why a host does not support IPv6 networks, IPv6 VIPs or ip6tables rules. "" means supported."""
 
     ipv6: str = ""
@@ -52,8 +52,8 @@ class HostFacts:
     node_id: str
     underlay: str
     mtu: int = 1500  # of the link that has the underlay address
-    port: int = 4789  # VXLAN port
-    lacking: Lacking = Lacking()
+    port: int = DEFAULT_DATA_PATH_PORT  # VXLAN port
+    lacking: Ipv6Limitations = Ipv6Limitations()
     key: str = ""  # public WireGuard key, base64; "" if the host does not support encrypted networks
     behind_nat: bool = False  # the other hosts reach this one at `underlay`, but no link has it
 

@@ -62,7 +62,7 @@ class StreamBroker:
         identity = member_of(self._manager, request)
         node_id, future = self._waiting.get(request.match_info["id"], ("", None))
         if future is None or future.done():
-            raise NotFound("nobody waits for this stream")
+            raise NotFound("no request waits for this stream")
         if node_id != identity.node_id:
             raise Forbidden(f"node {identity.node_id} was not asked for this stream")
         near, far = socket_pair()

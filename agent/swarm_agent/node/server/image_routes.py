@@ -48,7 +48,7 @@ class ImageRoutes:
         self._manager = manager
         self._streams = streams
         self._sources = ImageSources()
-        self._meant: dict[str, str] = {}  # reference → image id
+        self._image_ids: dict[str, str] = {}  # reference → image id
         self._why_not: dict[str, str] = {}  # reference → why no image was found
         self._looks: dict[tuple[str, bool], tuple[float, asyncio.Task[str]]] = {}
         self._ordered: dict[tuple[str, str], str] = {}  # (reference, node id) → outcome; "" while pending
@@ -87,7 +87,7 @@ class ImageRoutes:
         )
 
     def _finished(self, node_id: str, asked: ImageRequest) -> ImageOffer:
-        image = self._meant.get(asked.reference)
+        image = self._image_ids.get(asked.reference)
         if image and asked.error:
             self._sources.lacks(image, node_id)
         elif image:
@@ -101,7 +101,7 @@ class ImageRoutes:
 
     async def _find(self, reference: str, everywhere: bool) -> str:
         """Resolve a reference to an image id; "" if that fails. Concurrent requests share one lookup."""
-        known = self._meant.get(reference)
+        known = self._image_ids.get(reference)
         if known and not everywhere and digest_in(reference) and self._sources.known(known, self._ready()):
             return known
         key, now = (reference, everywhere), asyncio.get_running_loop().time()
@@ -130,7 +130,7 @@ class ImageRoutes:
         if everywhere and not image:
             self._why_not[reference] = _why_not(reference, self._manager.store.view().all(Node), found)
         if image:
-            self._meant[reference] = image
+            self._image_ids[reference] = image
             having = {node_id for node_id, info in found.items() if info.id == image}
             for node_id in sorted(asked):
                 (self._sources.has if node_id in having else self._sources.lost)(image, node_id)

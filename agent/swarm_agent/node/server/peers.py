@@ -26,7 +26,7 @@ SOCKETS: web.AppKey[set[web.WebSocketResponse]] = web.AppKey("sockets")
 T = TypeVar("T")
 
 
-class Elsewhere(ClusterError):
+class LeaderRedirect(ClusterError):
     """This manager does not lead; the message is the leader's address."""
 
     status = 421
@@ -73,11 +73,11 @@ def manager_of_leader(manager: ManagerRole, request: web.Request) -> Identity:
 
 
 def leading(manager: ManagerRole) -> Dispatcher:
-    """The leader's dispatcher. Raises Elsewhere or NoLeader when this manager does not lead."""
+    """The leader's dispatcher. Raises LeaderRedirect or NoLeader when this manager does not lead."""
     if manager.dispatcher is not None:
         return manager.dispatcher
     if manager.leader_addr:
-        raise Elsewhere(manager.leader_addr)
+        raise LeaderRedirect(manager.leader_addr)
     raise NoLeader
 
 

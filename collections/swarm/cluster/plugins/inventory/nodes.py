@@ -116,7 +116,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             except (ClientError, OSError, ValueError, subprocess.TimeoutExpired) as error:
                 failures.append(f"{manager}: {error}")
                 self.display.vvv(f"swarm.cluster.nodes: {failures[-1]}")
-        raise AnsibleParserError("no manager told the cluster's nodes. " + "; ".join(failures))
+        raise AnsibleParserError("cannot list the nodes: every manager failed. " + "; ".join(failures))
 
     def _ask(self, manager):
         timeout = self.get_option("timeout")

@@ -10,7 +10,7 @@ import base64
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 
 BLOB_SPEC = {
     "name": {"type": "str", "required": True},
@@ -50,7 +50,7 @@ def run(kind, extra_spec=None):
         supports_check_mode=True,
     )
     declaration = Blob(module, kind)
-    carry_out(module, declaration, declaration.work)
+    run_and_exit(module, declaration, declaration.work)
 
 
 def content(params, name):

@@ -121,7 +121,7 @@ class Blobs:
             )
         if state == DIFFERENT or (state == UNKNOWN and wanted.force):
             if not wanted.versioned:
-                self._make_way(newest)
+                self._remove_for_replacement(newest)
             self._create(following, wanted, "created" if wanted.versioned else "replaced")
             return following
         self._relabel(newest, wanted.labels)
@@ -158,7 +158,7 @@ class Blobs:
             body["Templating"] = {"Name": wanted.templating}
         self.declaration.client.post(f"{self.path}/create", body)
 
-    def _make_way(self, found):
+    def _remove_for_replacement(self, found):
         name = found["Spec"]["Name"]
         users = users_of(self.kind, found["ID"], self.declaration.ask("/services", []))
         if users:

@@ -18,7 +18,7 @@ from urllib.parse import quote, urlencode
 SOCKET = "/run/swarm-agent/docker.sock"
 CONFLICT = "update out of sequence"
 OUTSIDE = 'Use "docker swarm init" or "docker swarm join"'
-PASSING = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
+TRANSIENT_ERRORS = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
 PATIENCE = 15  # seconds to retry a GET during an election
 CONNECTION_SPEC = {
     "socket": {"type": "path", "default": SOCKET},
@@ -55,7 +55,7 @@ class ApiError(ClientError):
     @property
     def passing(self):
         """Whether the error is transient: the managers are electing a leader, or this manager is starting."""
-        return self.status in (500, 503) and any(text in self.reason for text in PASSING)
+        return self.status in (500, 503) and any(text in self.reason for text in TRANSIENT_ERRORS)
 
 
 class _UnixConnection(http.client.HTTPConnection):

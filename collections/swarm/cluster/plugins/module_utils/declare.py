@@ -4,7 +4,7 @@
 """Base for declarative modules: read, plan, apply and read again, with check mode and retries on conflict.
 
 A module subclasses `Declaration`, implements one method per state, and records each change before making it.
-`carry_out` builds the module's result. In check mode, a host may lack the agent or cluster that an earlier task would
+`run_and_exit` builds the result. In check mode, a host may lack the agent or cluster that an earlier task would
 have created. Reads then return an empty value instead of failing.
 """
 
@@ -90,7 +90,7 @@ class Declaration:
         return {}
 
 
-def carry_out(module, declaration, work):
+def run_and_exit(module, declaration, work):
     """Run `work`, then exit the module with its result or error."""
     try:
         work()

@@ -15,15 +15,15 @@ from ansible_collections.swarm.cluster.plugins.module_utils.values import (
     SECOND,
     cpus,
     duration,
+    format_size,
     size,
     spoken,
-    spoken_size,
     texts,
 )
 
 _TASK = "TaskTemplate"
-_BOX = "TaskTemplate.ContainerSpec"
-_WHILE = "a duration such as V(10s) or V(1m30s)."
+_SPEC = "TaskTemplate.ContainerSpec"
+_DURATION_HELP = "a duration such as V(10s) or V(1m30s)."
 
 
 def _text(name, describe, place="", **more):
@@ -43,7 +43,7 @@ def _number(name, describe, place="", empty=0, **more):
 
 
 def _time(name, describe, place, empty=0, **more):
-    return Field(name, f"{describe}, {_WHILE}", "str", place, duration, empty, show=spoken, **more)
+    return Field(name, f"{describe}, {_DURATION_HELP}", "str", place, duration, empty, show=spoken, **more)
 
 
 def _pairs(name, describe, place=""):
@@ -81,7 +81,7 @@ def _files(kind, describe, where, *more):
     return _items(
         f"{kind}s",
         f"{describe}, exactly these.",
-        f"{_BOX}.{kind.capitalize()}s",
+        f"{_SPEC}.{kind.capitalize()}s",
         Field("name", f"Name of the {kind}.", required=True),
         Field("target", f"Name of the file in containers; by default {where}."),
         Field("uid", "Owner.", default="0"),
@@ -96,62 +96,63 @@ def _files(kind, describe, where, *more):
 
 _CONTAINER = (
     _text("image", "Image of its containers. Needed to create a service. An image without a tag means V(latest).",
-          f"{_BOX}.Image", canonical=sv.image_name),
-    _texts("command", "Replaces the image's entrypoint.", f"{_BOX}.Command"),
-    _texts("args", "Replaces the image's command.", f"{_BOX}.Args"),
-    Field("env", "Environment, exactly these. Put numbers and booleans in quotes.", "dict", f"{_BOX}.Env", sv.env_list,
+          f"{_SPEC}.Image", canonical=sv.image_name),
+    _texts("command", "Replaces the image's entrypoint.", f"{_SPEC}.Command"),
+    _texts("args", "Replaces the image's command.", f"{_SPEC}.Args"),
+    Field("env", "Environment, exactly these. Put numbers and booleans in quotes.", "dict", f"{_SPEC}.Env", sv.env_list,
           [], unordered),
-    _text("working_dir", "Directory that the command starts in.", f"{_BOX}.Dir"),
-    _text("user", "User and group, by name or number.", f"{_BOX}.User"),
-    _texts("groups", "Further groups.", f"{_BOX}.Groups", canonical=unordered),
+    _text("working_dir", "Directory that the command starts in.", f"{_SPEC}.Dir"),
+    _text("user", "User and group, by name or number.", f"{_SPEC}.User"),
+    _texts("groups", "Further groups.", f"{_SPEC}.Groups", canonical=unordered),
     _text("hostname", "Hostname in containers. May hold templates of Docker, such as that of the node's hostname.",
-          f"{_BOX}.Hostname"),
-    Field("hosts", "Further entries for C(/etc/hosts), address by name.", "dict", f"{_BOX}.Hosts", sv.hosts_list, [],
+          f"{_SPEC}.Hostname"),
+    Field("hosts", "Further entries for C(/etc/hosts), address by name.", "dict", f"{_SPEC}.Hosts", sv.hosts_list, [],
           unordered),
-    _texts("dns", "Name servers.", f"{_BOX}.DNSConfig.Nameservers"),
-    _texts("dns_search", "Search domains.", f"{_BOX}.DNSConfig.Search"),
-    _texts("dns_options", "Options of the resolver.", f"{_BOX}.DNSConfig.Options"),
-    _flag("tty", "Whether containers get a terminal.", f"{_BOX}.TTY"),
-    _flag("open_stdin", "Whether containers' standard input stays open.", f"{_BOX}.OpenStdin"),
-    _flag("init", "Whether an init process runs in containers.", f"{_BOX}.Init"),
-    _flag("read_only", "Whether the containers' root file system is read-only.", f"{_BOX}.ReadOnly"),
-    _text("stop_signal", "Signal that asks a container to stop.", f"{_BOX}.StopSignal"),
-    _time("stop_grace_period", "How long a container may take to stop", f"{_BOX}.StopGracePeriod", 10 * SECOND),
-    _pairs("sysctls", "Kernel parameters of containers.", f"{_BOX}.Sysctls"),
-    _items("ulimits", "Limits of the containers' processes, exactly these.", f"{_BOX}.Ulimits",
+    _texts("dns", "Name servers.", f"{_SPEC}.DNSConfig.Nameservers"),
+    _texts("dns_search", "Search domains.", f"{_SPEC}.DNSConfig.Search"),
+    _texts("dns_options", "Options of the resolver.", f"{_SPEC}.DNSConfig.Options"),
+    _flag("tty", "Whether containers get a terminal.", f"{_SPEC}.TTY"),
+    _flag("open_stdin", "Whether containers' standard input stays open.", f"{_SPEC}.OpenStdin"),
+    _flag("init", "Whether an init process runs in containers.", f"{_SPEC}.Init"),
+    _flag("read_only", "Whether the containers' root file system is read-only.", f"{_SPEC}.ReadOnly"),
+    _text("stop_signal", "Signal that asks a container to stop.", f"{_SPEC}.StopSignal"),
+    _time("stop_grace_period", "How long a container may take to stop", f"{_SPEC}.StopGracePeriod", 10 * SECOND),
+    _pairs("sysctls", "Kernel parameters of containers.", f"{_SPEC}.Sysctls"),
+    _items("ulimits", "Limits of the containers' processes, exactly these.", f"{_SPEC}.Ulimits",
            Field("name", "Which, such as V(nofile).", required=True),
            Field("soft", "The limit.", "int", required=True),
            Field("hard", "How far processes may raise it; by default as O(ulimits[].soft).", "int"),
            to_api=sv.ulimits, canonical=sv.set_of_objects),
     _number("oom_score_adj", "How willingly the kernel ends containers when memory is short, V(-1000) to V(1000).",
-            f"{_BOX}.OomScoreAdj"),
-    _texts("cap_add", "Capabilities to add.", f"{_BOX}.CapabilityAdd", to_api=sv.capabilities,
+            f"{_SPEC}.OomScoreAdj"),
+    _texts("cap_add", "Capabilities to add.", f"{_SPEC}.CapabilityAdd", to_api=sv.capabilities,
            canonical=sv.capabilities),
-    _texts("cap_drop", "Capabilities to take away.", f"{_BOX}.CapabilityDrop", to_api=sv.capabilities,
+    _texts("cap_drop", "Capabilities to take away.", f"{_SPEC}.CapabilityDrop", to_api=sv.capabilities,
            canonical=sv.capabilities),
-    _text("isolation", "Isolation technology. Anything but V(default) is for Windows.", f"{_BOX}.Isolation",
+    _text("isolation", "Isolation technology. Anything but V(default) is for Windows.", f"{_SPEC}.Isolation",
           choices=("default", "process", "hyperv"), canonical=sv.default_word),
     _group("privileges", "What the kernel lets containers do.",
            _flag("no_new_privileges", "Whether processes can gain no privileges, not even by setuid programs.",
-                 f"{_BOX}.Privileges.NoNewPrivileges"),
-           Field("seccomp", "Which system calls are allowed.", "dict", f"{_BOX}.Privileges.Seccomp", sv.seccomp, {},
+                 f"{_SPEC}.Privileges.NoNewPrivileges"),
+           Field("seccomp", "Which system calls are allowed.", "dict", f"{_SPEC}.Privileges.Seccomp", sv.seccomp, {},
                  sv.deep_canonical, fields=(
                      Field("mode", "The engine's own profile, none, or that of O(privileges.seccomp.profile).",
                            choices=("default", "unconfined", "custom")),
                      Field("profile", "Text of a profile (JSON)."))),
-           _text("apparmor", "Whether the engine's AppArmor profile applies.", f"{_BOX}.Privileges.AppArmor.Mode",
+           _text("apparmor", "Whether the engine's AppArmor profile applies.", f"{_SPEC}.Privileges.AppArmor.Mode",
                  choices=("default", "disabled"), canonical=sv.default_word),
-           Field("selinux", "SELinux labels.", "dict", f"{_BOX}.Privileges.SELinuxContext", sv.selinux, {},
+           Field("selinux", "SELinux labels.", "dict", f"{_SPEC}.Privileges.SELinuxContext", sv.selinux, {},
                  sv.deep_canonical, fields=(
                      Field("disable", "Whether containers are not labelled.", "bool", default=False),
                      Field("user", "User."), Field("role", "Role."), Field("type", "Type."), Field("level", "Level."))),
-           Field("credential_spec", "Where the runtime finds credentials.", "dict", f"{_BOX}.Privileges.CredentialSpec",
+           Field("credential_spec", "Where the runtime finds credentials.", "dict",
+                 f"{_SPEC}.Privileges.CredentialSpec",
                  sv.credential_spec, {}, sv.deep_canonical, fields=(
                      Field("config", "Id of a config that O(configs) lists with O(configs[].runtime)."),
                      Field("file", "Name of a file."), Field("registry", "Name of a registry value (Windows).")))),
-    _pairs("container_labels", "Labels of containers, exactly these.", f"{_BOX}.Labels"),
+    _pairs("container_labels", "Labels of containers, exactly these.", f"{_SPEC}.Labels"),
     _items(
-        "mounts", "What to mount into containers, exactly these.", f"{_BOX}.Mounts",
+        "mounts", "What to mount into containers, exactly these.", f"{_SPEC}.Mounts",
         Field("target", "Path in the container.", required=True),
         Field("source", "Path on the host, or name of the volume."),
         Field("type", "Kind of mount.", choices=("bind", "volume", "tmpfs"), default="volume"),
@@ -185,12 +186,12 @@ _CONTAINER = (
     _group(
         "healthcheck", "How to tell whether a container is well.",
         _texts("test", "A command. One item goes to a shell, several start with V(CMD) or V(CMD-SHELL); V(NONE) alone "
-               "turns the image's check off.", f"{_BOX}.Healthcheck.Test", to_api=sv.health_test),
-        _time("interval", "Time between checks", f"{_BOX}.Healthcheck.Interval"),
-        _time("timeout", "How long a check may take", f"{_BOX}.Healthcheck.Timeout"),
-        _time("start_period", "Time in which failures do not count", f"{_BOX}.Healthcheck.StartPeriod"),
-        _time("start_interval", "Time between checks within the start period", f"{_BOX}.Healthcheck.StartInterval"),
-        _number("retries", "Failures in a row that make a container unhealthy.", f"{_BOX}.Healthcheck.Retries"),
+               "turns the image's check off.", f"{_SPEC}.Healthcheck.Test", to_api=sv.health_test),
+        _time("interval", "Time between checks", f"{_SPEC}.Healthcheck.Interval"),
+        _time("timeout", "How long a check may take", f"{_SPEC}.Healthcheck.Timeout"),
+        _time("start_period", "Time in which failures do not count", f"{_SPEC}.Healthcheck.StartPeriod"),
+        _time("start_interval", "Time between checks within the start period", f"{_SPEC}.Healthcheck.StartInterval"),
+        _number("retries", "Failures in a row that make a container unhealthy.", f"{_SPEC}.Healthcheck.Retries"),
     ),
 )  # fmt: skip
 
@@ -229,7 +230,7 @@ _PLACEMENT = (
         "limits", "What a task may use at most.",
         Field("cpus", "Processors.", "float", f"{_TASK}.Resources.Limits.NanoCPUs", cpus, 0, show=lambda v: v / 10**9),
         Field("memory", "Memory, such as V(512M).", "str", f"{_TASK}.Resources.Limits.MemoryBytes", size, 0,
-              show=spoken_size),
+              show=format_size),
         _number("pids", "Number of processes; V(0) means no limit.", f"{_TASK}.Resources.Limits.Pids"),
         Field("swap", "Swap, such as V(512M); V(-1) means no limit (engines of API 1.52 and newer).", "str",
               f"{_TASK}.Resources.SwapBytes", lambda text: -1 if str(text) == "-1" else size(text)),
@@ -241,13 +242,13 @@ _PLACEMENT = (
         Field("cpus", "Processors.", "float", f"{_TASK}.Resources.Reservations.NanoCPUs", cpus, 0,
               show=lambda v: v / 10**9),
         Field("memory", "Memory, such as V(512M).", "str", f"{_TASK}.Resources.Reservations.MemoryBytes", size, 0,
-              show=spoken_size),
+              show=format_size),
         Field("generic", "Resources of your own kinds, such as V({gpu: 2}): a number, or names of single ones.", "dict",
               f"{_TASK}.Resources.Reservations.GenericResources", sv.generic_resources, [], sv.set_of_objects),
     ),
 )  # fmt: skip
 
-_CONDUCT = (
+_POLICIES = (
     _group(
         "logging", "Where containers' output goes.",
         _text("driver", "Name of the log driver.", f"{_TASK}.LogDriver.Name"),
@@ -282,5 +283,5 @@ _COUNT = (
     Field("max_concurrent", "Of a V(replicated-job), how many tasks run at once.", "int"),
 )  # fmt: skip
 
-FIELDS = (*_CONTAINER, *_COUNT, *_PLACEMENT, *_CONDUCT)
+FIELDS = (*_CONTAINER, *_COUNT, *_PLACEMENT, *_POLICIES)
 OPTIONS = options(FIELDS)

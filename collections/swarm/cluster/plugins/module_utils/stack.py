@@ -125,7 +125,7 @@ class Stack(Declaration):
             )
         elif state in ("paused", "rollback_paused"):
             force(change)
-            self.note(f"took up the paused update of service {name} again", {f"service {name}": state}, {})
+            self.note(f"resumed the paused update of service {name}", {f"service {name}": state}, {})
         else:
             return
         self.changed_services.append(name)

@@ -41,7 +41,7 @@ def size(text):
     return int(float(match.group(1)) * SIZES[match.group(2).upper()])
 
 
-def spoken_size(count):
+def format_size(count):
     """Format a byte count with the largest unit that divides it, such as "512M"."""
     count = int(count or 0)
     for unit in "TGMK":

@@ -224,7 +224,7 @@ def names(params):
     return [alternative(name) for name in (params["common_name"], UNITS[params["role"]], *params["alt_names"])]
 
 
-def misfit(params, cert, key, root, now):
+def reissue_reason(params, cert, key, root, now):
     """Return why the certificate must be issued again, or "" if it is still good."""
     if cert is None:
         return "there is none"
@@ -296,7 +296,7 @@ def declare(module, now):
         )
         if not module.check_mode:
             write(params["key"], pem, 0o600)
-    reason = misfit(params, cert, key, root, now)
+    reason = reissue_reason(params, cert, key, root, now)
     if reason and params["kind"] == "root" and cert is not None:
         raise ValueError(
             f"{params['cert']}: {reason}. Bring the right key back, or remove both files for another root."

@@ -226,7 +226,7 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read
 from ansible_collections.swarm.cluster.plugins.module_utils.place import PLACE_SPEC, Place
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
@@ -417,7 +417,7 @@ def main():
         supports_check_mode=True,
     )
     cluster = Cluster(module)
-    carry_out(module, cluster, getattr(cluster, module.params["state"]))
+    run_and_exit(module, cluster, getattr(cluster, module.params["state"]))
 
 
 if __name__ == "__main__":

@@ -71,7 +71,7 @@ def main():
     try:
         found = export(client)
     except ClientError as error:
-        module.fail_json(msg=f"this host cannot tell what its cluster holds: {error}")
+        module.fail_json(msg=f"cannot export the cluster from this host: {error}")
     module.exit_json(changed=False, export=found)
 
 

@@ -66,7 +66,7 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 
 IMAGES = "/swarm-agent/v1/images"
 PUSH = "/swarm-agent/v1/images/push"
@@ -139,7 +139,7 @@ def main():
         supports_check_mode=True,
     )
     image = Image(module)
-    carry_out(module, image, image.work)
+    run_and_exit(module, image, image.work)
 
 
 if __name__ == "__main__":

@@ -91,7 +91,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import chosen, localized, same_service
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 
 
 class Import(Declaration):
@@ -203,7 +203,7 @@ def main():
         supports_check_mode=True,
     )
     declaration = Import(module)
-    carry_out(module, declaration, declaration.work)
+    run_and_exit(module, declaration, declaration.work)
 
 
 if __name__ == "__main__":

@@ -66,7 +66,7 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 
 ROLES = ("worker", "manager")
 
@@ -113,7 +113,7 @@ def main():
         supports_check_mode=True,
     )
     tokens = Tokens(module)
-    carry_out(module, tokens, tokens.work)
+    run_and_exit(module, tokens, tokens.work)
 
 
 if __name__ == "__main__":

@@ -78,7 +78,7 @@ actions:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import networks
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import argument_spec
 
 
@@ -117,7 +117,7 @@ def main():
         supports_check_mode=True,
     )
     network = Network(module)
-    carry_out(module, network, getattr(network, module.params["state"]))
+    run_and_exit(module, network, getattr(network, module.params["state"]))
 
 
 if __name__ == "__main__":

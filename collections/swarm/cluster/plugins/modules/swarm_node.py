@@ -160,7 +160,7 @@ actions:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan
 from ansible_collections.swarm.cluster.plugins.module_utils.place import PLACE_SPEC, Place, removal_problem
 from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
@@ -331,7 +331,7 @@ def main():
         supports_check_mode=True,
     )
     state = NodeState(module)
-    carry_out(module, state, getattr(state, module.params["state"]))
+    run_and_exit(module, state, getattr(state, module.params["state"]))
 
 
 if __name__ == "__main__":

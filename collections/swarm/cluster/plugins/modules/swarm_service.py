@@ -130,7 +130,7 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import argument_spec
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import differences, read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE, Services, force, service_plan
@@ -230,7 +230,7 @@ class Service(Declaration):
         elif change.changed:
             self.note(f"changed {', '.join(sorted(change.after))} of {self.name}", change.before, change.after)
         elif state in PAUSED:
-            self.note(f"took up the paused update of {self.name} again", {"update": state}, {"update": "updating"})
+            self.note(f"resumed the paused update of {self.name}", {"update": state}, {"update": "updating"})
         if self.actions and not self.check:
             self.warnings += self.services.send(service, change.wanted)
 
@@ -255,7 +255,7 @@ def main():
         supports_check_mode=True,
     )
     service = Service(module)
-    carry_out(module, service, getattr(service, module.params["state"]))
+    run_and_exit(module, service, getattr(service, module.params["state"]))
 
 
 if __name__ == "__main__":

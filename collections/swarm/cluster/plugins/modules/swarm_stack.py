@@ -139,7 +139,7 @@ actions:
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
-from ansible_collections.swarm.cluster.plugins.module_utils.declare import carry_out
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import Stack
 
@@ -167,7 +167,7 @@ def main():
     if module.params["state"] == "present" and module.params["desired"] is None:
         module.fail_json(msg="swarm_stack is run by its action plugin, which reads the file on the controller")
     stack = Stack(module)
-    carry_out(module, stack, getattr(stack, module.params["state"]))
+    run_and_exit(module, stack, getattr(stack, module.params["state"]))
 
 
 if __name__ == "__main__":

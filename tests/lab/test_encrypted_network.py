@@ -19,7 +19,7 @@ from wire import Frame, Wire
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.network.kernel import wireguard
-from swarm_agent.network.plan.names import SEAL_LINK
+from swarm_agent.network.plan.names import WIREGUARD_LINK
 
 LACKING = wireguard.available() if os.geteuid() == 0 else "network namespaces need root"
 pytestmark = [pytest.mark.skipif(bool(LACKING), reason=LACKING), pytest.mark.timeout(180 * PATIENCE)]
@@ -167,8 +167,8 @@ def test_a_host_without_key_gets_nothing_rather_than_clear_packets(bed: Bed, pai
 @pytest.mark.parametrize(
     "damage",
     [
-        f"ip link del {SEAL_LINK}",
-        f"ip link set {SEAL_LINK} down",
+        f"ip link del {WIREGUARD_LINK}",
+        f"ip link set {WIREGUARD_LINK} down",
         "ip rule del iif lo ipproto udp dport 4788",
         "iptables -t raw -F",
         "iptables -t mangle -F",
@@ -191,8 +191,8 @@ def guards(bed: Bed) -> str:
 def test_a_removed_peer_is_removed(bed: Bed, pair: tuple[Container, Container]) -> None:
     key = bed.key(bed.hosts[1])
     bed.update(hosts=[bed.hosts[0]], alive=[bed.hosts[0], bed.hosts[2]])
-    sealed = bed.hosts[0].command("sealed")
-    assert key not in sealed and bed.key(bed.hosts[2]) in sealed
+    peers = bed.hosts[0].command("wireguard-peers")
+    assert key not in peers and bed.key(bed.hosts[2]) in peers
 
 
 def test_the_key_outlives_the_agent(bed: Bed, pair: tuple[Container, Container]) -> None:

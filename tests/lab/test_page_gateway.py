@@ -87,10 +87,9 @@ async def test_people_look_change_and_open_a_shell(hosts: list[Host]) -> None:
         assert any("/update" in line and "for 'olga'" in line for line in journal.splitlines())
         assert "anna" in second.exec("swarmctl", "ui", "token", "ls").out
         second.exec("swarmctl", "ui", "token", "rm", "anna")
+        brief = await sign_in(second, "brief", "--expires", "5s")
         await asyncio.sleep(5.5)
         assert (await viewer.ask("GET", "/session"))[0] == 401
-        brief = await sign_in(second, "brief", "--expires", "1s")
-        await asyncio.sleep(1.5)
         assert (await brief.ask("GET", "/session"))[0] == 401
         await brief.http.close()
     finally:

@@ -19,6 +19,8 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from swarm_agent.model.times import SECOND, parse_rfc3339
+
 from .rules import Role, User
 
 TOKENS_TTL = 5.0
@@ -85,15 +87,10 @@ class ClusterTokens:
         given = hashlib.sha256(text.encode(errors="replace")).hexdigest()
         for token in self._known:
             expires = token.get("ExpiresAt", "")
-            if _same(given, token["Hash"]) and (not expires or _now(self._clock()) < expires):
+            if _same(given, token["Hash"]) and (not expires or self._clock() * SECOND < parse_rfc3339(expires)):
                 return User(token["Name"], Role(token["Role"]))
         return None
 
 
 def _same(one: str, other: str) -> bool:
     return hmac.compare_digest(one.encode(errors="replace"), other.encode())
-
-
-def _now(seconds: float) -> str:
-    """Format a time like the cluster's timestamps, which can be compared as strings."""
-    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds))

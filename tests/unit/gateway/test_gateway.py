@@ -198,3 +198,14 @@ async def test_a_browser_that_leaves_is_no_error(
     with contextlib.suppress(aiohttp.ClientError):
         await browser.ask("GET", "/api/swarm-agent/v1/ui/state")
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
+
+
+@pytest.mark.parametrize("expires", ["1970-01-01T00:01:40.2Z", "1970-01-01T02:01:40.2+02:00"])
+async def test_a_token_expires_at_its_exact_time(expires: str) -> None:
+    token = {"Name": "anna", "Role": "view", "Hash": hashlib.sha256(b"secret").hexdigest(), "ExpiresAt": expires}
+
+    async def ask() -> tuple[int, bytes]:
+        return 200, json.dumps([token]).encode()
+
+    assert await ClusterTokens(ask, clock=lambda: 100.1).who("secret") is not None
+    assert await ClusterTokens(ask, clock=lambda: 100.3).who("secret") is None

@@ -15,3 +15,4 @@ bugfixes:
   - agent - C(docker run --network db) could use a local network whose id starts with C(db).
   - agent - the template functions C(slice) with one bound and C(print) with numbers now behave as in Go.
   - web page - the compose file of a service declares its volumes and escapes dollar signs.
+  - web page - a token could work for up to a second after it expired.

@@ -84,9 +84,22 @@ def test_logs_come_live_and_texts_from_the_cluster_are_only_text(page: Page) -> 
     log = page.get_by_role("log")
     expect(log.get_by_text(f"tick {SCRIPT}").nth(2)).to_be_visible()
     page.get_by_label("Filter log lines").fill("nothing like this")
-    expect(log).to_have_text("No line fits.")
+    expect(log).to_have_text("No matching lines.")
     expect(page.locator("pre")).to_contain_text(SCRIPT)  # the compose file has the label
     assert page.locator("script").count() == 1
+
+
+def test_logs_of_several_tasks_are_sorted_and_resume_after_the_newest_line(page: Page) -> None:
+    """Each task's past lines arrive as one block. The route fixes their order, which is a race on real hosts."""
+    lines = [f"1970-01-01T00:00:0{second}.000000000Z task=any line{second}\n".encode() for second in (1, 3, 2)]
+    body = b"".join(b"\1\0\0\0" + len(line).to_bytes(4) + line for line in lines)
+    before = page.url
+    page.route(re.compile("/logs.*tail="), lambda route: route.fulfill(body=body), times=1)
+    with page.expect_request(re.compile("/logs.*since=")) as resumed:
+        show(page, "services/web")
+        expect(page.get_by_role("log").locator("span")).to_have_text(["line1", "line2", "line3"])
+    assert resumed.value.url.endswith("since=3.000000001")
+    page.goto(before)
 
 
 def test_a_shell_opens_in_a_task(page: Page) -> None:

@@ -21,13 +21,17 @@ export async function followLogs(
   failed: (reason: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  let range = "tail=200";
+  let newest = "";
   while (!signal.aborted) {
     try {
+      const range = newest ? `since=${after(newest)}` : "tail=200";
       const options = `stdout=1&stderr=1&timestamps=1&details=1&follow=1&${range}`;
       const { body } = await request(`/api/services/${service}/logs?${options}`, { signal });
       for await (const lines of read(body!)) {
-        range = `since=${after(lines.at(-1)!.time)}`;
+        for (const line of lines) {
+          line.time ||= newest; // an error from the agent has no time
+          if (line.time > newest) newest = line.time;
+        }
         add(lines);
       }
     } catch (error) {
@@ -36,6 +40,11 @@ export async function followLogs(
     }
     await new Promise((resolve) => setTimeout(resolve, RETRY));
   }
+}
+
+/** The last `limit` lines of both lists, sorted by time. Lines of different tasks arrive in any order. */
+export function merged(old: Line[], more: Line[], limit: number): Line[] {
+  return [...old, ...more].sort((a, b) => Number(a.time > b.time) - Number(a.time < b.time)).slice(-limit);
 }
 
 /** The moment after a time, as Docker takes it: seconds and nanoseconds. */
@@ -70,7 +79,7 @@ async function* read(body: ReadableStream<Uint8Array>): AsyncGenerator<Line[]> {
 
 /** `TIME KEY=VALUE,KEY=VALUE TEXT` */
 function parse(line: string, error: boolean): Line {
-  const [, time = "", details = "", text = line] = /^(\S+) (\S*) ?([^]*)$/.exec(line.trimEnd()) ?? [];
+  const [, time = "", details = "", text = line] = /^(\d\S+) (\S*) ?([^]*)$/.exec(line.trimEnd()) ?? [];
   const task = /com\.docker\.swarm\.task\.id=([^,]+)/.exec(details)?.[1] ?? "";
   return { key: ++keys, time, task, error, text };
 }

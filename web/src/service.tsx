@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { deployment, restart, rollBack, runJob, scale, updateImage } from "./actions";
 import { type ServiceDetail, useDetail } from "./detail";
 import { ago, duration, local, shortImage } from "./format";
-import { type Line, followLogs } from "./logs";
+import { type Line, followLogs, merged } from "./logs";
 import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
 import { ShellDialog } from "./shell";
@@ -65,7 +65,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             <a href={`#/events?${new URLSearchParams({ q: service.name }).toString()}`}>Events of this service</a>
           </Section>
           {!!detail?.why.length && (
-            <Section title="Why it is so">
+            <Section title="Explanation">
               <ul class="why">
                 {detail.why.map((text) => (
                   <li key={text}>{text}</li>
@@ -206,10 +206,10 @@ function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Servic
         requestAnimationFrame(() => {
           const fresh = waiting;
           waiting = [];
-          setLines((old) => [...old, ...fresh].slice(-MOST_LINES));
+          setLines((old) => merged(old, fresh, MOST_LINES));
         });
       }
-      waiting = [...waiting, ...more];
+      waiting = merged(waiting, more, MOST_LINES); // a hidden tab draws no frames
     };
     void followLogs(service.id, add, setError, stop.signal);
     return () => stop.abort();
@@ -254,7 +254,7 @@ function Logs({ cluster, service }: { cluster: Props["cluster"]; service: Servic
             <span>{line.text}</span>
           </p>
         ))}
-        {!shown.length && <p class="empty">{error || (word ? "No line fits." : "No output yet.")}</p>}
+        {!shown.length && <p class="empty">{error || (word ? "No matching lines." : "No output yet.")}</p>}
       </div>
     </Section>
   );

@@ -16,3 +16,4 @@ bugfixes:
   - agent - the template functions C(slice) with one bound and C(print) with numbers now behave as in Go.
   - web page - the compose file of a service declares its volumes and escapes dollar signs.
   - web page - a token could work for up to a second after it expired.
+  - web page - logs of several tasks are sorted by time, and a hidden tab no longer collects lines without limit.

@@ -87,9 +87,10 @@ lock: $(VENV)/.made ## agent/requirements.txt anew: the agent's packages and the
 	sed -i '2,$$d' agent/requirements.txt
 	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
 
-reference: $(VENV)/.made ## docs/guide/modules.md and the tables of what is supported anew, from the collection
+reference: $(VENV)/.made ## regenerate the references of modules, variables and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
+	$(BIN)/python docs/variables.py
 
 test-operations: $(VENV)/.made ## minutes: playbooks for operators and all modules on three real hosts
 	$(BIN)/pytest -q tests/operations

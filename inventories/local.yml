@@ -1,5 +1,5 @@
 ---
-# This machine alone: the default inventory, so that `ansible-playbook site.yml` needs no -i.
+# The default inventory contains only this machine, so `ansible-playbook site.yml` needs no -i.
 all:
   children:
     managers:

@@ -1,9 +1,9 @@
 ---
-# Three hosts of your own. Copy it, put in your addresses, run: ansible-playbook -i inventories/mine.yml site.yml
+# A three-host cluster. Copy this file, enter your addresses, and run: ansible-playbook -i inventories/mine.yml site.yml
 all:
   vars:
-    ansible_user: root                 # or another user with sudo: then add -K to the command if sudo asks
-    # These are the defaults of all further variables; docs/guide/variables.md says what they mean.
+    ansible_user: root                 # or a user with sudo; add -K to the command if sudo needs a password
+    # Optional variables and their defaults. See docs/guide/variables.md for details.
     # docs/variables.py
     # swarm_engine_packages: {"debian": ["docker.io"], "rhel": ["docker-ce", "docker-ce-cli", "containerd.io"]}
     # swarm_engine_version: ""
@@ -27,11 +27,11 @@ all:
     # swarm_preflight_accept: []
     # end
   children:
-    managers:                          # an odd number: three tolerate one failure, five tolerate two
+    managers:                          # use an odd number: three tolerate one failure, five tolerate two
       hosts:
         node1:
           ansible_host: 192.0.2.11
-          # swarm_cluster_address: eth1      # address or interface at which other hosts reach it
+          # swarm_cluster_address: eth1      # address or interface that other hosts use to reach this host
     workers:
       hosts:
         node2:

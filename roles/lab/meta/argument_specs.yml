@@ -1,29 +1,29 @@
 ---
 argument_specs:
   main:
-    short_description: Hosts on one machine, to try and test a cluster on
+    short_description: Create hosts on one machine for trying and testing a cluster
     description:
-      - Makes hosts on the machine it runs on, on a network of their own with no route out, and writes C(inventories/lab.yml).
+      - Creates hosts on the local machine, on an isolated network, and writes C(inventories/lab.yml).
     author: swarm.cluster contributors
     options:
       lab_state:
-        description: Whether the lab is to be there.
+        description: Whether the lab should exist.
         type: str
         choices: [present, absent]
         default: present
       lab_driver:
         description:
-          - How hosts are made. C(container) makes systemd containers of the machine's own engine, C(qemu) virtual machines
-            with a kernel of their own.
+          - Type of hosts to create. C(container) creates systemd containers on the machine's engine. C(qemu) creates
+            virtual machines with their own kernel.
         type: str
         choices: [container, qemu]
         default: container
       lab_hosts:
-        description: How many hosts, 1 to 100.
+        description: Number of hosts, from 1 to 100.
         type: int
         default: 3
       lab_managers:
-        description: How many of them, counted from C(host1), are in the group C(managers).
+        description: Number of hosts in the group C(managers), starting at C(host1).
         type: int
         default: 1
       lab_subnet:
@@ -45,13 +45,13 @@ argument_specs:
         type: int
         default: 1024
       lab_directory:
-        description: Where the driver C(qemu) keeps disks, keys and logs.
+        description: Directory where the C(qemu) driver keeps disks, keys and logs.
         type: path
       lab_inventory:
         description: Inventory to write.
         type: path
   container_image:
-    short_description: The machine's engine, and the image of container hosts in it
+    short_description: Set up the machine's engine and the image for container hosts
     author: swarm.cluster contributors
     options:
       lab_engine:
@@ -69,15 +69,15 @@ argument_specs:
     author: swarm.cluster contributors
     options:
       lab_names:
-        description: The hosts.
+        description: Names of the hosts.
         type: list
         elements: str
         required: true
       lab_power:
-        description: V(off) pulls the plug, V(on) starts them with the disk they had.
+        description: V(off) cuts the power. V(on) starts the hosts with their existing disks.
         type: str
         choices: ["on", "off"]
         required: true
       lab_directory:
-        description: Where the driver keeps disks, keys and logs.
+        description: Directory where the driver keeps disks, keys and logs.
         type: path

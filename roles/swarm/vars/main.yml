@@ -7,41 +7,44 @@ swarm_variables:
   # Engines
   swarm_engine_packages:
     description: >-
-      Packages to install where there is no engine yet, by the host's family, C(debian) or C(rhel). The first one contains dockerd.
-      With Docker's own repository, C([docker-ce]). An installed engine keeps its package.
+      Packages to install on hosts without an engine, by OS family (C(debian) or C(rhel)). The first package contains
+      dockerd. For Docker's own repository, use C([docker-ce]). An installed engine keeps its package.
     type: dict
     default: {debian: [docker.io], rhel: [docker-ce, docker-ce-cli, containerd.io]}
   swarm_engine_version:
     description: >-
-      Version to install where there is no engine yet, or its beginning, such as C("28"). Empty means the repositories' default.
+      Version or version prefix to install on hosts without an engine, such as C("28"). Empty means the repositories'
+      default.
     type: str
     default: ""
   swarm_engine_daemon_options:
-    description: 'Further options of C(/etc/docker/daemon.json), such as C({registry-mirrors: ["https://mirror.example"]}).'
+    description: >-
+      Additional options for C(/etc/docker/daemon.json), such as C({registry-mirrors: ["https://mirror.example"]}).
     type: dict
     default: {}
   swarm_engine_context:
-    description: Name of the docker CLI's context for the cluster, for root and the user who connects. Empty means none.
+    description: Name of the docker CLI context for the cluster, for root and the connecting user. Empty means none.
     type: str
     default: swarm
 
   # Agents
   swarm_agent_home:
-    description: Folder for the agent's versions on the hosts.
+    description: Directory on the hosts that holds the installed agent versions.
     type: path
     default: /opt/swarm-agent
   swarm_agent_settings:
-    description: "Settings for C(/etc/swarm-agent/agent.toml), such as C({log_level: debug}). What is left out keeps its default."
+    description: >-
+      Settings for C(/etc/swarm-agent/agent.toml), such as C({log_level: debug}). Omitted settings keep their defaults.
     type: dict
     default: {}
   swarm_agent_page:
     description: >-
-      Where a host serves the cluster's web page with TLS, C([ADDRESS]:PORT) such as C(":8443"). Empty means nowhere. Users sign in
-      with tokens of C(swarmctl ui token create).
+      Address on which a host serves the cluster's web page over TLS, in the form C([ADDRESS]:PORT), such as C(":8443").
+      Empty disables the page. Users sign in with tokens from C(swarmctl ui token create).
     type: str
     default: ""
   swarm_agent_archive:
-    description: Path of an agent's archive on the controller. Empty means the one that belongs to the playbooks.
+    description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
 
@@ -55,19 +58,21 @@ swarm_variables:
     type: str
     default: ""
   swarm_certificates_expiry:
-    description: How long a host's certificate is valid. Hosts renew theirs in time.
+    description: Validity period of host certificates. Hosts renew them before they expire.
     type: str
     default: 90d
 
   # Membership
   swarm_cluster_address:
     description: >-
-      Address or interface at which other hosts reach a host. Empty means C(ansible_host), or the host's only private address when
-      C(ansible_host) is public.
+      Address or interface that other hosts use to reach a host. Empty means C(ansible_host), or the host's only private
+      address if C(ansible_host) is public.
     type: str
     default: ""
   swarm_cluster_data_path_address:
-    description: Address or interface for a host's container traffic. Empty means the same. Takes effect when the host joins.
+    description: >-
+      Address or interface for a host's container traffic. Empty means the host's cluster address. Takes effect when the
+      host joins.
     type: str
     default: ""
   swarm_cluster_node_labels:
@@ -75,14 +80,14 @@ swarm_variables:
     type: dict
     default: {}
   swarm_cluster_node_availability:
-    description: Whether a host takes tasks. Empty changes nothing.
+    description: Availability of a host's node, which controls whether it accepts tasks. Empty changes nothing.
     type: str
     choices: ["", active, pause, drain]
     default: ""
   swarm_cluster_settings:
     description: >-
-      Settings of the cluster, parameters of M(swarm.cluster.swarm_cluster), such as C({task_history_limit: 5}). Managers on very slow
-      hosts need a longer election time, C({election_tick: 100, heartbeat_tick: 10}).
+      Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as C({task_history_limit: 5}). Managers on
+      very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}).
     type: dict
     default: {}
   swarm_cluster_address_pools:
@@ -91,7 +96,7 @@ swarm_variables:
     elements: str
     default: []
   swarm_cluster_subnet_size:
-    description: Prefix length of those subnets.
+    description: Prefix length of the subnets allocated from the address pools.
     type: int
     default: 24
   swarm_cluster_wait_timeout:
@@ -99,7 +104,7 @@ swarm_variables:
     type: int
     default: 180
   swarm_preflight_accept:
-    description: Checks of preflight whose findings you accept, such as C([memory, clock]).
+    description: Preflight checks whose findings are ignored, such as C([memory, clock]).
     type: list
     elements: str
     default: []
@@ -121,7 +126,7 @@ swarm_variables:
 
   # upgrade.yml
   swarm_upgrade_serial:
-    description: How many workers are upgraded at a time, a number or a percentage. Managers always go one by one.
+    description: Number or percentage of workers to upgrade at a time. Managers are always upgraded one at a time.
     type: str
     default: "1"
   swarm_upgrade_drain:
@@ -129,16 +134,16 @@ swarm_variables:
     type: bool
     default: false
   swarm_upgrade_engine_version:
-    description: Version to which the engine is upgraded, or its beginning. Empty does not change the engine.
+    description: Engine version or version prefix to upgrade to. Empty does not change the engine.
     type: str
     default: ""
   swarm_upgrade_engine_packages:
-    description: Packages that replace the engine's present ones. Empty keeps them.
+    description: Packages that replace the current engine packages. Empty keeps them.
     type: list
     elements: str
     default: []
   swarm_upgrade_ignore_services:
-    description: Services that may lack tasks during an upgrade.
+    description: Services that are allowed to have missing tasks during an upgrade.
     type: list
     elements: str
     default: []
@@ -149,11 +154,13 @@ swarm_variables:
 
   # backup.yml, restore.yml
   swarm_backup_key_file:
-    description: File on the controller with the secret text that encrypts backups.
+    description: File on the controller with the passphrase that encrypts backups.
     type: str
     default: ""
   swarm_backup_file:
-    description: The backup on the controller. Empty means a new file in C(backups/), below the folder where Ansible was started.
+    description: >-
+      Path of the backup on the controller. Empty means a new file in C(backups/), under the directory where Ansible was
+      started.
     type: str
     default: ""
   swarm_snapshot_folder:
@@ -165,7 +172,7 @@ swarm_variables:
     type: str
     default: managers[0]
   swarm_restore_advertise_addr:
-    description: The address that this host advertises. Empty means its only one.
+    description: Address that the restoring host advertises. Empty means its only address.
     type: str
     default: ""
 
@@ -175,15 +182,15 @@ swarm_variables:
     type: str
     default: ""
   swarm_rotate_key:
-    description: PEM file with its key.
+    description: PEM file with the key of the new root certificate.
     type: str
     default: ""
   swarm_rotate_timeout:
-    description: Seconds to wait until all nodes have certificates by the new root.
+    description: Seconds to wait until all nodes have certificates signed by the new root.
     type: int
     default: 600
   swarm_rotate_role:
-    description: Whose join tokens are replaced.
+    description: Role whose join token is replaced.
     type: str
     choices: [both, manager, worker]
     default: both
@@ -221,7 +228,7 @@ swarm_variables:
 
   # adopt.yml
   swarm_adopt_from:
-    description: Manager of the Docker Swarm to copy, a host of the inventory.
+    description: Inventory host that is a manager of the Docker Swarm to copy.
     type: str
     default: ""
   swarm_adopt_apply:
@@ -229,22 +236,22 @@ swarm_variables:
     type: bool
     default: false
   swarm_adopt_secrets:
-    description: Values of the secrets by name, because no API returns them.
+    description: Secret values by name. You must provide them, because the API does not return them.
     type: dict
     default: {}
   swarm_adopt_services:
-    description: Names of the services to copy. By default all.
+    description: Names of the services to copy. By default, all services are copied.
     type: list
     elements: str
   swarm_adopt_replicas:
-    description: How many tasks replicated services start with. By default as many as they have.
+    description: Initial number of tasks for replicated services. By default, they keep their current number.
     type: int
   swarm_adopt_keep_subnets:
     description: Whether networks keep their subnets.
     type: bool
     default: false
   swarm_adopt_socket:
-    description: The engine's socket on that manager.
+    description: Path of the engine's socket on the Docker Swarm manager.
     type: path
     default: /run/docker.sock
   swarm_adopt_timeout:
@@ -258,6 +265,6 @@ swarm_variables:
     type: int
     default: 15
   swarm_reset_confirm:
-    description: Has to be C(true) for C(reset.yml), which ends the cluster.
+    description: Must be C(true) to run C(reset.yml), which destroys the cluster.
     type: bool
     default: false

@@ -8,10 +8,10 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 name: times
 type: aggregate
-short_description: How long each task took
+short_description: Show how long each task took
 description:
-  - Prints at the end of a run how long it took, how many tasks ran on hosts, and the tasks that took longest. Tasks of
-    one name count together.
+  - Prints the total duration, the number of tasks that ran on hosts, and the slowest tasks at the end of a run. Tasks
+    with the same name are added together.
   - Turn it on with C(callbacks_enabled = swarm.cluster.times) in C(ansible.cfg), or for one run with
     C(ANSIBLE_CALLBACKS_ENABLED=swarm.cluster.times).
 version_added: 0.2.0
@@ -19,7 +19,7 @@ author:
   - swarm.cluster contributors (@swarm-cluster)
 options:
   show:
-    description: How many tasks to show, the longest first. V(0) shows all.
+    description: Number of tasks to show, slowest first. V(0) shows all tasks.
     type: int
     default: 10
     env:

@@ -10,16 +10,16 @@ class ModuleDocFragment:
     DOCUMENTATION = r"""
 attributes:
   check_mode:
-    description: Can run in check mode and tell what would change, without changing it.
+    description: Can run in check mode and report what would change, without changing it.
     support: full
   diff_mode:
     description: Returns what changed (or, in check mode, would change).
     support: full
   idempotent:
-    description: Run twice, the second time changes nothing.
+    description: A second run with the same options changes nothing.
     support: full
   platform:
-    description: Where the module runs.
+    description: Platforms that the module supports.
     support: full
     platforms: Linux
 options: {}
@@ -27,16 +27,16 @@ options: {}
     INFO = r"""
 attributes:
   check_mode:
-    description: Can run in check mode; it changes nothing in any mode.
+    description: Can run in check mode. The module never changes anything.
     support: full
   diff_mode:
-    description: Returns what changed; nothing ever does.
+    description: Does not apply, because the module never changes anything.
     support: N/A
   idempotent:
-    description: Run twice, the second time changes nothing.
+    description: A second run with the same options changes nothing.
     support: full
   platform:
-    description: Where the module runs.
+    description: Platforms that the module supports.
     support: full
     platforms: Linux
 options: {}

@@ -11,8 +11,8 @@ class ModuleDocFragment:
 options:
   socket:
     description:
-      - Path of the unix socket on the host that answers the Engine API. By default the agent's; it must be a
-        manager's for everything that reads or changes the cluster's objects.
+      - Path of the Unix socket on the host that serves the Engine API. The default is the agent's socket. Reading or
+        changing cluster objects requires a manager's socket.
     type: path
     default: /run/swarm-agent/docker.sock
   timeout:

@@ -11,43 +11,45 @@ class ModuleDocFragment:
 options:
   name:
     description:
-      - Its name.
+      - Name of the secret or config.
     type: str
     required: true
   state:
     description:
-      - Whether it should exist.
+      - Whether the secret or config should exist.
     type: str
     choices: [present, absent]
     default: present
   data:
     description:
-      - The content as text. This or O(data_base64) is needed with O(state=present). For a file on the controller, use
-        the lookup P(ansible.builtin.file#lookup).
+      - The content as text. Either this option or O(data_base64) is required if O(state=present). To read a file on the
+        controller, use the P(ansible.builtin.file#lookup) lookup.
     type: str
   data_base64:
     description:
-      - The content in base64, for what is not text.
+      - The content in base64. Use this for binary data.
     type: str
   labels:
     description:
-      - Labels, exactly these. They can change while services use it.
+      - Labels to set. Replaces the existing labels. Labels can change while services use the object.
     type: dict
   versioned:
     description:
-      - What to do with another content, which cannot take the place of the old one while a service uses it. With
-        V(false) the change is refused then. With V(true) the name gets a number, C(NAME_v1), C(NAME_v2) and on; the
-        module returns the newest, for services to use, and removes old ones that no service uses.
+      - How to handle changed content. Content cannot be replaced while a service uses it, so V(false) refuses the
+        change in that case.
+      - V(true) adds a version number to the name, as in C(NAME_v1) and C(NAME_v2). The module returns the latest name
+        for services to use, and removes old unused versions.
     type: bool
     default: false
   versions_to_keep:
     description:
-      - With O(versioned=true), how many old versions are kept although nothing uses them.
+      - Number of old unused versions to keep if O(versioned=true).
     type: int
     default: 3
   template:
     description:
-      - Whether the content is a template that each task fills in, with Docker's words in double braces.
+      - Whether the content is a template that is rendered for each task. Templates use Docker's placeholders in double
+        braces.
     type: bool
     default: false
 """

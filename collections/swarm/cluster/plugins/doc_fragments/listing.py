@@ -11,11 +11,11 @@ class ModuleDocFragment:
 options:
   name:
     description:
-      - Names or ids of the objects to return. By default all.
+      - Names or IDs of the objects to return. By default, all objects are returned.
     type: list
     elements: str
   labels:
     description:
-      - Only objects with all of these labels. The value V(null) asks for a label whatever its value is.
+      - Return only objects that have all of these labels. The value V(null) matches any value.
     type: dict
 """

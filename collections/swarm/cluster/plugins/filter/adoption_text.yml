@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: adoption_text
-  short_description: The plan of an adoption as text
+  short_description: Format an adoption plan as text
   version_added: 0.2.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:

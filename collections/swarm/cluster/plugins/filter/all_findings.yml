@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: all_findings
-  short_description: Findings on each host, and between hosts and the controller
+  short_description: Collect the preflight findings of all hosts
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -9,16 +9,16 @@ DOCUMENTATION:
   positional: accepted, now
   options:
     _input:
-      description: Facts of each host as C(swarm_host_facts) returns them, by the host's name.
+      description: Facts of each host as C(swarm_host_facts) returns them, by host name.
       type: dict
       required: true
     accepted:
-      description: Checks whose findings are left out.
+      description: Checks whose findings are ignored.
       type: list
       elements: str
       default: []
     now:
-      description: The controller's clock in seconds since 1970, read after all hosts have answered. By default it is read.
+      description: Time on the controller in seconds since 1970, taken after all hosts responded. Defaults to now.
       type: float
 
 EXAMPLES: |
@@ -26,5 +26,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The findings, by host name.
     type: dict

@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: cluster_text
-  short_description: A cluster in a few lines
+  short_description: Summarize a cluster as text
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -13,7 +13,7 @@ DOCUMENTATION:
       type: dict
       required: true
     host:
-      description: Name of the host that was asked.
+      description: Name of the queried host.
       type: str
       required: true
 EXAMPLES: |

@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: findings_text
-  short_description: Findings as text
+  short_description: Format findings as text
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -9,7 +9,7 @@ DOCUMENTATION:
   positional: _input
   options:
     _input:
-      description: Findings by the host's name.
+      description: Findings by host name.
       type: dict
       required: true
 
@@ -18,5 +18,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The formatted findings.
     type: str

@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: manager_warning
-  short_description: A warning about the number of managers
+  short_description: Warn about an even number of managers
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -18,5 +18,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The warning, if any.
     type: str

@@ -1,17 +1,17 @@
 ---
 DOCUMENTATION:
   name: membership_plan
-  short_description: Who creates the cluster
+  short_description: Plan which hosts create or join the cluster
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
     - Decides which host creates the cluster or provides the tokens, and which hosts join.
-    - It also lists the hosts whose node has to change, so that no other host needs a task for that.
-    - It refuses to create a second cluster, also while managers that may have one do not answer.
+    - Lists the hosts whose node must change, so that other hosts can skip that task.
+    - Refuses to create a second cluster. It also refuses if unreachable managers might already have one.
   positional: managers, settings
   options:
     _input:
-      description: Results of C(swarm_info) by the host's name.
+      description: Results of C(swarm_info) by host name.
       type: dict
       required: true
     managers:
@@ -20,7 +20,7 @@ DOCUMENTATION:
       elements: str
       required: true
     settings:
-      description: What the inventory sets for each host's node, a result of P(swarm.cluster.node_settings#filter).
+      description: Node settings of each host from the inventory, as returned by P(swarm.cluster.node_settings#filter).
       type: dict
       default: {}
       version_added: 0.5.0
@@ -29,5 +29,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The plan.
     type: dict

@@ -14,13 +14,13 @@ DOCUMENTATION:
       elements: dict
       required: true
     name:
-      description: The name.
+      description: Inventory name, hostname or ID to look for.
       type: str
       required: true
     hosts:
       description:
-        - What is known of hosts, by their names in the inventory. Each has C(node_id), when the host told it, and the
-          C(addresses) by which it may be reached.
+        - Host details, by inventory name. Each entry has the host's C(addresses), and its C(node_id) if the host
+          reported one.
       type: dict
       required: true
 

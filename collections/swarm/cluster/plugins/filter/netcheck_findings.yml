@@ -1,19 +1,19 @@
 ---
 DOCUMENTATION:
   name: netcheck_findings
-  short_description: What is wrong between hosts
+  short_description: Find network problems between hosts
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
-    - Finds in the reports of M(swarm.cluster.swarm_netcheck) on all hosts what is wrong between them, and what to do.
+    - Finds network problems in the M(swarm.cluster.swarm_netcheck) reports of all hosts, and suggests fixes.
   positional: _input, managers
   options:
     _input:
-      description: Reports by the host's name.
+      description: Reports by host name.
       type: dict
       required: true
     managers:
-      description: Names of the managers, which others reach on port 2377.
+      description: Names of the managers. Other hosts connect to them on port 2377.
       type: list
       elements: str
       required: true
@@ -23,5 +23,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The findings.
     type: list

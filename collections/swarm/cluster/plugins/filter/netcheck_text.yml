@@ -1,19 +1,19 @@
 ---
 DOCUMENTATION:
   name: netcheck_text
-  short_description: The network between hosts as text
+  short_description: Format network check results as text
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
-    - Writes the reports of M(swarm.cluster.swarm_netcheck) on all hosts as a matrix, and what is wrong below it.
+    - Formats the M(swarm.cluster.swarm_netcheck) reports of all hosts as a matrix, followed by the problems found.
   positional: _input, managers
   options:
     _input:
-      description: Reports by the host's name.
+      description: Reports by host name.
       type: dict
       required: true
     managers:
-      description: Names of the managers, which others reach on port 2377.
+      description: Names of the managers. Other hosts connect to them on port 2377.
       type: list
       elements: str
       required: true
@@ -23,5 +23,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: The result.
+    description: The lines of text.
     type: list

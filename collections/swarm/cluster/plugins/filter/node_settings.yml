@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: node_settings
-  short_description: What the inventory says about each host's node
+  short_description: Read each host's node settings from the inventory
   version_added: 0.5.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:

@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: public_text
-  short_description: Hosts whose container traffic uses a public network
+  short_description: List hosts whose container traffic uses a public network
   version_added: 0.3.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -9,7 +9,7 @@ DOCUMENTATION:
   positional: _input
   options:
     _input:
-      description: The facts C(swarm_host) of M(swarm.cluster.swarm_host_facts) by the host's name.
+      description: The facts C(swarm_host) of M(swarm.cluster.swarm_host_facts) by host name.
       type: dict
       required: true
 

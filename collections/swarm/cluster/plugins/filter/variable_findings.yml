@@ -1,7 +1,7 @@
 ---
 DOCUMENTATION:
   name: variable_findings
-  short_description: Variables of hosts with wrong values or old names
+  short_description: Find host variables with invalid values or old names
   version_added: 0.5.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
@@ -18,7 +18,7 @@ DOCUMENTATION:
       type: dict
       required: true
     table:
-      description: The variables and their types, an argument spec as modules have it.
+      description: The variables and their types, in the format of a module argument spec.
       type: dict
       required: true
 EXAMPLES: |
@@ -26,5 +26,5 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: C(problems) has a sentence for each wrong value, C(renamed) the names of 0.3 that are set.
+    description: C(problems) has a message for each invalid value. C(renamed) lists the version 0.3 names that are set.
     type: dict

@@ -7,14 +7,15 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 name: nodes
-short_description: The nodes of a cluster, read from its managers
+short_description: Read cluster nodes from a manager
 description:
-  - Asks a manager for the cluster's nodes. It tries the managers in order until one answers, so some of them may be
-    down.
+  - Reads the cluster's nodes from a manager. The plugin tries the managers in order until one responds, so some of them
+    can be down.
   - The file's name must end in C(swarm.yml) or C(swarm.yaml).
-  - Hosts are in the groups C(managers) and C(workers), and the leader also in C(leader). Nodes that are down are in the
-    group C(down). Each host has the variable C(swarm_node) with its id, hostname, address, role, availability, state,
-    labels and engine, and C(ansible_host), unless that is turned off.
+  - Hosts are in the groups C(managers) and C(workers). The leader is also in C(leader). Nodes that are down are in
+    C(down).
+  - Each host has the variable C(swarm_node) with its id, hostname, address, role, availability, state, labels and
+    engine. The plugin also sets C(ansible_host), unless you disable that.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -28,33 +29,33 @@ options:
     choices: [swarm.cluster.nodes]
   managers:
     description:
-      - Where to ask, in order. C(ssh://[USER@]HOST[:PORT]) runs the host's Python by ssh and asks its socket;
-        C(unix:///PATH) is a socket on this machine.
+      - Managers to query, in order. C(ssh://[USER@]HOST[:PORT]) runs Python on the host over SSH to query its socket.
+        C(unix:///PATH) is a local socket.
     type: list
     elements: str
     required: true
   socket:
-    description: Path of the agent's socket on hosts that are asked by ssh.
+    description: Path of the agent's socket on hosts that are queried over SSH.
     type: str
     default: /run/swarm-agent/docker.sock
   ssh_args:
-    description: Further arguments for ssh, such as V(-i KEY).
+    description: Additional arguments for ssh, such as V(-i KEY).
     type: str
     default: ""
   become:
-    description: Ask with sudo on hosts where the user may not use the socket.
+    description: Whether to use sudo. Enable this if the user has no access to the socket.
     type: bool
     default: false
   timeout:
-    description: Timeout of one manager in seconds.
+    description: Timeout for each manager, in seconds.
     type: int
     default: 10
   set_ansible_host:
-    description: Whether C(ansible_host) is the address that the node has in the cluster.
+    description: Whether to set C(ansible_host) to the node's address in the cluster.
     type: bool
     default: true
   include_down:
-    description: Whether nodes that are down are in the inventory.
+    description: Whether to include nodes that are down.
     type: bool
     default: true
 """

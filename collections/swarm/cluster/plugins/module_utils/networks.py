@@ -46,21 +46,22 @@ def own_options(found):
 
 
 FIELDS = (
-    Field("driver", "Driver. Networks of a cluster are overlays.", path="Driver", empty="overlay",
+    Field("driver", "Network driver. Cluster networks are always overlay networks.", path="Driver", empty="overlay",
           choices=("overlay",)),
-    Field("subnets", "Address ranges, exactly these. By default the cluster chooses one from its pools.", "list",
+    Field("subnets", "Complete list of subnets. By default, the cluster allocates one from its pools.", "list",
           "IPAM.Config", subnets, [], same_subnets, show_subnets, elements="dict", fields=(
               Field("subnet", "Subnet such as V(10.20.0.0/24).", required=True),
-              Field("gateway", "Its gateway; by default the first address."),
-              Field("ip_range", "Part of the subnet that addresses are taken from."))),
+              Field("gateway", "Gateway of the subnet. The default is the first address."),
+              Field("ip_range", "Range within the subnet to allocate addresses from."))),
     Field("ipv6", "Whether the network has IPv6.", "bool", "EnableIPv6", empty=False),
-    Field("internal", "Whether containers on it reach no other network by it.", "bool", "Internal", empty=False),
-    Field("attachable", "Whether plain containers can be attached to it, as by C(docker run --network).", "bool",
+    Field("internal", "Whether to block external access from this network.", "bool", "Internal", empty=False),
+    Field("attachable", "Whether standalone containers can attach, as with C(docker run --network).", "bool",
           "Attachable", empty=False),
-    Field("ingress", "Whether it carries published ports. There is one such network.", "bool", "Ingress", empty=False),
-    Field("driver_options", "Options for the driver, exactly these. V({encrypted: ''}) encrypts traffic.",
+    Field("ingress", "Whether this is the cluster's single ingress network, which carries published ports.",
+          "bool", "Ingress", empty=False),
+    Field("driver_options", "Complete set of driver options. V({encrypted: ''}) encrypts traffic.",
           "dict", "Options", texts, {}, own_options, own_options),
-    Field("labels", "Labels, exactly these.", "dict", "Labels", texts, {}),
+    Field("labels", "Complete set of network labels.", "dict", "Labels", texts, {}),
 )  # fmt: skip
 OPTIONS = options(FIELDS)
 

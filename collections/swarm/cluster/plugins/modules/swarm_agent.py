@@ -11,12 +11,12 @@ DOCUMENTATION = r"""
 module: swarm_agent
 short_description: Install and run the agent on a host
 description:
-  - Makes a virtual environment from the archive that C(agent/package.py) builds on the controller, without any package
-    index, writes the agent's settings and unit, and runs it as a service.
-  - The archive's name carries a hash of its content, so a version that is there already is neither copied nor
-    installed again. The archive is copied only to hosts that lack the version.
-  - The agent is restarted only when its version, settings or unit changed. A restart stops no container. The task of a
-    host that is in a cluster ends when the host is back there.
+  - Installs the agent in a virtual environment, writes its settings and systemd unit, and runs it as a service. The
+    agent comes from the archive that C(agent/package.py) builds on the controller. No package index is needed.
+  - The archive name contains a hash of its content. The module copies and installs the archive only on hosts that do
+    not have this version.
+  - The agent restarts only if its version, settings or unit changed. A restart does not stop containers. If the host is
+    in a cluster, the module waits until the host is back in the cluster.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,49 +25,49 @@ extends_documentation_fragment:
 options:
   state:
     description:
-      - Whether the agent should be installed. V(absent) stops it and removes its versions, unit, settings and
-        commands. The host should have left its cluster before.
+      - Whether the agent should be installed. V(absent) stops the agent and removes its versions, unit, settings and
+        commands. The host should leave its cluster first.
     type: str
     choices: [present, absent]
     default: present
   state_dir:
     description:
-      - With O(state=absent), folder of certificates and state to remove, too. By default it stays.
+      - Directory with certificates and state to also remove if O(state=absent). By default, it is kept.
     type: path
   archive:
     description:
-      - Path of the archive on the controller. Needed with O(state=present). A relative path counts from where Ansible
-        was started.
+      - Path of the archive on the controller. Required if O(state=present). A relative path starts at the directory
+        where Ansible was started.
     type: path
   remote_archive:
     description:
-      - Path of the same archive on the host, when something else brought it there. When it is left out, the archive is
-        copied to the host for the time of the installation.
+      - Path of the same archive on the host, if it is already there. If omitted, the module copies the archive to the
+        host temporarily.
     type: path
   checksum:
     description:
-      - SHA-256 of the archive, in hexadecimal digits. The host refuses an archive with another one. For an archive that
-        is copied to the host, it is that of the controller's file.
+      - SHA-256 checksum of the archive, in hexadecimal. The host rejects an archive that does not match. If the archive
+        is copied to the host, the checksum of the file on the controller is used.
     type: str
     version_added: 0.4.0
   settings:
     description:
-      - Settings of the agent by name, for O(config). What is left out keeps the agent's default.
+      - Agent settings to write to O(config). Omitted settings keep the agent's defaults.
     type: dict
     default: {}
   unit:
     description:
-      - Text of the systemd unit. Needed with O(state=present).
+      - Content of the systemd unit. Required if O(state=present).
     type: str
   page_unit:
     description:
-      - Text of the systemd unit that serves the cluster's web page. Empty means that the host serves none.
+      - Content of the systemd unit that serves the cluster's web page. If empty, the host does not serve the page.
     type: str
     default: ""
     version_added: 0.5.0
   home:
     description:
-      - Folder for the agent's versions on the host.
+      - Directory on the host that holds the installed agent versions.
     type: path
     default: /opt/swarm-agent
   config:
@@ -77,27 +77,28 @@ options:
     default: /etc/swarm-agent/agent.toml
   context:
     description:
-      - Name of the docker CLI's context for the cluster. The user that the module runs as and the user who connects get
-        it. Empty means none.
+      - Name of the docker CLI context for the cluster. The context is created for the user that runs the module and for
+        the connecting user. If empty, no context is created.
     type: str
     default: ""
     version_added: 0.5.0
   keep:
     description:
-      - How many versions to keep beside the one that runs.
+      - Number of versions to keep in addition to the running one.
     type: int
     default: 1
   defer_restart:
     description:
-      - Whether to leave the agent as it is when the host is in a cluster and the agent would have to restart. The new
-        version is installed then, but does not run yet. Run the module again without this option to change over, on one
-        host after the other, because managers that restart at the same time have no majority.
+      - Whether to postpone a required agent restart if the host is in a cluster. The new version is installed, but not
+        started.
+      - To switch to it, run the module again without this option, one host at a time. Managers lose quorum if they
+        restart at the same time.
     type: bool
     default: false
     version_added: 0.3.0
   wait_timeout:
     description:
-      - Seconds to wait until the host is back in its cluster after the agent's restart.
+      - Seconds to wait for the host to be back in its cluster after the agent restarts.
     type: int
     default: 120
     version_added: 0.3.0
@@ -114,7 +115,7 @@ EXAMPLES = r"""
     settings:
       log_level: debug
 
-- name: Leave nothing of it
+- name: Remove the agent and its state
   swarm.cluster.swarm_agent:
     state: absent
     state_dir: /var/lib/swarm-agent
@@ -122,21 +123,21 @@ EXAMPLES = r"""
 
 RETURN = r"""
 version:
-  description: Name of the version that runs, empty when there is none.
+  description: Name of the running version. Empty if there is none.
   type: str
   returned: always
   sample: swarm-agent-0123456789abcdef
 previous:
-  description: Name of the version that ran before, empty when there was none.
+  description: Name of the previously running version. Empty if there was none.
   type: str
   returned: always
   sample: swarm-agent-fedcba9876543210
 deferred:
-  description: Whether O(defer_restart=true) left the agent as it is.
+  description: Whether the restart was postponed because of O(defer_restart=true).
   type: bool
   returned: with O(state=present)
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -9,15 +9,17 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_certificate
-short_description: Make a root certificate, or one that it signs
+short_description: Create a root certificate or a node certificate
 description:
-  - Makes PEM files of a key and a certificate in the form that the cluster uses, ECDSA P-256. It is meant to be run on
-    the controller (C(delegate_to) localhost), where the key of a root of your own should stay.
-  - A root goes to M(swarm.cluster.swarm_cluster), to found a cluster with or to rotate to. The hosts' own certificates
-    are made and renewed by the cluster; V(node) makes further ones, for programs that talk to managers on port
-    2377 or take over from an external authority.
-  - What is there and fits is kept. A certificate that does not fit any more, or that ends soon, is made anew with the
-    same key; a root never is, because that would be another root to those who trust it. Remove its files for that.
+  - Creates a key and a certificate as PEM files in the cluster's format, ECDSA P-256. Run the module on the controller
+    (C(delegate_to) localhost), because the key of your root certificate should stay there.
+  - Pass a root certificate to M(swarm.cluster.swarm_cluster) to create a cluster or to rotate its root.
+  - The cluster issues and renews the certificates of its hosts. Use V(node) for additional certificates, for programs
+    that connect to managers on port 2377 or that take over from an external certificate authority (CA).
+  - Existing files that match the options are kept. A certificate that no longer matches or expires soon is reissued
+    with the same key.
+  - A root certificate is never reissued, because those who trust it would see a different root. To replace it, remove
+    its files.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -26,55 +28,55 @@ extends_documentation_fragment:
 options:
   kind:
     description:
-      - What to make.
+      - Type of certificate to create.
     type: str
     choices: [root, node]
     default: root
   cert:
     description:
-      - File of the certificate.
+      - Path of the certificate file.
     type: path
     required: true
   key:
     description:
-      - File of its key, mode 0600.
+      - Path of the private key file. The file has mode 0600.
     type: path
     required: true
   root_cert:
     description:
-      - With O(kind=node), file of the root certificate.
+      - Path of the root certificate. Used if O(kind=node).
     type: path
   root_key:
     description:
-      - With O(kind=node), file of the root's key.
+      - Path of the root certificate's private key. Used if O(kind=node).
     type: path
   common_name:
     description:
-      - Whose certificate it is. C(swarm-ca) for a root when left out; the node's id for a node.
+      - Common name of the certificate. For a root, the default is C(swarm-ca). For a node, use the node ID.
     type: str
   cluster_id:
     description:
-      - With O(kind=node), id of the cluster (organization).
+      - Cluster ID, stored as the organization. Used if O(kind=node).
     type: str
   role:
     description:
-      - With O(kind=node), what the certificate entitles to (organizational unit).
+      - Role that the certificate grants, stored as the organizational unit. Used if O(kind=node).
     type: str
     choices: [manager, worker]
     default: worker
   alt_names:
     description:
-      - With O(kind=node), further names and addresses.
+      - Additional names and addresses (subject alternative names). Used if O(kind=node).
     type: list
     elements: str
     default: []
   days:
     description:
-      - How long it is valid. By default 20 years for a root and 90 days for a node.
+      - Validity period in days. The default is 20 years for a root and 90 days for a node.
     type: int
   renew_days:
     description:
-      - With O(kind=node), make it anew when it ends within this many days.
+      - The certificate is renewed if it expires within this number of days. Used if O(kind=node).
     type: int
     default: 30
 requirements:
@@ -84,14 +86,14 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have a root certificate of your own
+- name: Create a root certificate
   swarm.cluster.swarm_certificate:
     cert: "{{ playbook_dir }}/pki/root.pem"
     key: "{{ playbook_dir }}/pki/root.key"
   delegate_to: localhost
   run_once: true
 
-- name: Have a certificate by it
+- name: Create a node certificate signed by that root
   swarm.cluster.swarm_certificate:
     kind: node
     cert: "{{ playbook_dir }}/pki/monitor.pem"
@@ -107,17 +109,17 @@ EXAMPLES = r"""
 
 RETURN = r"""
 not_after:
-  description: When it ends; empty in check mode when it would be new.
+  description: Expiry time of the certificate. Empty in check mode if the certificate would be created.
   type: str
   returned: always
   sample: "2027-02-24T10:00:00+00:00"
 digest:
-  description: SHA-256 of the certificate; empty in check mode when it would be new.
+  description: SHA-256 digest of the certificate. Empty in check mode if the certificate would be created.
   type: str
   returned: always
   sample: 5f1c…
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,9 +11,9 @@ DOCUMENTATION = r"""
 module: swarm_cluster
 short_description: Create, join or leave a cluster, and change its settings
 description:
-  - V(present) creates a cluster on a host that is in none, and applies the settings when the host manages one.
+  - V(present) creates a cluster if the host is not in one. If the host is a manager, it applies the settings.
   - V(joined) joins a cluster with a token; V(left) leaves it.
-  - Omitted settings stay as they are.
+  - Omitted settings are not changed.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -23,13 +23,13 @@ extends_documentation_fragment:
 options:
   state:
     description:
-      - The host's place in a cluster.
+      - Desired cluster membership of the host.
     type: str
     choices: [present, joined, left]
     default: present
   advertise_addr:
     description:
-      - Address or interface, optionally with a port, by which other nodes reach this one.
+      - Address or interface that other nodes use to reach this node. It can include a port.
     type: str
   listen_addr:
     description:
@@ -38,139 +38,141 @@ options:
     default: 0.0.0.0:2377
   data_path_addr:
     description:
-      - Address or interface for the traffic between containers, when it differs from O(advertise_addr).
+      - Address or interface for traffic between containers, if it differs from O(advertise_addr).
     type: str
   data_path_port:
     description:
-      - UDP port of the traffic between containers. Only for a new cluster.
+      - UDP port for traffic between containers. Only used for a new cluster.
     type: int
   default_addr_pool:
     description:
-      - Subnets from which overlay networks get theirs. Only for a new cluster.
+      - Address pools for the subnets of overlay networks. Only used for a new cluster.
     type: list
     elements: str
   subnet_size:
     description:
-      - Prefix length of the subnets taken from O(default_addr_pool). Only for a new cluster.
+      - Prefix length of the subnets allocated from O(default_addr_pool). Only used for a new cluster.
     type: int
   availability:
     description:
-      - Availability with which the host enters the cluster; M(swarm.cluster.swarm_node) changes it later.
+      - Initial availability of the node. Use M(swarm.cluster.swarm_node) to change it later.
     type: str
     choices: [active, pause, drain]
   join_token:
     description:
-      - Token by which to join. Needed with O(state=joined).
+      - Token used to join the cluster. Required if O(state=joined).
     type: str
   remote_addrs:
     description:
-      - Managers to join, V(HOST:PORT) each. They are tried in order. Needed with O(state=joined).
+      - Manager addresses in the form V(HOST:PORT). They are tried in order. Required if O(state=joined).
     type: list
     elements: str
   cluster_id:
     description:
-      - When the host manages a cluster with another id, the module fails instead of changing anything.
+      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
     type: str
   force:
     description:
-      - With O(state=left), leave also as a manager, and as the last one, which ends the cluster.
+      - With O(state=left), leave even if the host is a manager. If the last manager leaves, the cluster is destroyed.
     type: bool
     default: false
   signing_ca_cert:
     description:
-      - Own root certificate (PEM) with which to found the cluster, or to which O(rotate_root) goes.
-        M(swarm.cluster.swarm_certificate) makes one.
+      - Your own root certificate (PEM), for a new cluster or as the new root for O(rotate_root). You can create one
+        with M(swarm.cluster.swarm_certificate).
     type: str
   signing_ca_key:
     description:
-      - Key of O(signing_ca_cert) (PEM). Left out, an external authority has to sign.
+      - Private key (PEM) of O(signing_ca_cert). If omitted, an external certificate authority (CA) must sign
+        certificates.
     type: str
   rotate_root:
     description:
-      - Replace the root certificate of a cluster, and wait until all nodes have certificates by the new one. With
-        O(signing_ca_cert) nothing is done when that is the root already; without, there is a fresh root each time.
+      - Whether to replace the cluster's root certificate. The module waits until all nodes have certificates signed by
+        the new root.
+      - Nothing changes if O(signing_ca_cert) is already the root. Without that option, every run generates a new root.
     type: bool
     default: false
   external_cas:
     description:
-      - Authorities outside of the cluster that sign its certificates, exactly these.
+      - External CAs that sign the cluster's certificates. Replaces the existing list.
     type: list
     elements: dict
     suboptions:
       url:
         description:
-          - Where it answers.
+          - URL of the CA.
         type: str
         required: true
       protocol:
         description:
-          - Its protocol.
+          - Protocol of the CA.
         type: str
         choices: [cfssl]
         default: cfssl
       ca_cert:
         description:
-          - Root certificate (PEM) by which it signs; by default the cluster's present one.
+          - Root certificate (PEM) that the CA signs with. The default is the cluster's current root.
         type: str
       options:
         description:
-          - Further options of the protocol.
+          - Additional protocol options.
         type: dict
   election_tick:
     description:
-      - Ticks without a heartbeat of the leader after which managers elect another one.
+      - Number of ticks without a leader heartbeat before the managers elect a new leader.
     type: int
   heartbeat_tick:
     description:
-      - Ticks between two heartbeats of the leader. Fewer than 3 count as 3.
+      - Number of ticks between leader heartbeats. Values below 3 are treated as 3.
     type: int
   log_driver:
     description:
-      - Log driver of tasks that name none.
+      - Default log driver for tasks that do not specify one.
     type: str
   log_options:
     description:
-      - Its options.
+      - Options for the default log driver.
     type: dict
   task_history_limit:
     description:
-      - How many ended tasks are remembered for each slot of a service.
+      - Number of finished tasks to keep for each slot of a service.
     type: int
   snapshot_interval:
     description:
-      - Log entries between two snapshots.
+      - Number of log entries between snapshots.
     type: int
   keep_old_snapshots:
     description:
-      - How many snapshots to keep beside the newest.
+      - Number of snapshots to keep in addition to the latest one.
     type: int
   log_entries_for_slow_followers:
     description:
-      - Log entries to keep for slow followers after a snapshot.
+      - Number of log entries to keep for slow followers after a snapshot.
     type: int
   heartbeat:
     description:
-      - How often nodes report, a duration such as V(5s).
+      - Interval between node heartbeats, as a duration such as V(5s).
     type: str
   cert_expiry:
     description:
-      - How long certificates of nodes are valid, a duration such as V(90d) or V(2160h).
+      - Validity period of node certificates, as a duration such as V(90d) or V(2160h).
     type: str
   autolock:
     description:
-      - Whether managers need a key after a restart.
+      - Whether managers require an unlock key after a restart.
     type: bool
   unlock_key:
     description:
-      - Key by which to unlock a manager that is locked.
+      - Key used to unlock a locked manager.
     type: str
   labels:
     description:
-      - Labels of the cluster; exactly these.
+      - Cluster labels. Replaces the existing labels.
     type: dict
   wait_timeout:
     description:
-      - Seconds to wait until the host is in or out of the cluster, and until a rotation of the root is complete.
+      - Seconds to wait for the host to enter or leave the cluster, and for a root rotation to complete.
     type: int
     default: 60
 seealso:
@@ -179,45 +181,45 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Found a cluster
+- name: Create a cluster
   swarm.cluster.swarm_cluster:
     advertise_addr: 10.77.0.11
     task_history_limit: 5
 
-- name: Join it
+- name: Join the cluster
   swarm.cluster.swarm_cluster:
     state: joined
     join_token: "{{ token.worker }}"
     remote_addrs: "{{ token.remote_addrs }}"
 
-- name: Go over to a new root certificate
+- name: Rotate the root certificate
   swarm.cluster.swarm_cluster:
     rotate_root: true
     wait_timeout: 600
 
-- name: Leave it
+- name: Leave the cluster
   swarm.cluster.swarm_cluster:
     state: left
 """
 
 RETURN = r"""
 node_id:
-  description: The host's node id, empty outside of a cluster.
+  description: Node ID of the host. Empty if the host is not in a cluster.
   type: str
   returned: always
   sample: 8q2s1c4k0w8m3v7t5x9z2b4n6
 cluster_id:
-  description: The cluster's id, empty when the host is no manager.
+  description: Cluster ID. Empty if the host is not a manager.
   type: str
   returned: always
   sample: 1n7m9p3r5t2v4x6z8b0d1f3h5
 local_state:
-  description: The host's state at the end.
+  description: State of the host after the module has run.
   type: str
   returned: always
   sample: active
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

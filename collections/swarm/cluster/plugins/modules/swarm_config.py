@@ -9,9 +9,9 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_config
-short_description: Declare a config of the cluster
+short_description: Manage a config in the cluster
 description:
-  - Creates a config, or keeps it. A diff shows its content, so passwords belong into a secret.
+  - Creates a config if it does not exist. Diffs show its content, so store passwords in a secret instead.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,14 +25,14 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have the settings of the web server, and a new version whenever they change
+- name: Create a new version of the web server config whenever it changes
   swarm.cluster.swarm_config:
     name: web_settings
     data: "{{ lookup('ansible.builtin.file', 'web.conf') }}"
     versioned: true
   register: web_settings
 
-- name: Let the service use the newest version
+- name: Use the latest version in the service
   swarm.cluster.swarm_service:
     name: web
     image: nginx:1.27
@@ -43,17 +43,17 @@ EXAMPLES = r"""
 
 RETURN = r"""
 config_name:
-  description: Name of the config with this content, with its version; empty when it is absent.
+  description: Name of the config with this content, including its version. Empty if the config is absent.
   type: str
   returned: always
   sample: web_settings_v2
 config_id:
-  description: Its id; empty when it is absent, and in check mode when it would be new.
+  description: ID of the config. Empty if the config is absent, or would be created in check mode.
   type: str
   returned: always
   sample: 3k5m7p9r1t3v5x7z9b1d3f5h7
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

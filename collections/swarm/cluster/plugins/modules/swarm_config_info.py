@@ -11,7 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_config_info
 short_description: Read configs of the cluster
 description:
-  - Returns configs with their content, in C(Spec.Data) as the API returns it (base64) and in C(Text) as text.
+  - Returns configs with their content. C(Spec.Data) contains it in base64, as the API returns it. C(Text) contains it
+    as text.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -29,7 +30,7 @@ EXAMPLES = r"""
     name: web_settings
   register: settings
 
-- name: Show it
+- name: Show its content
   ansible.builtin.debug:
     msg: "{{ settings.configs[0].Text }}"
   when: settings.configs | length > 0
@@ -37,7 +38,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 configs:
-  description: The configs, sorted by name, each with C(Text); that is V(null) when the content is not text.
+  description: The configs, sorted by name. Each has C(Text), which is V(null) if the content is not text.
   type: list
   elements: dict
   returned: always

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_context
-short_description: Create a context of the docker CLI
+short_description: Manage a docker CLI context
 description:
-  - Writes the file by which the docker CLI knows an endpoint by name, in the home of the user the module runs as.
+  - Writes a docker CLI context, which gives an endpoint a name. The file is in the home directory of the user that runs
+    the module.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,17 +26,17 @@ options:
     default: swarm
   endpoint:
     description:
-      - What it stands for. Needed with O(state=present).
+      - Endpoint that the context points to. Required if O(state=present).
     type: str
     default: unix:///run/swarm-agent/docker.sock
   description:
     description:
-      - What C(docker context ls) shows.
+      - Description that C(docker context ls) shows.
     type: str
     default: The cluster this host belongs to
   config:
     description:
-      - Folder of the CLI's configuration.
+      - Configuration directory of the docker CLI.
     type: path
     default: ~/.docker
   state:
@@ -47,14 +48,14 @@ options:
 """
 
 EXAMPLES = r"""
-- name: Let `docker --context swarm` talk to the cluster
+- name: Create the context for `docker --context swarm`
   swarm.cluster.swarm_context:
     name: swarm
 """
 
 RETURN = r"""
 path:
-  description: The context's file.
+  description: Path of the context file.
   type: str
   returned: always
   sample: /root/.docker/contexts/meta/6f6d…/meta.json

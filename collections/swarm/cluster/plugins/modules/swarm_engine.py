@@ -11,12 +11,12 @@ DOCUMENTATION = r"""
 module: swarm_engine
 short_description: Install, configure and run the Docker engine of a host
 description:
-  - Installs an engine where there is none, and the programs that the cluster needs beside it. An engine that is there
-    stays as it is unless a version is named, and is never replaced by that of another package.
-  - Overlays options on C(/etc/docker/daemon.json), enables and starts the engine. Options of the file that are not
-    named stay.
-  - The option C(live-restore) is on unless O(options) says otherwise. It takes effect before anything restarts the
-    engine, so containers go on. The engine is restarted only when a reload is not enough for what changed.
+  - Installs the Docker engine if it is missing, and the other programs that the cluster needs. Unless a version is
+    specified, an installed engine is not changed or replaced with a different package.
+  - Merges options into C(/etc/docker/daemon.json), then enables and starts the engine. Other options in the file are
+    kept.
+  - C(live-restore) is enabled unless O(options) disables it. It takes effect before any engine restart, so containers
+    keep running. The engine restarts only if a reload cannot apply the changes.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,35 +25,36 @@ extends_documentation_fragment:
 options:
   version:
     description:
-      - The engine's version, as C(27.5.1), or its beginning, as C(27), for the newest of these. By
-        default an installed engine stays as it is, and a host without one gets what its repositories offer first.
-      - The newest package of that version is installed, in place of an older or a newer one; when the installed one is
-        of that version, it stays. When the lists of packages do not have it, they are fetched anew, also in check mode.
-      - An engine of another version that still runs is restarted, also when its packages were replaced by hand.
+      - Engine version, such as C(27.5.1), or a version prefix, such as C(27). By default, an installed engine is not
+        changed, and a host without one gets the default version of its repositories.
+      - An installed package that matches is kept. Otherwise the latest matching package is installed, which can be an
+        upgrade or a downgrade. If the package lists have no match, they are refreshed, even in check mode.
+      - A running engine with a different version is restarted, even if its packages were replaced manually.
     type: str
     version_added: 0.3.0
   packages:
     description:
-      - The engine's packages, that of C(dockerd) first. By default the one that the host has; where there is none,
-        C(docker.io) with apt, and C(docker-ce), C(docker-ce-cli) and C(containerd.io) with dnf. The package of the
-        C(docker) command comes with them.
-      - An engine of another package is replaced when O(version) is given, too.
+      - Engine packages. List the package that contains C(dockerd) first. The package with the C(docker) command is
+        installed with them.
+      - The default is the installed package. If there is none, the default is C(docker.io) with apt, and C(docker-ce),
+        C(docker-ce-cli) and C(containerd.io) with dnf.
+      - An engine from a different package is replaced if O(version) is also set.
     type: list
     elements: str
     version_added: 0.3.0
   options:
     description:
-      - Options of C(daemon.json) by name. An option with the value V(null) is taken out of the file.
+      - Options to set in C(daemon.json). The value V(null) removes an option from the file.
     type: dict
     default: {}
   config:
     description:
-      - Path of the file.
+      - Path of the engine's configuration file.
     type: path
     default: /etc/docker/daemon.json
   service:
     description:
-      - Name of the engine's unit.
+      - Name of the engine's systemd unit.
     type: str
     default: docker.service
 seealso:
@@ -61,12 +62,12 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have an engine that knows a registry
+- name: Install the engine and allow an insecure registry
   swarm.cluster.swarm_engine:
     options:
       insecure-registries: [registry.lab:5000]
 
-- name: Have a version of the engine, one host after the other
+- name: Install a specific engine version, one host at a time
   swarm.cluster.swarm_engine:
     version: "27.5"
     packages: [docker-ce, docker-ce-cli]
@@ -75,7 +76,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always
@@ -86,7 +87,7 @@ packages:
   returned: always
   sample: {docker.io: 20.10.24+dfsg1-1+deb12u1}
 options:
-  description: All options of the file.
+  description: All options in the configuration file.
   type: dict
   returned: always
   sample: {live-restore: true}

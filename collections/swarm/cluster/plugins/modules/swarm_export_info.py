@@ -11,9 +11,9 @@ DOCUMENTATION = r"""
 module: swarm_export_info
 short_description: Export the objects of a Docker Swarm for another cluster
 description:
-  - Reads networks, configs, the names of secrets, and services from a manager, in a form that
-    M(swarm.cluster.swarm_import) takes on a manager of another cluster. It changes nothing.
-  - By default it asks the engine's own socket, where a Docker Swarm answers; with the agent's it reads a cluster of
+  - Reads networks, configs, secret names and services from a manager. Pass the result to M(swarm.cluster.swarm_import)
+    on a manager of another cluster. The module changes nothing.
+  - By default, the module reads a Docker Swarm through the engine's socket. Use the agent's socket to read a cluster of
     this project.
 version_added: 0.2.0
 author:
@@ -23,7 +23,7 @@ extends_documentation_fragment:
 options:
   socket:
     description:
-      - Path of the unix socket on the host that answers the Engine API.
+      - Path of the Unix socket on the host that serves the Engine API.
     type: path
     default: /run/docker.sock
   timeout:
@@ -44,7 +44,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 export:
-  description: What the cluster holds, with names instead of ids. Configs have their content, secrets have none.
+  description: The cluster's objects, with names instead of IDs. Configs include their content, but secrets do not.
   type: dict
   returned: always
   sample:

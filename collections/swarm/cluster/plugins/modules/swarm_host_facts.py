@@ -11,7 +11,7 @@ DOCUMENTATION = r"""
 module: swarm_host_facts
 short_description: Read facts about a host and find problems
 description:
-  - Collects what the roles need to know about a host, and lists problems that prevent a cluster there.
+  - Collects the host facts that the roles need, and lists problems that prevent the host from running a cluster.
   - It changes nothing and needs only Python.
 version_added: 0.1.0
 author:
@@ -21,24 +21,24 @@ extends_documentation_fragment:
 options:
   address:
     description:
-      - The address or interface that the user chose for the cluster. Empty means that the module finds it.
+      - Address or interface to use for the cluster. If empty, the module detects it.
     type: str
     default: ""
   reached_by:
     description:
-      - The address by which Ansible reaches the host. It is chosen when the host has it and O(address) is empty, unless
-        it is public and the host has one private address.
+      - Address that Ansible uses to reach the host. It is selected if O(address) is empty and the host has this
+        address. If it is public and the host has one private address, the private address is selected instead.
     type: str
     default: ""
   data_path_address:
     description:
-      - The address or interface for traffic between containers, when it is another one.
+      - Address or interface for traffic between containers, if it differs from the cluster address.
     type: str
     default: ""
     version_added: 0.3.0
   alone:
     description:
-      - Whether it is the only host, so that any of its addresses will do.
+      - Whether this is the only host. A single host can use any of its addresses.
     type: bool
     default: false
   manager:
@@ -48,14 +48,14 @@ options:
     default: false
   engine_options:
     description:
-      - The options of C(daemon.json) that M(swarm.cluster.swarm_engine) will be told to write.
+      - The C(daemon.json) options that will be passed to M(swarm.cluster.swarm_engine).
     type: dict
     default: {}
     version_added: 0.3.0
   controller_time:
     description:
-      - The controller's clock in seconds since 1970, for P(swarm.cluster.all_findings#filter) to compare with the
-        host's. V(0) means not to.
+      - Time on the controller, in seconds since 1970. P(swarm.cluster.all_findings#filter) compares it with the host's
+        clock. V(0) disables the comparison.
     type: float
     default: 0
 """
@@ -73,7 +73,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 ansible_facts:
-  description: The facts, under one name.
+  description: The facts, under a single key.
   type: dict
   returned: always
   contains:
@@ -83,12 +83,12 @@ ansible_facts:
       returned: always
       contains:
         address:
-          description: The address by which other hosts reach it, empty when none could be chosen.
+          description: Address that other hosts use to reach this host. Empty if none could be selected.
           type: str
           returned: always
           sample: 10.77.0.11
         findings:
-          description: What stands in the way, each with RV(ignore:check), found, wanted and fix.
+          description: Problems found on the host. Each has the keys RV(ignore:check), found, wanted and fix.
           type: list
           elements: dict
           returned: always

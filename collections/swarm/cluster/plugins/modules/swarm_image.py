@@ -9,10 +9,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_image
-short_description: Have an image on hosts before a service needs it
+short_description: Copy an image to hosts before a service needs it
 description:
   - Copies an image from one host of the cluster to others. No registry is needed.
-  - Services do not need this module. A host that lacks the image of a task gets it by itself.
+  - Services do not need this module. A host fetches a task's image automatically if it is missing.
 version_added: 0.5.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -27,17 +27,17 @@ options:
     required: true
   source:
     description:
-      - Name or id of the node whose image is meant. By default, the host on which the module runs.
+      - Name or ID of the node to copy the image from. The default is the host that runs the module.
     type: str
   nodes:
     description:
-      - Names or ids of the nodes that are to have the image. By default, all nodes that are ready.
+      - Names or IDs of the nodes to copy the image to. The default is all ready nodes.
     type: list
     elements: str
     default: []
   wait_timeout:
     description:
-      - Seconds to wait until all of them have it.
+      - Seconds to wait until all these nodes have the image.
     type: int
     default: 600
 seealso:
@@ -45,19 +45,19 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have the new version on all hosts before the update begins
+- name: Copy the new image to all hosts before the update
   swarm.cluster.swarm_image:
     name: app:2
 """
 
 RETURN = r"""
 image_id:
-  description: Id of the image.
+  description: ID of the image.
   type: str
   returned: always
   sample: sha256:cafe9d70678b9883c67425cd265e17f33daff14bba9c60b21d435ba3c151b651
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,10 +11,10 @@ DOCUMENTATION = r"""
 module: swarm_import
 short_description: Import the objects of another cluster
 description:
-  - Creates the networks, configs and services that M(swarm.cluster.swarm_export_info) read, and the secrets whose
-    values are given. Run it in check mode first; what it returns then is the plan.
-  - What is there already and means the same stays. What is there and differs is left alone and named in RV(conflicts).
-  - A service that needs a secret whose value nobody gave is not created; RV(skipped) says why.
+  - Creates the networks, configs and services that M(swarm.cluster.swarm_export_info) exported, and the secrets whose
+    values you provide. Run it in check mode first to see the plan.
+  - Existing objects are not changed. Those that differ from the export are listed in RV(conflicts).
+  - A service is skipped if it needs a secret whose value is missing. RV(skipped) gives the reason.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -24,36 +24,36 @@ extends_documentation_fragment:
 options:
   export:
     description:
-      - What to take over, as C(export) of M(swarm.cluster.swarm_export_info).
+      - Objects to import, as returned in C(export) by M(swarm.cluster.swarm_export_info).
     type: dict
     required: true
   secrets:
     description:
-      - Values of secrets by name, for those that are to be created.
+      - Values of the secrets to create, by name.
     type: dict
     default: {}
   services:
     description:
-      - Names of the services to take. Left out, all are taken; an empty list takes none.
+      - Names of the services to import. If omitted, all services are imported. An empty list imports none.
     type: list
     elements: str
   keep_subnets:
     description:
-      - Whether networks keep their subnets. They should while containers know addresses; they cannot when the cluster
-        uses these addresses otherwise.
+      - Whether networks keep their subnets. Enable this if containers depend on specific addresses. The subnets must
+        not be in use elsewhere in the cluster.
     type: bool
     default: false
   replicas:
     description:
-      - How many tasks replicated services start with. Left out, as many as they had. V(0) brings them over without
-        starting them.
+      - Initial number of tasks for replicated services. If omitted, services keep their exported number. V(0) imports
+        them without starting them.
     type: int
 seealso:
   - module: swarm.cluster.swarm_export_info
 """
 
 EXAMPLES = r"""
-- name: Say what would be taken over
+- name: Show what would be imported
   swarm.cluster.swarm_import:
     export: "{{ old.export }}"
   check_mode: true
@@ -68,19 +68,19 @@ EXAMPLES = r"""
 
 RETURN = r"""
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always
   sample: [created network back, created service web]
 skipped:
-  description: Services that were not created, and what they lack.
+  description: Services that were not created, and what they are missing.
   type: list
   elements: str
   returned: always
   sample: ["service db lacks secret db_password: give its value in secrets"]
 conflicts:
-  description: What is there already and differs, and was left as it is.
+  description: Existing objects that differ from the export and were not changed.
   type: list
   elements: str
   returned: always

@@ -11,9 +11,9 @@ DOCUMENTATION = r"""
 module: swarm_info
 short_description: Read the state of a node and its cluster
 description:
-  - Tells whether the host is in a cluster and as what. On a manager it also returns the cluster, its nodes and, when
-    asked for, its services.
-  - In check mode a host without an agent counts as one in no cluster, so that playbooks can be tried on bare hosts.
+  - Returns the host's cluster membership and role. On a manager, it also returns the cluster, its nodes and optionally
+    its services.
+  - In check mode, a host without an agent is reported as not in a cluster. This lets you test playbooks on new hosts.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -23,7 +23,7 @@ extends_documentation_fragment:
 options:
   services:
     description:
-      - Whether to return the services with the numbers of their tasks. Only a manager can.
+      - Whether to return the services and their task counts. This requires a manager.
     type: bool
     default: false
 seealso:
@@ -32,7 +32,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Ask a manager about the cluster
+- name: Read the cluster state from a manager
   swarm.cluster.swarm_info:
     services: true
   register: cluster
@@ -49,12 +49,12 @@ local_state:
   returned: always
   sample: active
 control_available:
-  description: Whether the host is a manager that can be asked about the cluster.
+  description: Whether the host is a manager that can answer queries about the cluster.
   type: bool
   returned: always
   sample: true
 node_id:
-  description: The host's own node id, empty outside of a cluster.
+  description: Node ID of the host. Empty if the host is not in a cluster.
   type: str
   returned: always
   sample: 8q2s1c4k0w8m3v7t5x9z2b4n6
@@ -64,18 +64,18 @@ node_addr:
   returned: always
   sample: 10.77.0.11
 cluster_id:
-  description: The cluster's id, empty when the host is no manager.
+  description: Cluster ID. Empty if the host is not a manager.
   type: str
   returned: always
   sample: 1n7m9p3r5t2v4x6z8b0d1f3h5
 node_ids:
-  description: Ids of all nodes, empty when the host is no manager.
+  description: IDs of all nodes. Empty if the host is not a manager.
   type: list
   elements: str
   returned: always
   sample: [8q2s1c4k0w8m3v7t5x9z2b4n6]
 nodes:
-  description: The nodes, sorted by hostname, empty when the host is no manager.
+  description: The nodes, sorted by hostname. Empty if the host is not a manager.
   type: list
   elements: dict
   returned: always

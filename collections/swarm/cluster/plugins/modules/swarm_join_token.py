@@ -9,10 +9,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_join_token
-short_description: Rotate the tokens by which hosts join
+short_description: Rotate the cluster's join tokens
 description:
-  - Replaces join tokens, so that the old ones admit nobody any more. Hosts in the cluster are not affected.
-  - With O(revoke) it is idempotent; a token that is no longer valid stays so. Without, each run makes a new token.
+  - Replaces join tokens, which invalidates the old ones. Hosts that are already in the cluster are not affected.
+  - The module is idempotent only with O(revoke). Without it, every run creates a new token.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -22,17 +22,17 @@ extends_documentation_fragment:
 options:
   role:
     description:
-      - Whose token to replace. V(both) is the default unless O(revoke) says which one is meant.
+      - Role whose token is replaced. Ignored if O(revoke) is set.
     type: str
     choices: [worker, manager, both]
     default: both
   revoke:
     description:
-      - A token that has become known to somebody. It is replaced if it is still valid; else nothing is done.
+      - A leaked token. It is replaced if it is still valid. Otherwise nothing changes.
     type: str
   cluster_id:
     description:
-      - When the host manages a cluster with another id, the module fails instead of changing anything.
+      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
     type: str
 seealso:
   - module: swarm.cluster.swarm_join_token_info
@@ -42,7 +42,7 @@ EXAMPLES = r"""
 - name: Replace both tokens
   swarm.cluster.swarm_join_token:
 
-- name: Make sure that a token that got into a log admits nobody
+- name: Revoke a token that leaked into a log
   swarm.cluster.swarm_join_token:
     revoke: "{{ leaked_token }}"
 """
@@ -51,13 +51,13 @@ RETURN = r"""
 rotated:
   description:
     - Roles whose token was replaced, or would be in check mode.
-    - M(swarm.cluster.swarm_join_token_info) has the new ones.
+    - Use M(swarm.cluster.swarm_join_token_info) to read the new tokens.
   type: list
   elements: str
   returned: always
   sample: [worker, manager]
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

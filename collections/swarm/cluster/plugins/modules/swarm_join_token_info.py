@@ -9,11 +9,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_join_token_info
-short_description: Read the tokens by which hosts join
+short_description: Read the cluster's join tokens
 description:
   - Returns the cluster's join tokens and the addresses of its managers. Run it on a manager, in a task with
     C(no_log).
-  - In check mode, where there may be no cluster yet, tokens are empty then.
+  - In check mode, the tokens are empty if the cluster does not exist yet.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -25,7 +25,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Learn how to join
+- name: Read the join tokens
   swarm.cluster.swarm_join_token_info:
   delegate_to: "{{ groups['managers'][0] }}"
   run_once: true
@@ -35,17 +35,17 @@ EXAMPLES = r"""
 
 RETURN = r"""
 worker:
-  description: Token by which a host joins as a worker.
+  description: Token for joining as a worker.
   type: str
   returned: always
   sample: SWMTKN-1-…
 manager:
-  description: Token by which a host joins as a manager.
+  description: Token for joining as a manager.
   type: str
   returned: always
   sample: SWMTKN-1-…
 remote_addrs:
-  description: Addresses of the managers that can be reached, the asked one first.
+  description: Addresses of the reachable managers. The queried manager is first.
   type: list
   elements: str
   returned: always

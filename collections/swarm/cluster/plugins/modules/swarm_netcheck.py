@@ -11,12 +11,14 @@ DOCUMENTATION = r"""
 module: swarm_netcheck
 short_description: Check the network between hosts
 description:
-  - Sends probes to all other hosts and hears theirs, TCP to ports 2377 and 7946, UDP to 7946 and 4790, and real VXLAN
-    frames to 4789, and learns the largest packet that arrives, the difference of clocks, and the address that others
-    are seen by.
-  - All hosts have to run it at the same time, in one task with as many forks as hosts. It tells what this host saw. The
-    filters P(swarm.cluster.netcheck_findings#filter) and P(swarm.cluster.netcheck_text#filter) make sense of all.
-  - It gives the same answers before a cluster is installed and while it runs, changes nothing and needs root.
+  - Exchanges probes with all other hosts. It uses TCP on ports 2377 and 7946, UDP on ports 7946 and 4790, and real
+    VXLAN frames on port 4789.
+  - Records the largest packet that arrives, the clock offset and the source address of each host.
+  - All hosts must run the module at the same time, in one task with as many forks as hosts. Each host returns its own
+    report. The filters P(swarm.cluster.netcheck_findings#filter) and P(swarm.cluster.netcheck_text#filter) evaluate the
+    reports together.
+  - The results are the same before a cluster is installed and while it runs. The module changes nothing and requires
+    root.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -30,24 +32,24 @@ options:
     required: true
   peers:
     description:
-      - Address in the cluster of each host by its name, this one included.
+      - Cluster address of each host, by host name. Include this host.
     type: dict
     required: true
   managers:
     description:
-      - Names of the hosts that are or will be managers, which others reach on port 2377.
+      - Names of the current or future managers. Other hosts connect to them on port 2377.
     type: list
     elements: str
     required: true
   run:
     description:
-      - A text that is the same on all hosts of a run and differs between runs, so that late probes of another one are
-        not taken for this one's.
+      - Run identifier. It must be the same on all hosts and differ between runs, so that late probes from another run
+        are ignored.
     type: str
     required: true
   wait_timeout:
     description:
-      - Seconds to wait for what does not arrive. Where all is well it takes about two.
+      - Seconds to wait for missing probes. On a healthy network, the check takes about two seconds.
     type: float
     default: 15
 """
@@ -64,7 +66,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 report:
-  description: What this host saw.
+  description: Probe results of this host.
   type: dict
   returned: always
   contains:
@@ -74,12 +76,12 @@ report:
       returned: always
       sample: node1
     address:
-      description: Its address in the cluster.
+      description: The host's address in the cluster.
       type: str
       returned: always
       sample: 192.0.2.11
     machine_id:
-      description: What /etc/machine-id says.
+      description: Content of C(/etc/machine-id).
       type: str
       returned: always
       sample: 6f1c2b7a9d3e4f5082a1b3c4d5e6f708
@@ -89,12 +91,12 @@ report:
       returned: always
       sample: 1500
     heard:
-      description: For each other host, which of its probes arrived, from which addresses, and how large.
+      description: The probes received from each other host, with their source addresses and size.
       type: dict
       returned: always
       sample: {node2: {gossip: true, vxlan: true, encrypted: true, mtu: 1500, sources: [192.0.2.12], one_way: 0.0004}}
     tcp:
-      description: For each other host and port, V(open) or why not.
+      description: Connection result for each other host and port, either V(open) or the reason for the failure.
       type: dict
       returned: always
       sample: {node2: {"7946": open}}

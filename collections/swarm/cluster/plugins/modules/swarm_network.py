@@ -9,11 +9,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_network
-short_description: Declare an overlay network of the cluster
+short_description: Manage an overlay network in the cluster
 description:
-  - Creates a network, or keeps it. Options that are left out are not compared.
-  - A network cannot be changed. When what is declared differs, the module says in what and fails, unless
-    O(recreate=true) and no service uses it.
+  - Creates a network if it does not exist. Omitted options are not compared.
+  - A network cannot be modified. If it differs from the options, the module fails and lists the differences. With
+    O(recreate=true), the module recreates the network instead, if no service uses it.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -29,18 +29,18 @@ options:
     required: true
   state:
     description:
-      - Whether it should exist. A network that services use is not removed.
+      - Whether the network should exist. A network that services use is not removed.
     type: str
     choices: [present, absent]
     default: present
   recreate:
     description:
-      - Remove a network that differs and that nothing uses, and make it anew.
+      - Whether to remove and recreate an unused network that differs from the options.
     type: bool
     default: false
   wait_timeout:
     description:
-      - Seconds to wait until tasks that are on their way out are off a network that is removed.
+      - Seconds to wait for stopping tasks to detach from a network that is being removed.
     type: int
     default: 60
 seealso:
@@ -48,14 +48,14 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have a network that plain containers can use, too
+- name: Create a network that standalone containers can also use
   swarm.cluster.swarm_network:
     name: back
     subnets:
       - subnet: 10.20.0.0/24
     attachable: true
 
-- name: Remove it
+- name: Remove the network
   swarm.cluster.swarm_network:
     name: back
     state: absent
@@ -63,12 +63,12 @@ EXAMPLES = r"""
 
 RETURN = r"""
 network:
-  description: The network as the API returns it, empty when it is absent.
+  description: The network as the API returns it. Empty if the network is absent.
   type: dict
   returned: always
   sample: {Id: 4l6n8p0r2t4v6x8z0b2d4f6h8, Name: back, Driver: overlay, Scope: swarm, Attachable: true}
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

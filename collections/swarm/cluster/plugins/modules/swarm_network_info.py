@@ -22,13 +22,13 @@ extends_documentation_fragment:
 options:
   scope:
     description:
-      - Whether to return networks of the cluster or those of the host alone.
+      - Whether to return cluster networks or the host's local networks.
     type: str
     choices: [swarm, local]
     default: swarm
   verbose:
     description:
-      - Whether to return services and tasks on each network, too, as far as the host knows them.
+      - Whether to also return the services and tasks on each network. Only those known to the host are returned.
     type: bool
     default: false
 seealso:
@@ -36,7 +36,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Read what is known of the network back, with the tasks on it
+- name: Read the network named back, including its tasks
   swarm.cluster.swarm_network_info:
     name: back
     verbose: true

@@ -11,10 +11,10 @@ DOCUMENTATION = r"""
 module: swarm_node
 short_description: Change or remove a node of the cluster
 description:
-  - V(present) and V(absent) work on a manager, on any node. What is left out stays as it is.
-  - V(joined) and V(left) work on the host itself.
-  - A manager that stops being one is demoted first. That is refused when the managers that are left could decide
-    nothing.
+  - V(present) and V(absent) run on a manager and can change any node. Omitted options are not changed.
+  - V(joined) and V(left) apply to the host that runs the module.
+  - A manager is demoted before it leaves or is removed. The demotion is refused if the remaining managers would have no
+    quorum.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -24,83 +24,85 @@ extends_documentation_fragment:
 options:
   name:
     description:
-      - Hostname or id of the node. Of several nodes with one hostname, the one that is not down is meant.
-      - Needed with O(state=present) and O(state=absent); the others mean the host that the module runs on.
+      - Hostname or ID of the node. If several nodes have this hostname, the one that is not down is used.
+      - Required if O(state=present) or O(state=absent). The other states apply to the host that runs the module.
     type: str
   state:
     description:
-      - V(present) sets the options of a node that has joined; it fails if there is none.
-      - V(absent) removes the node's record. A host that is up should have left before, see O(force).
-      - V(joined) brings this host into the cluster in the O(role) that is given, V(left) takes it out.
+      - V(present) sets the options of an existing node. It fails if the node has not joined.
+      - V(absent) removes the node from the node list. A running host should leave first. See O(force).
+      - V(joined) joins this host to the cluster with the given O(role). V(left) makes it leave the cluster.
     type: str
     choices: [present, absent, joined, left]
     default: present
   role:
     description:
-      - Whether the node manages the cluster. With O(state=joined) it says which of the O(tokens) to join by.
+      - Role of the node. With O(state=joined), it selects which of the O(tokens) is used.
     type: str
     choices: [manager, worker]
   availability:
     description:
-      - V(active) takes tasks, V(pause) keeps those it has, V(drain) gives them to other nodes.
+      - V(active) accepts new tasks. V(pause) keeps existing tasks but accepts no new ones. V(drain) moves tasks to
+        other nodes.
     type: str
     choices: [active, pause, drain]
   labels:
     description:
-      - Labels of the node. Values are text; put numbers and booleans in quotes.
+      - Node labels. Values must be strings, so quote numbers and booleans.
     type: dict
   labels_state:
     description:
-      - V(merge) adds O(labels) to those that the node has, V(replace) takes all others away.
+      - V(merge) adds O(labels) to the existing labels. V(replace) also removes all other labels.
     type: str
     choices: [merge, replace]
     default: merge
   labels_to_remove:
     description:
-      - Names of labels to take away.
+      - Names of labels to remove.
     type: list
     elements: str
   tokens:
     description:
-      - With O(state=joined), what M(swarm.cluster.swarm_join_token_info) returned on a manager - C(worker), C(manager)
-        and C(remote_addrs).
+      - Result of M(swarm.cluster.swarm_join_token_info) on a manager, with C(worker), C(manager) and C(remote_addrs).
+        Used if O(state=joined).
     type: dict
   remote_addrs:
     description:
-      - With O(state=joined), managers to join, V(HOST:PORT) each, instead of those in O(tokens).
+      - Manager addresses in the form V(HOST:PORT). They override those in O(tokens). Used if O(state=joined).
     type: list
     elements: str
   advertise_addr:
     description:
-      - With O(state=joined), address or interface by which other nodes reach this one.
+      - Address or interface that other nodes use to reach this node. Used if O(state=joined).
     type: str
   listen_addr:
     description:
-      - With O(state=joined), address and port that the host listens on as a manager.
+      - Address and port that the host listens on as a manager. Used if O(state=joined).
     type: str
     default: 0.0.0.0:2377
   data_path_addr:
     description:
-      - With O(state=joined), address or interface for the traffic between containers, when it is another one.
+      - Address or interface for traffic between containers, if it differs from O(advertise_addr). Used if
+        O(state=joined).
     type: str
   cluster_id:
     description:
-      - When the host manages a cluster with another id, the module fails instead of changing anything.
+      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
     type: str
   force:
     description:
-      - With O(state=absent), remove the node although it is not down; with O(state=left), leave also as the last
-        manager, which ends the cluster.
+      - With O(state=absent), remove the node even if it is not down.
+      - With O(state=left), leave even if the host is the last manager. This destroys the cluster.
     type: bool
     default: false
   wait:
     description:
-      - Whether to wait until a drained node has no running task, and until a new role is in effect.
+      - Whether to wait until a drained node has no running tasks, and until a role change takes effect.
     type: bool
     default: true
   wait_timeout:
     description:
-      - Seconds to wait. A failure lists what is still there.
+      - Seconds to wait. On a timeout, the error lists what remains.
     type: int
     default: 120
 seealso:
@@ -110,18 +112,18 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Take all tasks away from a node
+- name: Drain a node
   swarm.cluster.swarm_node:
     name: host2
     availability: drain
 
-- name: Say where disks are fast
+- name: Label a node that has fast disks
   swarm.cluster.swarm_node:
     name: host3
     labels:
       disk: ssd
 
-- name: Learn how to join
+- name: Read the join tokens
   swarm.cluster.swarm_join_token_info:
   delegate_to: host1
   no_log: true
@@ -133,11 +135,11 @@ EXAMPLES = r"""
     role: worker
     tokens: "{{ tokens }}"
 
-- name: Take this host out of the cluster
+- name: Leave the cluster
   swarm.cluster.swarm_node:
     state: left
 
-- name: Forget a host that is gone for good
+- name: Remove a node that is permanently down
   swarm.cluster.swarm_node:
     name: host3
     state: absent
@@ -145,12 +147,12 @@ EXAMPLES = r"""
 
 RETURN = r"""
 node:
-  description: The node as it is at the end, empty when it is absent.
+  description: The node after the module has run. Empty if the node is absent.
   type: dict
   returned: always
   sample: {id: 8q2s1c4k0w8m3v7t5x9z2b4n6, hostname: host2, role: worker, availability: drain, state: ready, labels: {}}
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,7 +11,7 @@ DOCUMENTATION = r"""
 module: swarm_node_info
 short_description: Read nodes of the cluster
 description:
-  - Returns nodes as the API returns them and, in C(Summary), the same in few words.
+  - Returns nodes as the API returns them. Each node also has a short C(Summary).
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)

@@ -11,9 +11,10 @@ DOCUMENTATION = r"""
 module: swarm_ready
 short_description: Wait until the cluster is healthy
 description:
-  - Waits until nodes are ready, all managers are heard, there is a leader, and each service has all its tasks running.
-  - Between two steps of a change of hosts it is the gate. What was not as it should be when the time was over is in the
-    failure. It changes nothing.
+  - Waits until the nodes are ready, all managers are reachable, a leader is elected, and all tasks of each service are
+    running.
+  - Use it as a gate between the steps of host maintenance. On a timeout, the error lists the remaining problems. The
+    module changes nothing.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -28,18 +29,18 @@ options:
     elements: str
   services:
     description:
-      - Whether services have to have all their tasks.
+      - Whether all tasks of each service must be running.
     type: bool
     default: true
   ignore_services:
     description:
-      - Names of services that do not count.
+      - Names of services to ignore.
     type: list
     elements: str
     default: []
   wait_timeout:
     description:
-      - Seconds to wait. V(0) looks once.
+      - Seconds to wait. V(0) checks only once.
     type: int
     default: 120
 seealso:
@@ -47,7 +48,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Go on when host2 is back and nothing is missing
+- name: Wait until host2 is ready and all tasks are running
   swarm.cluster.swarm_ready:
     nodes: [host2]
     wait_timeout: 300
@@ -55,12 +56,12 @@ EXAMPLES = r"""
 
 RETURN = r"""
 nodes:
-  description: How many nodes there are.
+  description: Number of nodes.
   type: int
   returned: success
   sample: 3
 problems:
-  description: What was not as it should be, when it was in vain.
+  description: Problems that remained at the timeout.
   type: list
   elements: str
   returned: failure

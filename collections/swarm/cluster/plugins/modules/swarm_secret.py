@@ -9,11 +9,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_secret
-short_description: Declare a secret of the cluster
+short_description: Manage a secret in the cluster
 description:
-  - Creates a secret, or keeps it. Its content never shows in a diff, in what is returned, or in a log.
-  - Nobody can read a secret back. The module knows its content again by a salted, slow hash in the label
-    C(swarm.cluster.content). A secret without that label is left as it is, with a warning.
+  - Creates a secret if it does not exist. Its content never appears in diffs, return values or logs.
+  - A secret cannot be read back. The module detects content changes with a slow, salted hash in the label
+    C(swarm.cluster.content). If a secret lacks this label, the module warns and does not change it.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -24,7 +24,7 @@ extends_documentation_fragment:
 options:
   force:
     description:
-      - Treat a secret whose content is not known as one with another content.
+      - Whether to treat a secret with unknown content as changed.
     type: bool
     default: false
 seealso:
@@ -33,14 +33,14 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Have the password of the database, and a new version whenever it changes
+- name: Create a new version of the database password whenever it changes
   swarm.cluster.swarm_secret:
     name: db_password
     data: "{{ vault_db_password }}"
     versioned: true
   register: db_password
 
-- name: Let the service use the newest version under the same file name
+- name: Use the latest version in the service, under the same file name
   swarm.cluster.swarm_service:
     name: db
     image: postgres:17
@@ -51,17 +51,17 @@ EXAMPLES = r"""
 
 RETURN = r"""
 secret_name:
-  description: Name of the secret with this content, with its version; empty when it is absent.
+  description: Name of the secret with this content, including its version. Empty if the secret is absent.
   type: str
   returned: always
   sample: db_password_v2
 secret_id:
-  description: Its id; empty when it is absent, and in check mode when it would be new.
+  description: ID of the secret. Empty if the secret is absent, or would be created in check mode.
   type: str
   returned: always
   sample: 3k5m7p9r1t3v5x7z9b1d3f5h7
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,7 +11,7 @@ DOCUMENTATION = r"""
 module: swarm_secret_info
 short_description: Read secrets of the cluster
 description:
-  - Returns names, labels and dates of secrets. Nobody can read what they hold.
+  - Returns the names, labels and timestamps of secrets. Their content cannot be read.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -24,7 +24,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Read which secrets there are
+- name: List all secrets
   swarm.cluster.swarm_secret_info:
   register: secrets
 """

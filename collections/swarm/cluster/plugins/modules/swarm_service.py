@@ -9,12 +9,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_service
-short_description: Declare a service of the cluster
+short_description: Manage a service in the cluster
 description:
-  - Creates a service or changes what differs from what is declared. Options that are left out stay as they are; lists
-    and dicts that are given are taken as the whole.
-  - Waits until the service is what was declared. An update that is paused or rolled back is a failure, and the message
-    says what was seen last. Running it again after a paused update takes the update up again.
+  - Creates a service, or updates it to match the options. Omitted options are not changed. A list or dictionary
+    replaces the existing value as a whole.
+  - Waits until the service converges. If the update is paused or rolled back, the module fails and reports the last
+    observed state. Run the module again to resume a paused update.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -31,31 +31,32 @@ options:
   state:
     description:
       - V(present) creates or changes the service, V(absent) removes it.
-      - V(scaled) changes nothing but O(replicas) of a service that is there.
-      - V(restarted) replaces all its tasks, in the way that its update config says. This is a change each time.
-      - V(rolled_back) goes back to the spec before the last update, and is done when all tasks run by it. A service
-        whose last change was a finished rollback stays as it is.
+      - V(scaled) changes only O(replicas) of an existing service.
+      - V(restarted) replaces all tasks according to the service's update config. It always reports a change.
+      - V(rolled_back) restores the spec from before the last update, and completes when all tasks use that spec.
+        Nothing changes if the service's last change was a completed rollback.
     type: str
     choices: [present, absent, scaled, restarted, rolled_back]
     default: present
   force_update:
     description:
-      - With O(state=present), replace all tasks although nothing changed. This is a change each time.
+      - With O(state=present), replace all tasks even if nothing changed. This always reports a change.
     type: bool
     default: false
   resolve_image:
     description:
-      - When to ask which build an image's name means. The service is then pinned to that build, and all hosts run it.
-        The registry answers, or the cluster for an image that only its hosts have.
-      - V(changed) asks when a service is new or gets another image, V(always) also rolls out a new build of the same
-        name. With V(never), each host uses what it finds under the name.
+      - When to resolve the image name to a digest. The service is pinned to that digest, so all hosts run the same
+        build. The digest comes from the registry, or from the cluster if only its hosts have the image.
+      - V(changed) resolves the name if the service is new or its image changes. V(always) also rolls out a new build
+        with the same name. With V(never), each host resolves the name itself.
+      - A digest given in the image is always kept, regardless of this option.
     type: str
     choices: [changed, always, never]
     default: changed
     version_added: 0.5.0
   wait:
     description:
-      - Whether to wait until the service is what was declared. A paused update and a rollback are failures then.
+      - Whether to wait until the service converges. If enabled, a paused update or a rollback fails the task.
     type: bool
     default: true
   wait_timeout:
@@ -69,7 +70,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Run three web servers, reached on port 8080 of every host
+- name: Run three web servers and publish port 8080 on every host
   swarm.cluster.swarm_service:
     name: web
     image: nginx:1.27
@@ -82,23 +83,23 @@ EXAMPLES = r"""
       order: start-first
       failure_action: rollback
 
-- name: Change only its image
+- name: Change only the image
   swarm.cluster.swarm_service:
     name: web
     image: nginx:1.28
 
-- name: Let five run
+- name: Scale to five replicas
   swarm.cluster.swarm_service:
     name: web
     state: scaled
     replicas: 5
 
-- name: Go back to what it was before the last update
+- name: Roll back the last update
   swarm.cluster.swarm_service:
     name: web
     state: rolled_back
 
-- name: Remove it
+- name: Remove the service
   swarm.cluster.swarm_service:
     name: web
     state: absent
@@ -106,22 +107,22 @@ EXAMPLES = r"""
 
 RETURN = r"""
 service:
-  description: The service as the API returns it, empty when it is absent.
+  description: The service as the API returns it. Empty if the service is absent.
   type: dict
   returned: always
   sample: {ID: 5t7v9x1z3b5d7f9h2j4l6n8p0, Spec: {Name: web}}
 running:
-  description: How many tasks run (of a job, how many completed).
+  description: Number of running tasks. For a job, the number of completed tasks.
   type: int
-  returned: when it waited
+  returned: when the module waited
   sample: 3
 desired:
-  description: How many should.
+  description: Desired number of tasks.
   type: int
-  returned: when it waited
+  returned: when the module waited
   sample: 3
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,7 +11,7 @@ DOCUMENTATION = r"""
 module: swarm_service_info
 short_description: Read services of the cluster
 description:
-  - Returns services as the API returns them, with the numbers of their tasks and, in C(Summary), the same in few words.
+  - Returns services as the API returns them. Each service also has its task counts and a short C(Summary).
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -31,10 +31,12 @@ EXAMPLES = r"""
       com.docker.stack.namespace: shop
   register: shop
 
-- name: Show those that do not run as they should
+- name: Show services that do not have the desired number of tasks
   ansible.builtin.debug:
-    msg: "{{ shop.services | map(attribute='Summary') | rejectattr('running', 'eq', 'desired') }}"
-  # Numbers differ while a service is being updated, too.
+    var: item
+  loop: "{{ shop.services | map(attribute='Summary') }}"
+  when: item.running != item.desired
+  # The counts also differ during an update.
 """
 
 RETURN = r"""

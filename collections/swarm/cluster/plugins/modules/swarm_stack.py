@@ -9,14 +9,14 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_stack
-short_description: Declare a stack by its compose file
+short_description: Manage a stack from compose files
 description:
-  - Creates, changes and removes what a compose file names, as C(docker stack deploy) does, with check mode and a diff.
-    The file is read on the controller. Objects get the names and labels that Docker gives them, so C(docker stack) and
-    this module can be used on the same stack.
-  - Waits until all its services run. An update that is paused or rolled back is a failure.
-  - What the file does not say about a service goes back to its default; only the number of tasks stays when
-    C(deploy.replicas) is left out.
+  - Creates, updates and removes the objects in a compose file, like C(docker stack deploy). It supports check mode and
+    diff mode. The file is read on the controller.
+  - Objects get the same names and labels as with Docker, so C(docker stack) and this module can manage the same stack.
+  - Waits until all services of the stack are running. The module fails if an update is paused or rolled back.
+  - Service settings that the file omits are reset to their defaults. The exception is the number of tasks, which is
+    kept if C(deploy.replicas) is omitted.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -31,62 +31,65 @@ options:
     required: true
   state:
     description:
-      - Whether the stack should exist. V(absent) needs no compose file; it finds the stack's objects by their label.
+      - Whether the stack should exist. V(absent) finds the stack's objects by their label and needs no compose file.
     type: str
     choices: [present, absent]
     default: present
   file:
     description:
-      - Compose files on the controller, looked for as C(copy) does. Later ones are laid over earlier ones.
+      - Compose files on the controller. The search path is the same as for C(copy). Later files override earlier ones.
+      - Relative paths in all these files start at the first file's folder, as in Docker.
     type: list
     elements: path
   definition:
     description:
-      - The content of a compose file, instead of or over O(file).
+      - Inline content of a compose file. If O(file) is also set, this content overrides the files.
     type: dict
   env:
     description:
-      - Values for C(${NAME}) in the file, and for variables that are named without a value.
+      - Values for C(${NAME}) in the file, and for variables that are listed without a value.
     type: dict
   versioned:
     description:
-      - What to do with another content of a secret or config. V(false) refuses it while a service uses the old one, as
-        Docker does. V(true) makes C(NAME_v1), C(NAME_v2) and on, and lets services use the newest; O(prune=true)
-        removes old ones.
+      - How to handle changed content of a secret or config. V(false) refuses the change while a service uses the old
+        content, as Docker does.
+      - V(true) creates C(NAME_v1), C(NAME_v2) and so on, and services use the latest version. O(prune=true) removes old
+        versions.
     type: bool
     default: false
   prune:
     description:
-      - Remove what bears the stack's label and is not in the file any more.
+      - Whether to remove objects that have the stack's label but are no longer in the file.
     type: bool
     default: false
   resolve_image:
     description:
-      - When to ask which build an image's name means. The service is then pinned to that build, and all hosts run it.
-        The registry answers, or the cluster for an image that only its hosts have.
-      - V(changed) asks when a service is new or gets another image, V(always) also rolls out a new build of the same
-        name. With V(never), each host uses what it finds under the name.
+      - When to resolve the image name to a digest. The service is pinned to that digest, so all hosts run the same
+        build. The digest comes from the registry, or from the cluster if only its hosts have the image.
+      - V(changed) resolves the name if the service is new or its image changes. V(always) also rolls out a new build
+        with the same name. With V(never), each host resolves the name itself.
+      - A digest given in the image is always kept, regardless of this option.
     type: str
     choices: [changed, always, never]
     default: changed
     version_added: 0.5.0
   wait:
     description:
-      - Whether to wait until all services are what was declared, and until tasks of removed ones are gone.
+      - Whether to wait until all services converge and the tasks of removed services are gone.
     type: bool
     default: true
   wait_timeout:
     description:
-      - Seconds to wait, for all services together.
+      - Total number of seconds to wait for all services.
     type: int
     default: 300
   desired:
     description:
-      - What was read from the files. Filled in on the controller; do not use it.
+      - Parsed compose files. For internal use only; the controller sets this option.
     type: dict
   contents:
     description:
-      - Contents of secrets and configs. Filled in on the controller; do not use it.
+      - Contents of secrets and configs. For internal use only; the controller sets this option.
     type: dict
 seealso:
   - module: swarm.cluster.swarm_service
@@ -94,7 +97,7 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Run the shop as its compose file says
+- name: Deploy a stack from a compose file
   swarm.cluster.swarm_stack:
     name: shop
     file: [shop.yml]
@@ -102,7 +105,7 @@ EXAMPLES = r"""
       TAG: "1.4"
     prune: true
 
-- name: Run a stack that stands in the playbook
+- name: Deploy a stack from an inline definition
   swarm.cluster.swarm_stack:
     name: web
     definition:
@@ -113,7 +116,7 @@ EXAMPLES = r"""
           deploy:
             replicas: 3
 
-- name: Remove it
+- name: Remove the stack
   swarm.cluster.swarm_stack:
     name: web
     state: absent
@@ -121,7 +124,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 services:
-  description: The services and how many of their tasks run, when it waited.
+  description: The services and their task counts, if the module waited.
   type: list
   elements: dict
   returned: always
@@ -130,7 +133,7 @@ services:
       running: 3
       desired: 3
 actions:
-  description: One sentence for each change, also in check mode.
+  description: One message for each change. In check mode, the changes that would be made.
   type: list
   elements: str
   returned: always

@@ -11,8 +11,8 @@ DOCUMENTATION = r"""
 module: swarm_task_info
 short_description: Read tasks of the cluster
 description:
-  - Returns tasks as the API returns them, with the names that people know them by in C(Summary).
-  - O(name) chooses by id, by name such as V(web.1), or by the name of the service. O(labels) are those of the task.
+  - Returns tasks as the API returns them. C(Summary) adds human-readable names.
+  - O(name) matches a task ID, a task name such as V(web.1), or a service name. O(labels) matches the task's labels.
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -23,15 +23,15 @@ extends_documentation_fragment:
 options:
   service:
     description:
-      - Only tasks of this service, by name or id.
+      - Return only tasks of this service, given by name or ID.
     type: str
   node:
     description:
-      - Only tasks on this node, by hostname or id.
+      - Return only tasks on this node, given by hostname or ID.
     type: str
   desired_state:
     description:
-      - Only tasks with this desired state.
+      - Return only tasks with this desired state.
     type: str
     choices: [running, shutdown, accepted]
 seealso:
@@ -39,12 +39,12 @@ seealso:
 """
 
 EXAMPLES = r"""
-- name: Read what does not run on host2, and why
+- name: Read the tasks on host2
   swarm.cluster.swarm_task_info:
     node: host2
   register: host2
 
-- name: Show it
+- name: Show the tasks that are not running
   ansible.builtin.debug:
     msg: "{{ host2.tasks | map(attribute='Summary') | rejectattr('state', 'eq', 'running') }}"
 """

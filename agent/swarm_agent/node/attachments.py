@@ -153,6 +153,8 @@ class Attachments:
         try:
             await self._ask(DETACH, request)
         except (ClusterError, TimeoutError) as error:
+            if not self._running:  # stopped: nothing would end the retries
+                return
             log.warning("cannot release attachment %s; retrying: %s", task_id, reason_of(error))
             spawn(self._running, self._retry_release(request), f"release {task_id}")
 

@@ -360,3 +360,14 @@ async def test_a_release_that_fails_is_retried(attachments, plane, monkeypatch):
     attachments._ask = no_leader
     attachments.assign(assigned(placed(attachment(id="a1"), "removed-container")))
     await until(lambda: released(plane) == ["a1"])
+
+
+async def test_a_release_that_fails_after_the_stop_leaves_no_retry_loop(attachments):
+    async def no_leader(path: str, body: bytes) -> bytes:
+        raise NoLeader
+
+    attachments._ask = no_leader
+    await attachments.stop()
+    before = asyncio.all_tasks()
+    await attachments.release("a1")
+    assert asyncio.all_tasks() == before

@@ -77,6 +77,7 @@ class Pages:
         facts = ClusterFacts(view)
         # Run in a thread: with 100,000 tasks this would block the event loop for too long.
         why = await asyncio.to_thread(explain, facts, service, now)
+        # The flag keeps its old name, because a running gateway of an earlier version sends it.
         return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
 
     async def _host(self, node: Node) -> HostPage:

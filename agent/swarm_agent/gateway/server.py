@@ -116,9 +116,8 @@ class Gateway:
     async def _front(self, request: web.Request) -> web.StreamResponse:
         if self._local and "token" in request.query:  # cluster tokens are reusable, so they must not be in URLs
             response = web.Response(status=303, headers={"Location": "/", "Cache-Control": "no-store"})
-            await self._start_session(
-                request, request.query["token"], response
-            )  # on failure, the page asks for a token
+            # On failure, the page asks for a token.
+            await self._start_session(request, request.query["token"], response)
             return response
         user = await self._user(request)
         if user is None:

@@ -27,7 +27,7 @@ def row_of_task(task: Task) -> EndpointRow:
             mac=mac_of(address),
             vip=vips.get(attachment.network.id, ""),
             aliases=tuple(
-                sorted({alias for wish in attachment_configs(task, attachment.network) for alias in wish.aliases})
+                sorted({alias for one in attachment_configs(task, attachment.network) for alias in one.aliases})
             ),
         )
         for attachment in task.networks_attachments

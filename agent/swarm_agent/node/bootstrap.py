@@ -123,9 +123,7 @@ class NewCluster:
     certificate: NodeCertificate
     lock: bytes | None  # the unlock key that encrypts the manager's keys on disk
     change: Callable[[Tx], None]  # the first transaction
-    write_initial_snapshot: Callable[[StateFolder, NodeKeys], None] | None = (
-        None  # puts the cluster's state on disk. Blocks
-    )
+    write_initial_snapshot: Callable[[StateFolder, NodeKeys], None] | None = None  # blocks
 
 
 def begin(

@@ -302,7 +302,8 @@ def _index(value: Any, *keys: Any) -> Any:
 def _slice(value: Any, *bounds: int) -> Any:
     if not isinstance(value, Sequence) or any(not 0 <= bound <= len(value) for bound in bounds):
         raise TemplateError("error calling slice: index out of range")
-    return value[slice(*(*bounds, None, None)[:2])]
+    start, end, *_ = *bounds, None, None
+    return value[start:end]
 
 
 def _print(*values: Any) -> str:

@@ -319,9 +319,9 @@ class Worker:
             # If the container exited unobserved during an engine or host outage, blame the outage, not the work.
             was_running = runner.view is None or runner.view.life is not Life.ENDED
             on_the_way = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
-            exit_cause = was_running and on_the_way and self._outage
+            interrupted = was_running and on_the_way and self._outage
             async with gate:
-                await runner.look(one.id, exit_cause=ENGINE_LOST if exit_cause else "")
+                await runner.look(one.id, exit_cause=ENGINE_LOST if interrupted else "")
 
         self._strays = {task_id: one.id for task_id, one in by_task.items() if task_id not in self._runners}
         await asyncio.gather(

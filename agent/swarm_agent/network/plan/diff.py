@@ -16,7 +16,7 @@ from .state import IPV6, EngineNetwork, KernelState
 K = TypeVar("K")
 V = TypeVar("V")
 TABLES = tuple(table + family for family in ("", IPV6) for table in ("raw", "mangle", "nat", "filter"))
-# Fields of KernelState. Encrypted traffic must not take a clear route, so `wireguard_peers`, `routes` and `rules` come
+# Fields of KernelState. Encrypted traffic must not leave unencrypted, so `wireguard_peers`, `routes` and `rules` come
 # before the tunnel entries.
 NEW_FIRST = (
     "wireguards", "vxlans", "sysctls", "wireguard_peers", "routes", "rules", "port_fdb", "fdb", "neighbours",

@@ -67,7 +67,7 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     encryption = KernelState()
     if encrypted:
         encryption = plan_encryption(facts, [item for item in places if item[1].network_id in encrypted], hosts)
-    forwarding = _ways(parts, places, around)
+    forwarding = _forwarding_entries(parts, places, around)
     if encrypted:
         _without_clear(forwarding, {vxlan_name(network_id) for network_id in encrypted}, encryption)
 
@@ -167,7 +167,7 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
     )
 
 
-def _ways(
+def _forwarding_entries(
     parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext
 ) -> ForwardingEntries:
     """The forwarding entries, neighbours and routes for other hosts' gateways (`places`) and tasks."""

@@ -121,9 +121,7 @@ class KernelState:
     destinations: Mapping[Destination, int] = field(default_factory=dict)  # IPVS: weight (0: no new connections)
     timeouts: Timeouts | None = None  # IPVS: None leaves them as they are
     wireguards: Mapping[str, WireGuard] = field(default_factory=dict)  # by link
-    wireguard_peers: Mapping[tuple[str, str], str] = field(
-        default_factory=dict
-    )  # (link, a host's public key) → its underlay
+    wireguard_peers: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (link, public key) → underlay
 
     def __or__(self, other: KernelState) -> KernelState:
         """The union of both states. On conflict, `other` wins."""

@@ -188,10 +188,13 @@ async def test_tokens_and_settings(cli: Cli) -> None:
 
 async def test_the_engines_own_commands_pass_through(cli: Cli, tmp_path: Path) -> None:
     direct = Cli(cli.program, ENGINE)
-    for command in (("ps", "--all", "--quiet"), ("images", "--quiet"), ("volume", "ls", "--quiet")):
-        assert await cli(*command) == await direct(*command)
-    listed = await cli("network", "ls", "--quiet", "--filter", "scope=local")
-    assert listed == await direct("network", "ls", "--quiet", "--filter", "scope=local")
+    for command in ("ps --all --quiet", "images --quiet", "volume ls --quiet", "network ls -q --filter scope=local"):
+        # Other tests share this engine, so its lists can change between two calls.
+        for _ in range(10):
+            proxied, expected = await cli(*command.split()), await direct(*command.split())
+            if proxied == expected:
+                break
+        assert proxied == expected
 
 
 async def test_a_large_file_goes_in_and_out_of_a_container(cli: Cli, tmp_path: Path) -> None:

@@ -95,6 +95,8 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
                 print("applied" if applied else f"not applied: {'; '.join(manager.failures)}", flush=True)
             case "attach":
                 print(await manager.attach(argument), flush=True)
+            case "repairs":
+                print(manager.counters["repairs"], flush=True)
             case "key":
                 print(manager.public_key, flush=True)
             case "wireguard-peers":

@@ -245,20 +245,23 @@ class NetworkManager:
         engine_failures, removals = await self._bridges.create(wanted, look=looking)
         if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
-        operations, kernel_failures = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
+        operations, kernel_failures, damaged = await asyncio.to_thread(
+            self._kernel.apply, wanted, self._bridges.networks, None if self.failures else self._planned
+        )
         stale = stale_connections(self._rows, rows, duals_of(tables.networks), self._facts.node_id)
         stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
         engine_failures += await self._bridges.change(removals)
         if removals:  # a bridge that we recreated after an external deletion may remain
             self._kernel.known = None
-            more, left = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
+            more, left, _ = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
             operations, kernel_failures = [*operations, *more], [*kernel_failures, *left]
 
         failures = (*engine_failures, *map(str, kernel_failures), *stale_failures)
         self._rows, self._planned = rows, wanted
         await asyncio.to_thread(self._memory.save, tables)
         self._kernel.known = None if failures else wanted
-        self._tell(operations, failures, planned.problems, repaired=looking and generation == self.applied_generation)
+        repaired = damaged or (looking and generation == self.applied_generation)
+        self._record(operations, failures, planned.problems, repaired=repaired)
         async with self._round_done:
             self._attachable = {
                 network_id: network.name
@@ -273,7 +276,7 @@ class NetworkManager:
             self._on_applied(generation)
         return failures
 
-    def _tell(
+    def _record(
         self, operations: list[Operation], failures: tuple[str, ...], problems: tuple[str, ...], *, repaired: bool
     ) -> None:
         self.counters["rounds"] += 1

@@ -9,7 +9,7 @@ from itertools import groupby
 from typing import Any
 
 from swarm_agent.network.plan import operations as op
-from swarm_agent.network.plan.diff import kernel_operations
+from swarm_agent.network.plan.diff import is_damaged, kernel_operations
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
 
 from . import ipvs, netlink, wireguard
@@ -53,10 +53,14 @@ class HostKernel:
         )
 
     def apply(
-        self, wanted: KernelState, networks: Mapping[str, EngineNetwork]
-    ) -> tuple[list[op.Operation], list[Failure]]:
-        """Apply the plan. Returns the operations and the failures. `networks`: the engine's current networks."""
+        self, wanted: KernelState, networks: Mapping[str, EngineNetwork], before: KernelState | None = None
+    ) -> tuple[list[op.Operation], list[Failure], bool]:
+        """Apply the plan. Returns the operations, the failures, and whether the kernel had lost a part of `before`.
+
+        `networks`: the engine's current networks. `before`: the previous plan, if it was fully applied.
+        """
         there = self.known or self._observe(wanted)
+        damaged = before is not None and there is not before and is_damaged(there, before, wanted)
         operations = kernel_operations(replace(there, networks=networks), wanted)
         failures: list[Failure] = []
         for execute, group in groupby(operations, self._executor):
@@ -66,7 +70,7 @@ class HostKernel:
             open_hairpins(netlink.numbers(wanted.bridges))
         self._tunnels = netlink.numbers(wanted.vxlans)
         self._links = self._tunnels | netlink.numbers([*wanted.bridges, *wanted.wireguards])
-        return operations, failures
+        return operations, failures, damaged
 
     def _executor(self, operation: op.Operation) -> Callable[[Iterable[Any]], list[Failure]]:
         match operation:

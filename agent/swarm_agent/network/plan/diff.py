@@ -115,6 +115,15 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operat
     return operations
 
 
+def is_damaged(there: KernelState, before: KernelState, wanted: KernelState) -> bool:
+    """Whether the kernel lacks a link, entry or chain that the previous plan and the new plan both have."""
+    return any(
+        getattr(before, table).get(key) == value
+        for table in ("bridges", "vxlans", "sysctls", "routes", "fdb", "neighbours", "destinations", "chains")
+        for key, value in changed(getattr(there, table), getattr(wanted, table))
+    )
+
+
 def additions(there: KernelState, wanted: KernelState, table: str) -> list[op.Set]:
     """The operations that create or change entries in a table."""
     old, new = getattr(there, table), getattr(wanted, table)

@@ -5,6 +5,7 @@ security_fixes:
   - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
   - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
 bugfixes:
+  - agent - a repair of the data plane was not logged or counted as one when tasks changed at the same moment.
   - swarm_service, swarm_stack - a new digest under the same tag was ignored.
   - swarm_stack - overrides lost C(environment) and C(labels) when the files mixed lists and mappings. Nested defaults
     of variables and options of a tmpfs work now.

@@ -34,6 +34,7 @@ from swarm_agent.network.plan.tables import VNI_OPTION
 HERE = Path(__file__).parent
 PATIENCE = int(os.environ.get("PATIENCE", "1"))  # how many times longer than usual things may take: emulated processors
 ROOT = HERE.parent.parent
+SAMPLE = 60  # so many random choices miss one of three tasks less than once in a billion runs
 
 SERVER = """
 import socket, sys, threading

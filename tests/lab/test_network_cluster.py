@@ -169,7 +169,10 @@ def test_what_others_destroy_is_put_back_and_told(lab: Lab, host1: Host) -> None
             log = host.exec(
                 "journalctl", "-u", "swarm-agent", "--no-pager", "-o", "cat", f"--after-cursor={mark}"
             ).lines
-            return any("another program changed the data plane; restored:" in line and told in line for line in log)
+            assert any("another program changed the data plane; restored:" in line and told in line for line in log), (
+                log
+            )
+            return True
 
         eventually(repaired)
         eventually(lambda: http(host, BOTH) and ask(host, "web", "http://both/"))
@@ -241,8 +244,10 @@ def test_a_network_with_ipv6_has_addresses_names_and_vips_of_both_families(lab: 
             assert eventually(lambda a=address: ask(host, "six", f"http://[{a}]/"))["peer"]["address"].startswith(
                 "fd00:9::"
             )
-        answering = {ask(host, "six", f"http://[{vip6.partition('/')[0]}]/")["container"] for _ in range(30)}
-        assert len(answering) == 3
+        answering: set[str] = set()
+        url = f"http://[{vip6.partition('/')[0]}]/"
+        while len(answering) < 3:  # the balancer chooses at random
+            answering.add(eventually(lambda: {ask(host, "six", url)["container"]} - answering).pop())
         own = host1.docker("run", "--rm", "--network", "dual", "whoami", "python3", "-c", RESOLVE, "AAAA", "six")
         assert own.out.strip() == vip6.partition("/")[0]
     finally:

@@ -11,7 +11,7 @@ import pytest
 
 sys.path.insert(0, os.path.dirname(__file__))
 
-from network_bed import PATIENCE, Bed, Container, Host, eventually
+from network_bed import PATIENCE, SAMPLE, Bed, Container, Host, eventually
 
 from swarm_agent.network.choice import lacking_for_ipv6
 
@@ -55,9 +55,9 @@ def test_tasks_reach_each_other_across_hosts_in_both_families(bed: Bed, tasks: l
 
 def test_a_vip_reaches_all_tasks_from_every_host_and_itself(bed: Bed, tasks: list[Container]) -> None:
     for source in (*tasks, *bed.hosts):
-        answers = call(bed, source, VIP6, count=40)
+        answers = call(bed, source, VIP6, count=SAMPLE)
         assert {answer.split()[0] for answer in answers} == {"d1", "d2", "d3"}, f"{source.name}: {answers}"
-    udp = bed.ask(tasks[0].namespace, VIP6, 53, kind="udp", count=40)
+    udp = bed.ask(tasks[0].namespace, VIP6, 53, kind="udp", count=SAMPLE)
     assert {answer.split()[0] for answer in udp} == {"d1", "d2", "d3"}
 
 
@@ -116,7 +116,7 @@ def test_connections_to_a_task_that_is_gone_are_forgotten(bed: Bed, tasks: list[
     assert tracked(first, VIP6, "fd00:2::3e") and tracked(first, VIP6, "fd00:2::3f")
     bed.update(alive=[first, bed.hosts[2]])
     assert not tracked(first, VIP6, "fd00:2::3e") and tracked(first, VIP6, "fd00:2::3f")
-    assert {answer.split()[0] for answer in call(bed, tasks[0], VIP6, count=20)} == {"d1", "d3"}
+    assert {answer.split()[0] for answer in call(bed, tasks[0], VIP6, count=SAMPLE)} == {"d1", "d3"}
 
 
 def tracked(host: Host, vip: str, task: str) -> bool:

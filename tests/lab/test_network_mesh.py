@@ -13,7 +13,7 @@ import pytest
 
 sys.path.insert(0, os.path.dirname(__file__))
 
-from network_bed import PATIENCE, Bed, Container, Host, eventually, run
+from network_bed import PATIENCE, SAMPLE, Bed, Container, Host, eventually, run
 
 from swarm_agent.model.rows import PortRow
 from swarm_agent.network.kernel import ipvs
@@ -104,10 +104,10 @@ def test_all_tasks_of_a_service_get_connections(bed: Bed) -> None:
         bed.container(host, f"t{number}", 40 + number)
         bed.rows.append((host.name, bed.row(f"t{number}", 40 + number)))
     bed.update()
-    answers = call(bed, bed.client, "10.99.0.1", count=120)
+    answers = call(bed, bed.client, "10.99.0.1", count=200)
     counts = {name: answers.count(f"{name} 10.99.0.100") for name in ("t1", "t2", "t3", "t4")}
-    assert sum(counts.values()) == 120
-    assert min(counts.values()) >= 10  # expected 30 each; below 10 by chance: less than 1 in 100,000
+    assert sum(counts.values()) == 200
+    assert min(counts.values()) >= 17  # expected 50 each; below 17 by chance: less than 1 in 100 million
 
 
 def test_default_route_over_another_network_keeps_the_mesh_working(bed: Bed) -> None:
@@ -252,7 +252,7 @@ def test_works_with_bridge_netfilter_on_and_off(bed: Bed, remote: Container, val
         host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={value}")
     for host in bed.hosts:
         assert call(bed, bed.client, host.address) == ["c2 10.99.0.100"]
-    answers = call(bed, other, VIP, 80, count=12)
+    answers = call(bed, other, VIP, 80, count=SAMPLE)
     assert {answer.split()[0] for answer in answers} == {"d1", "d2"}
 
 
@@ -277,9 +277,9 @@ def test_vip_reaches_all_tasks_from_every_host_and_itself(bed: Bed) -> None:
         bed.rows.append((host.name, bed.row(f"d{number}", 60 + number, ["net1"], (), {"net1": VIP})))
     bed.update()
     for source in (*tasks, *bed.hosts):
-        answers = call(bed, source, VIP, 80, count=40)
+        answers = call(bed, source, VIP, 80, count=SAMPLE)
         assert {answer.split()[0] for answer in answers} == {"d1", "d2", "d3"}, f"{source.name}: {answers}"
-    udp = call(bed, tasks[0], VIP, 53, kind="udp", count=40)
+    udp = call(bed, tasks[0], VIP, 53, kind="udp", count=SAMPLE)
     assert {answer.split()[0] for answer in udp} == {"d1", "d2", "d3"}
 
 
@@ -532,6 +532,18 @@ def test_damage_is_repaired_while_changes_come_without_pause(bed: Bed, remote: C
     assert eventually(repaired)
 
 
+@pytest.mark.parametrize("damage", ["iptables -t raw -F SWARM-RAW", "ip neigh flush dev swmesh nud permanent", "true"])
+def test_a_repair_is_reported_when_new_tables_arrive_before_the_check(bed: Bed, damage: str) -> None:
+    host = bed.hosts[0]
+    address = host.own.pop("net1")
+    bed.update([host])
+    before = int(host.command("repairs"))
+    host.own["net1"] = address
+    host.run(damage)
+    bed.update([host])  # a new network makes the agent read everything
+    assert (int(host.command("repairs")) > before) == (damage != "true")
+
+
 def missing_parts(host: Host) -> list[str]:
     state = host.run("ip link") + host.run("ip rule") + host.run("iptables-save") + host.run("ip neigh show dev swmesh")
     wanted = [
@@ -561,7 +573,7 @@ def test_a_restarted_agent_disturbs_nothing_while_it_hears_of_others(bed: Bed, r
     bed.restart_agent(first)
     everything, bed.rows = bed.rows, [item for item in bed.rows if item[0] == "h1"]
     bed.update(hosts=[first], alive=[first])  # all that a fresh agent knows: itself
-    answers = set(call(bed, bed.client, first.address, count=20))
+    answers = set(call(bed, bed.client, first.address, count=SAMPLE))
     assert answers == {"c1 10.99.0.100", "c2 10.99.0.100"}
     assert first.run("ip -o link show swmesh").split(":")[0] == before  # the same link, not a new one
     bed.rows = everything

@@ -19,6 +19,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.worker.engine import Engine
 from swarm_agent.worker.worker import Worker
 from tests.lab.private_engine import IMAGE, PrivateEngine
+from tests.unit.worker.standalone import standalone_worker
 
 NODE_ID = "n" * 25
 _rng = random.Random(7)
@@ -83,14 +84,13 @@ class Bench:
 
     def _worker(self) -> Worker:
         self.client = Engine(str(self.engine.socket))
-        worker = Worker(
+        worker = standalone_worker(
             engine=self.client,
             node_id=NODE_ID,
             hostname="bench",
             state_dir=self.folder / "state",
             run_dir=self.folder / "run",
             networks=self.seen,
-            endpoints=self.seen,
             report=self.seen.report,
         )
         worker.node(Node(id=NODE_ID, description=NodeDescription(hostname="bench")))

@@ -38,11 +38,6 @@ class Contents(msgspec.Struct, frozen=True):
         """The digests of the unpacked layers. They show which layers an engine already has."""
         return _diff_ids(msgspec.json.decode(self.configuration))
 
-    @property
-    def size(self) -> int:
-        """Bytes of all layers."""
-        return sum(layer.size for layer in self.layers)
-
 
 def digest_of(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"

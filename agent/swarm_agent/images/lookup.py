@@ -6,12 +6,9 @@ image that was built on the cluster. Engines find the first by the whole referen
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import msgspec
 
 from swarm_agent.engine import EngineHttp, EngineRefusal
-from swarm_agent.model.images import ImageOffer
 
 from .references import digest_in
 
@@ -48,25 +45,3 @@ def name_for(info: ImageInfo, reference: str) -> str:
     tags = info.repo_tags or []
     repository = name.rpartition(":")[0] or name
     return next((tag for tag in (name, *tags) if tag in tags and tag.startswith(f"{repository}:")), info.id)
-
-
-class OwnImages:
-    """The images of this host's engine alone. `ImageSharing` adds those of other hosts."""
-
-    def __init__(self, engine: EngineHttp) -> None:
-        self._engine = engine
-
-    async def present(self, reference: str) -> str:
-        """The name of the image on this host, to create a container from; "" when it is not here. Raises
-        EngineError."""
-        info = await find(self._engine, reference)
-        return name_for(info, reference) if info is not None else ""
-
-    async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
-        """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
-        return ImageOffer()
-
-    async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
-        """Download an offered image from other hosts and return its local name. `report` receives progress texts.
-        Raises EngineError, also if no host can provide the image."""
-        raise EngineRefusal(404, offer.reason)

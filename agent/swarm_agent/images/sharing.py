@@ -31,7 +31,7 @@ from . import exchange
 from .arrivals import Arrival, Arrivals
 from .cache import LayerCache
 from .engine_archive import EngineArchive
-from .lookup import OwnImages, find, name_for
+from .lookup import find, name_for
 from .receiving import ImageUnavailable, Receiver, show
 
 T = TypeVar("T")
@@ -59,7 +59,7 @@ class Post(Protocol):
     async def __call__(self, path: str, body: bytes, patience: float = ...) -> bytes: ...
 
 
-class ImageSharing(OwnImages):
+class ImageSharing:
     """Downloads images from other hosts and serves them.
 
     `key()`: the public key of the leader's signatures. `port`: the gossip port, which transfers also use. `keep`:
@@ -75,7 +75,7 @@ class ImageSharing(OwnImages):
         port: int,
         keep: float,
     ) -> None:
-        super().__init__(engine)
+        self._engine = engine
         self._archive = EngineArchive(Path(engine.socket))
         self._cache = LayerCache(folder / "layers", self._archive)
         self._arrivals = Arrivals(folder / "arrived.json", engine)
@@ -114,12 +114,15 @@ class ImageSharing(OwnImages):
     # --- for this host's tasks ---------------------------------------------------------------------------------------
 
     async def present(self, reference: str) -> str:
-        name = await super().present(reference)
-        if not name and (info := await self._arrivals.find(reference)) is not None:
-            name = name_for(info, f"{reference.partition('@')[0]}@{info.id}")
-        return name
+        """The image's name on this host, to create a container from; "" when it is not here. Raises EngineError."""
+        if (info := await find(self._engine, reference)) is not None:
+            return name_for(info, reference)
+        if (info := await self._arrivals.find(reference)) is not None:
+            return name_for(info, f"{reference.partition('@')[0]}@{info.id}")
+        return ""
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
+        """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
         return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), LEADER_TIMEOUT)
 
     async def _ask(self, request: ImageRequest, patience: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
@@ -130,6 +133,8 @@ class ImageSharing(OwnImages):
             return ImageOffer(reason=f"cannot ask the leader for sources: {error}")
 
     async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
+        """Download an offered image from other hosts and return its local name. `report` receives progress texts.
+        Raises EngineError, also if no host can provide the image."""
         loop = asyncio.get_running_loop()
 
         def tell(progress: str) -> None:

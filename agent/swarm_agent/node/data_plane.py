@@ -67,7 +67,7 @@ class Parts:
 
 
 class DataPlane:
-    """The worker's `Endpoints` and `TaskNetworks`, and the manager's liveness oracle."""
+    """The worker's `TaskNetworks`, and the manager's liveness oracle."""
 
     def __init__(
         self, state: SavedState, settings: Settings, *, on_data_path: Callable[[], None] = lambda: None

@@ -92,7 +92,6 @@ class Membership:
             run_dir=settings.run_dir,
             state_dir=folder.worker,
             networks=self.data_plane,
-            endpoints=self.data_plane,
             report=self.session.report,
             resolvers=self.data_plane.names.resolvers,
             inspected=ask_directly,

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.images.lookup import OwnImages
 from swarm_agent.images.references import is_digest, registry_host
+from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer
 
 from .engine import Engine
@@ -49,14 +49,14 @@ class _Fetch:
 class Puller:
     """Fetches images through the engine's pull or from other hosts. `clock` returns monotonic seconds."""
 
-    def __init__(self, engine: Engine, images: OwnImages, clock: Callable[[], float]) -> None:
+    def __init__(self, engine: Engine, images: ImageSharing, clock: Callable[[], float]) -> None:
         self._engine = engine
         self._images = images
         self._clock = clock
         self._fetches: dict[tuple[str, str], _Fetch] = {}
         self._unreachable: dict[str, float] = {}  # registry host → time until which it is skipped
 
-    async def fetch(self, reference: str, auth: str, report: Callable[[str], None] = lambda text: None) -> str:
+    async def fetch(self, reference: str, auth: str, report: Callable[[str], None]) -> str:
         """Fetch the newest image for the reference. Returns the name to create a container from.
 
         `reference` has a tag or digest; `auth` is X-Registry-Auth as the client sent it; `report` receives progress

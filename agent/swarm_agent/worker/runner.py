@@ -22,13 +22,13 @@ import msgspec
 from swarm_agent.background import end
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
+from swarm_agent.model import times
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.objects import Config, Network, Node, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.task_rows import attachment_configs
-from swarm_agent.model.times import rfc3339
 
 from . import container_config, task_state, templates
 from .engine import Container, Engine
@@ -65,14 +65,10 @@ class _Interrupted(Exception):
 
 
 class TaskNetworks(Protocol):
-    """The host's side of cluster networks."""
+    """The host's side of cluster networks. It also announces to all hosts which tasks here receive traffic."""
 
     async def attach(self, network_id: str) -> str:
         """The engine's name of a cluster network, once the host has it. Raises when that takes too long."""
-
-
-class Endpoints(Protocol):
-    """Announces to all hosts which tasks of this host receive traffic."""
 
     async def activate(self, row: EndpointRow) -> None:
         """Publish or replace the row. An inactive row only announces the task's addresses to the other hosts."""
@@ -91,12 +87,10 @@ class RunnerContext:
 
     engine: Engine
     networks: TaskNetworks
-    endpoints: Endpoints
     files: FileStore
     puller: Puller
     hostname: str
     node: Node
-    clock: Callable[[], int]
     resolvers: Callable[[Task], list[str]]
     inspected: Callable[[Task, Container], Awaitable[None]]
     changed: Callable[[Runner], None]
@@ -239,7 +233,7 @@ class Runner:
             case Step.ANNOUNCE if view is not None:
                 # Not awaited: a slow host must not delay the start.
                 self.row = endpoint_row(self.task, view, active=False)
-                self.host.spawn(self.host.endpoints.activate(self.row), f"announce {self.task.id}")
+                self.host.spawn(self.host.networks.activate(self.row), f"announce {self.task.id}")
             case Step.ACTIVATE if view is not None:
                 await self._activate(view)
             case Step.STOP if view is not None:
@@ -251,7 +245,7 @@ class Runner:
 
     def _report(self, decision: Decision) -> None:
         status = TaskStatus(
-            timestamp=rfc3339(self.host.clock()),
+            timestamp=times.now(),
             state=decision.state,
             message=decision.message,
             err=decision.err,
@@ -413,7 +407,7 @@ class Runner:
                         self.task.id,
                         self.task.name,
                     )
-        await self.host.endpoints.activate(row)
+        await self.host.networks.activate(row)
         self.row = row
 
     async def _stop(self, view: ContainerView) -> None:
@@ -423,7 +417,7 @@ class Runner:
         if self.host.longest_grace is not None:
             grace = min(grace, self.host.longest_grace)
         if self.row is not None and self.row.active:
-            await self.host.endpoints.deactivate(self.task.id)
+            await self.host.networks.deactivate(self.task.id)
             self.row = msgspec.structs.replace(self.row, active=False)
             runs = self.view is not None and self.view.life is Life.RUNNING  # it may have ended meanwhile
             if self.row.addresses and runs and not self.unhealthy:
@@ -441,7 +435,7 @@ class Runner:
 
     async def _withdraw(self) -> None:
         self.row = None
-        await self.host.endpoints.withdraw(self.task.id)
+        await self.host.networks.withdraw(self.task.id)
 
     async def _remove(self) -> None:
         while self.view is not None:

@@ -70,15 +70,15 @@ def _read(path: Path | str) -> str:
         return file.read(65536).decode(errors="replace")
 
 
-def host_counters(proc: Path = Path("/proc"), disk: Path = ENGINE_FILES) -> Counters:
+def host_counters() -> Counters:
     """Read the host's counters. Raises OSError."""
-    ticks = [int(part) for part in _read(proc / "stat").partition("\n")[0].split()[1:9]]
-    memory = {line.partition(":")[0]: line.split()[1] for line in _read(proc / "meminfo").splitlines()[:3]}
-    files = os.statvfs(disk if disk.exists() else "/")
+    ticks = [int(part) for part in _read("/proc/stat").partition("\n")[0].split()[1:9]]
+    memory = {line.partition(":")[0]: line.split()[1] for line in _read("/proc/meminfo").splitlines()[:3]}
+    files = os.statvfs(ENGINE_FILES if ENGINE_FILES.exists() else "/")
     used = 100 * (1 - files.f_bavail / files.f_blocks) if files.f_blocks else 0
     net_in = net_out = 0
-    routed = {line.partition("\t")[0] for line in _read(proc / "net/route").splitlines()[1:]}
-    for line in _read(proc / "net/dev").splitlines()[2:]:
+    routed = {line.partition("\t")[0] for line in _read("/proc/net/route").splitlines()[1:]}
+    for line in _read("/proc/net/dev").splitlines()[2:]:
         name, _, rest = line.partition(":")
         if name.strip() in routed and not name.strip().startswith(_VIRTUAL):
             numbers = rest.split()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -57,16 +57,15 @@ def save(path: Path, state: SavedTasks) -> None:
 class StateFile:
     """The state file of a running worker. A write runs in a thread and cannot be cancelled, so the next one waits."""
 
-    def __init__(self, path: Path, write: Callable[[Path, SavedTasks], None] = save) -> None:
+    def __init__(self, path: Path) -> None:
         self._path = path
-        self._write = write
         self._writing: asyncio.Future[None] | None = None
 
     async def save(self, state: SavedTasks) -> None:
         """Replace the file after any pending write has finished. One caller at a time. Raises OSError."""
         if self._writing is not None:
             await asyncio.wait([self._writing])
-        self._writing = asyncio.ensure_future(asyncio.to_thread(self._write, self._path, state))
+        self._writing = asyncio.ensure_future(asyncio.to_thread(save, self._path, state))
         await asyncio.shield(self._writing)
 
 

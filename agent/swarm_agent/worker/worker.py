@@ -20,7 +20,7 @@ import msgspec
 
 from swarm_agent.background import end, is_set_within
 from swarm_agent.engine import EngineError, EngineGone
-from swarm_agent.images.lookup import OwnImages
+from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
@@ -32,7 +32,7 @@ from .engine import Container, Engine, Event, ListedContainer
 from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
-from .runner import Endpoints, Runner, RunnerContext, TaskNetworks
+from .runner import Runner, RunnerContext, TaskNetworks
 
 log = logging.getLogger(__name__)
 
@@ -50,10 +50,6 @@ LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
 
-async def _ignore(task: Task, container: Container) -> None:
-    pass
-
-
 class Worker:
     """Runs the tasks that are assigned to this node.
 
@@ -68,15 +64,13 @@ class Worker:
         state_dir: Path,
         run_dir: Path,
         networks: TaskNetworks,
-        endpoints: Endpoints,
         report: Callable[[list[TaskStatusUpdate]], None],
-        resolvers: Callable[[Task], list[str]] | None = None,
-        inspected: Callable[[Task, Container], Awaitable[None]] = _ignore,
-        images: OwnImages | None = None,
+        resolvers: Callable[[Task], list[str]],
+        inspected: Callable[[Task, Container], Awaitable[None]],
+        images: ImageSharing,
     ) -> None:
-        """`resolvers` returns the DNS servers of a task on cluster networks (default: the engine's own). `images`
-        fetches images from other hosts (default: only the engine's images). `inspected` is called after each inspection
-        of a task's container."""
+        """`resolvers` returns the DNS servers of a task on cluster networks. `inspected` is called after each
+        inspection of a task's container."""
         self._engine = engine
         self._node_id = node_id
         self._report = report
@@ -85,13 +79,11 @@ class Worker:
         self._host = RunnerContext(
             engine=engine,
             networks=networks,
-            endpoints=endpoints,
             files=FileStore(run_dir / "tasks"),
-            puller=Puller(engine, images or OwnImages(engine), time.monotonic),
+            puller=Puller(engine, images, time.monotonic),
             hostname=hostname,
             node=Node(id=node_id),
-            clock=time.time_ns,
-            resolvers=resolvers or (lambda task: []),
+            resolvers=resolvers,
             inspected=inspected,
             changed=self._changed,
             engine_lost=self._engine_lost,

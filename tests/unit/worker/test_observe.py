@@ -35,7 +35,7 @@ from swarm_agent.worker.observe import (
     view_of,
 )
 from swarm_agent.worker.templates import context, expand_spec
-from swarm_agent.worker.worker import Worker
+from tests.unit.worker.standalone import standalone_worker
 
 NEVER = "0001-01-01T00:00:00Z"
 
@@ -205,16 +205,14 @@ async def test_a_worker_asks_its_engine_for_its_plugins(tmp_path: Path) -> None:
     await runner.setup()
     await web.UnixSite(runner, str(tmp_path / "engine.sock")).start()
     engine, other = Engine(str(tmp_path / "engine.sock")), cast(Any, None)
-    worker = Worker(
+    worker = standalone_worker(
         engine=engine,
         node_id="n",
         hostname="host1",
         run_dir=tmp_path,
         state_dir=tmp_path,
         networks=other,
-        endpoints=other,
         report=other,
-        resolvers=other,
     )
     try:
         found = await worker.describe()

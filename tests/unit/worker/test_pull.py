@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineGone, EngineRefusal
-from swarm_agent.images.lookup import OwnImages
+from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer, ImageTicket
 from swarm_agent.worker.engine import Engine
 from swarm_agent.worker.pull import FORGET_SECONDS, Puller, unreachable
@@ -56,6 +56,10 @@ class Images:
         return "from a host"
 
 
+def ignore(progress: str) -> None:
+    pass
+
+
 class Clock:
     now = 0.0
 
@@ -64,15 +68,15 @@ class Clock:
 
 
 def puller(registry: Registry, images: Images | None = None, clock: Clock | None = None) -> Puller:
-    return Puller(cast(Engine, cast(Any, registry)), cast(OwnImages, images or Images("present")), clock or Clock())
+    return Puller(cast(Engine, cast(Any, registry)), cast(ImageSharing, images or Images("present")), clock or Clock())
 
 
 async def test_one_pull_serves_all_that_want_the_image() -> None:
     registry = Registry()
     registry.go.clear()
     pulls = puller(registry)
-    waiting = [asyncio.create_task(pulls.fetch("a:1", "")) for _ in range(5)]
-    other = asyncio.create_task(pulls.fetch("a:1", "other password"))
+    waiting = [asyncio.create_task(pulls.fetch("a:1", "", ignore)) for _ in range(5)]
+    other = asyncio.create_task(pulls.fetch("a:1", "other password", ignore))
     await registry.asked.acquire()
     await registry.asked.acquire()
     registry.go.set()
@@ -84,7 +88,7 @@ async def test_who_gives_up_does_not_end_the_pull_of_the_others() -> None:
     registry = Registry()
     registry.go.clear()
     pulls = puller(registry)
-    one, two = asyncio.create_task(pulls.fetch("a:1", "")), asyncio.create_task(pulls.fetch("a:1", ""))
+    one, two = asyncio.create_task(pulls.fetch("a:1", "", ignore)), asyncio.create_task(pulls.fetch("a:1", "", ignore))
     await registry.asked.acquire()
     one.cancel()
     await asyncio.gather(one, return_exceptions=True)
@@ -95,9 +99,9 @@ async def test_who_gives_up_does_not_end_the_pull_of_the_others() -> None:
 
 async def test_a_digest_that_is_there_is_not_pulled() -> None:
     registry = Registry()
-    await puller(registry).fetch("a@sha256:00", "")
+    await puller(registry).fetch("a@sha256:00", "", ignore)
     assert registry.pulls == []
-    await puller(registry).fetch("a:1", "")
+    await puller(registry).fetch("a:1", "", ignore)
     assert registry.pulls == [("a:1", "")]
 
 
@@ -105,26 +109,26 @@ async def test_an_unreachable_registry_is_left_alone_for_a_while() -> None:
     registry = Registry(EngineRefusal(500, "Get https://x/v2/: dial tcp: lookup x: no such host"))
     clock = Clock()
     pulls = puller(registry, clock=clock)
-    await pulls.fetch("x.io/a:1", "")
-    await pulls.fetch("x.io/b:1", "")
+    await pulls.fetch("x.io/a:1", "", ignore)
+    await pulls.fetch("x.io/b:1", "", ignore)
     assert registry.pulls == [("x.io/a:1", "")]
-    await pulls.fetch("y.io/b:1", "")
+    await pulls.fetch("y.io/b:1", "", ignore)
     clock.now = FORGET_SECONDS
-    await pulls.fetch("x.io/b:1", "")
+    await pulls.fetch("x.io/b:1", "", ignore)
     assert [reference for reference, _ in registry.pulls] == ["x.io/a:1", "y.io/b:1", "x.io/b:1"]
 
 
 async def test_a_refusal_is_asked_again() -> None:
     registry = Registry(EngineRefusal(404, "manifest for a:1 not found"))
     pulls = puller(registry)
-    await pulls.fetch("a:1", "")
-    await pulls.fetch("a:1", "")
+    await pulls.fetch("a:1", "", ignore)
+    await pulls.fetch("a:1", "", ignore)
     assert len(registry.pulls) == 2
 
 
 async def test_an_engine_that_goes_away_is_told() -> None:
     with pytest.raises(EngineGone):
-        await puller(Registry(EngineGone("away"))).fetch("a:1", "")
+        await puller(Registry(EngineGone("away"))).fetch("a:1", "", ignore)
 
 
 OFFER = ImageOffer(ticket=ImageTicket("n", "sha256:1", 0))
@@ -133,13 +137,13 @@ DENIED = EngineRefusal(404, "pull access denied for a")
 
 async def test_an_image_that_was_built_on_the_cluster_needs_no_registry() -> None:
     registry, images = Registry(), Images(offer=replace(OFFER, exact=True))
-    assert await puller(registry, images).fetch("a:1@sha256:1", "") == "from a host"
+    assert await puller(registry, images).fetch("a:1@sha256:1", "", ignore) == "from a host"
     assert registry.pulls == []
 
 
 async def test_the_registry_is_asked_before_other_hosts() -> None:
     images = Images(offer=OFFER)
-    assert await puller(Registry(), images).fetch("a:1", "") == "a:1"
+    assert await puller(Registry(), images).fetch("a:1", "", ignore) == "a:1"
     assert images.got == []
     told: list[str] = []
     assert await puller(Registry(DENIED), images).fetch("a:1", "", told.append) == "from a host"
@@ -148,13 +152,13 @@ async def test_the_registry_is_asked_before_other_hosts() -> None:
 
 async def test_an_image_that_is_here_is_used_when_the_registry_has_none() -> None:
     images = Images("a:1", OFFER)
-    assert await puller(Registry(DENIED), images).fetch("a:1", "") == "a:1"
+    assert await puller(Registry(DENIED), images).fetch("a:1", "", ignore) == "a:1"
     assert images.got == []
 
 
 async def test_an_image_that_nobody_has_is_refused_with_all_reasons() -> None:
     with pytest.raises(EngineRefusal, match=r"^No such image: a:1 \(pull access denied for a; no host has it\)$"):
-        await puller(Registry(DENIED), Images()).fetch("a:1", "")
+        await puller(Registry(DENIED), Images()).fetch("a:1", "", ignore)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,8 @@ import contextlib
 import threading
 from pathlib import Path
 
+import pytest
+
 from swarm_agent.model.objects import Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.statefile import SavedTasks, StateFile, load, save, snapshot
@@ -36,7 +38,9 @@ def test_an_absent_or_broken_file_is_as_good_as_none(tmp_path: Path) -> None:
     assert load(tmp_path / "broken", "n") is None
 
 
-async def test_a_write_that_nobody_waits_for_any_more_ends_before_the_next(tmp_path: Path) -> None:
+async def test_a_write_that_nobody_waits_for_any_more_ends_before_the_next(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path, begun, go_on = tmp_path / "worker.json", threading.Event(), threading.Event()
 
     def write(path: Path, state: SavedTasks) -> None:
@@ -45,7 +49,8 @@ async def test_a_write_that_nobody_waits_for_any_more_ends_before_the_next(tmp_p
             go_on.wait(30)
         save(path, state)
 
-    file = StateFile(path, write)
+    monkeypatch.setattr("swarm_agent.worker.statefile.save", write)
+    file = StateFile(path)
     first = asyncio.create_task(file.save(snapshot("n", "boot", [])))
     await asyncio.to_thread(begun.wait, 30)
     first.cancel()

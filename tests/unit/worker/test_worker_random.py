@@ -24,6 +24,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
 from tests.unit.worker.model_engine import Box, ModelEngine
+from tests.unit.worker.standalone import standalone_worker
 
 S = TaskState
 NODE = "n" * 25
@@ -41,14 +42,13 @@ class Story:
         self.worker = self.new_worker()
 
     def new_worker(self) -> Worker:
-        return Worker(
+        return standalone_worker(
             engine=self.engine,
             node_id=NODE,
             hostname="h",
             state_dir=self.folder,
             run_dir=self.folder / "run",
             networks=self,
-            endpoints=self,
             report=self.report,
         )
 

@@ -1,0 +1,40 @@
+"""A worker on a host without other hosts: it has only its engine's images and its engine's DNS."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from swarm_agent.engine import EngineHttp, EngineRefusal
+from swarm_agent.images.lookup import find, name_for
+from swarm_agent.model.images import ImageOffer
+from swarm_agent.model.objects import Task
+from swarm_agent.worker.engine import Container
+from swarm_agent.worker.worker import Worker
+
+
+class EngineImages:
+    """Stands in for `ImageSharing`. No other host offers an image."""
+
+    def __init__(self, engine: EngineHttp) -> None:
+        self._engine = engine
+
+    async def present(self, reference: str) -> str:
+        info = await find(self._engine, reference)
+        return name_for(info, reference) if info is not None else ""
+
+    async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
+        return ImageOffer()
+
+    async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
+        raise EngineRefusal(404, offer.reason)
+
+
+async def _ignore(task: Task, container: Container) -> None:
+    pass
+
+
+def standalone_worker(engine: Any, **more: Any) -> Worker:
+    """`more`: the remaining arguments of `Worker`."""
+    images: Any = EngineImages(engine)
+    return Worker(engine=engine, resolvers=lambda task: [], inspected=_ignore, images=images, **more)

@@ -212,7 +212,7 @@ class Attachments:
             if container is not None:
                 await container_names.settle(container, self._plane.names)
             ip = ip_of(task.networks_attachments[0].addresses[0])
-            if container is None or not any(ip in place.addresses for place in container.places):
+            if container is None or not any(ip in place.addresses for place in container.endpoints):
                 self._plane.names.ask_inside(ip, 0)
                 await self._withdraw(task.id)
                 self._tasks.pop(task.id, None)
@@ -259,7 +259,7 @@ def row_of(task: Task, container: Container) -> EndpointRow:
     """The container's gossip row. Its name and aliases belong to no service."""
     attachment = task.networks_attachments[0]
     ip = ip_of(attachment.addresses[0])
-    places = [place for place in container.places if ip in place.addresses]
+    places = [place for place in container.endpoints if ip in place.addresses]
     aliases = {alias for place in places for alias in place.aliases or ()}
     # Engines from 28 on choose a random MAC for a container that is connected while it runs, and again at each start.
     mac = next((place.mac_address for place in places if place.mac_address), "") or mac_of(ip)

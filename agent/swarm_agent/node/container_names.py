@@ -116,13 +116,13 @@ async def ask_directly(task: Task, container: Container) -> None:
     overlays = [one for one in task.networks_attachments if one.network.is_overlay]
     given = container.host_config.dns
     if container.state.running and given and not all(one.network.spec.ingress for one in overlays):
-        await ask(container, [given[0], ENGINE_RESOLVER] if len(container.places) == len(overlays) else [])
+        await ask(container, [given[0], ENGINE_RESOLVER] if len(container.endpoints) == len(overlays) else [])
 
 
 async def settle(container: Container, names: ContainerNames) -> None:
     """Point a running container at this host's DNS while it is on a cluster network, unless it was created with that
     DNS. Restore the engine's resolver when it leaves the network."""
-    addresses = {address for place in container.places for address in place.addresses}
+    addresses = {address for place in container.endpoints for address in place.addresses}
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
     was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
     inside = container.state.pid if container.state.running and not was_given else 0

@@ -11,7 +11,6 @@ from __future__ import annotations
 import base64
 import binascii
 import math
-import posixpath
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -299,8 +298,3 @@ def _profile_text(profile: str) -> str:
         return base64.b64decode(profile, validate=True).decode()
     except (binascii.Error, UnicodeDecodeError):
         return profile
-
-
-def absolute_target(name: str, folder: str) -> str:
-    """Where a secret or config appears in the container: `name` itself when absolute, else under `folder`."""
-    return posixpath.normpath(posixpath.join(folder, name))

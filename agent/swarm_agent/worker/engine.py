@@ -87,7 +87,7 @@ class Container(_Reply, frozen=True):
     network_settings: NetworkSettings = NetworkSettings()
 
     @property
-    def places(self) -> list[EndpointSettings]:
+    def endpoints(self) -> list[EndpointSettings]:
         """The container's endpoints, one per network."""
         return list((self.network_settings.networks or {}).values())
 
@@ -100,16 +100,16 @@ class ListedContainer(_Reply, frozen=True):
     labels: dict[str, str] | None = None
 
 
-class Actor(msgspec.Struct, frozen=True):
+class Actor(_Reply, frozen=True):
     id: str = msgspec.field(default="", name="ID")
-    attributes: dict[str, str] | None = msgspec.field(default=None, name="Attributes")
+    attributes: dict[str, str] | None = None
 
 
-class Event(msgspec.Struct, frozen=True):
+class Event(_Reply, frozen=True):
     """An entry of GET /events."""
 
-    action: str = msgspec.field(default="", name="Action")
-    actor: Actor = msgspec.field(default_factory=Actor, name="Actor")
+    action: str = ""
+    actor: Actor = Actor()
 
 
 class Engine(EngineHttp):

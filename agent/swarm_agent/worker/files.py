@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 import os
+import posixpath
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -19,7 +20,6 @@ from typing import Any
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import ContainerSpec, Driver, FileTarget, Mount
 
-from .container_config import absolute_target
 from .gotemplate import TemplateError, expand
 from .templates import payload_functions
 
@@ -85,12 +85,9 @@ def plan_files(
                 data = expand(data.decode(), values, functions).encode()
             except (UnicodeDecodeError, TemplateError) as error:
                 raise TemplateError(f"expanding {kind} {file.name} failed: {error}") from None
-        planned.append(
-            PlannedFile(
-                absolute_target(file.name, folder), data, _number(file.uid, file.name), _number(file.gid, file.name),
-                file.mode & 0o7777,
-            )
-        )  # fmt: skip
+        target = posixpath.normpath(posixpath.join(folder, file.name))  # an absolute name ignores the folder
+        uid, gid = _number(file.uid, file.name), _number(file.gid, file.name)
+        planned.append(PlannedFile(target, data, uid, gid, file.mode & 0o7777))
     return planned
 
 
@@ -134,8 +131,6 @@ class FileStore:
 
     def write(self, task_id: str, files: Sequence[PlannedFile]) -> list[Mount]:
         """Write a task's files, replacing old ones, and return their mounts."""
-        if not files:
-            return []
         self.prepare()
         self.remove(task_id)
         folder = self.root / task_id

@@ -89,25 +89,20 @@ def view_of(container: engine.Container) -> ContainerView:
             for port, _, protocol in (key.partition("/") for key in container.config.exposed_ports or {})
             if protocol == "tcp" and port.isdigit()
         ),
-        macs=tuple((place.ip_address, place.mac_address) for place in container.places if place.mac_address),
+        macs=tuple((one.ip_address, one.mac_address) for one in container.endpoints if one.mac_address),
     )
 
 
 def _bound_ports(container: engine.Container) -> tuple[specs.PortConfig, ...]:
     """The bound host ports, without the duplicates that the engine lists for IPv4 and IPv6."""
-    found: dict[tuple[str, int, int], specs.PortConfig] = {}
+    found = []
     for key, bindings in sorted((container.network_settings.ports or {}).items()):
         target, _, protocol = key.partition("/")
-        for binding in bindings or []:
-            if binding.host_port:
-                port = specs.PortConfig(
-                    protocol=protocol,
-                    target_port=int(target),
-                    published_port=int(binding.host_port),
-                    publish_mode="host",
-                )
-                found[protocol, int(target), int(binding.host_port)] = port
-    return tuple(found.values())
+        found += [
+            specs.PortConfig(protocol=protocol, target_port=int(target), published_port=port, publish_mode="host")
+            for port in dict.fromkeys(int(one.host_port) for one in bindings or [] if one.host_port)
+        ]
+    return tuple(found)
 
 
 def container_status(view: ContainerView | None) -> objects.ContainerStatus | None:
@@ -120,11 +115,7 @@ def container_status(view: ContainerView | None) -> objects.ContainerStatus | No
 
 
 def port_status(view: ContainerView | None) -> objects.PortStatus:
-    return (
-        objects.PortStatus(ports=list(view.ports))
-        if view is not None and view.life is Life.RUNNING
-        else objects.PortStatus()
-    )
+    return objects.PortStatus(ports=list(view.ports) if view is not None and view.life is Life.RUNNING else [])
 
 
 def exit_text(view: ContainerView, cause: str = "") -> str:

@@ -19,7 +19,7 @@ from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
@@ -101,30 +101,23 @@ class RunnerContext:
     configs: dict[str, Config] = field(default_factory=dict)
     complete: bool = False  # a manager has sent a complete assignment
     longest_grace: int | None = None  # seconds; caps each task's grace period while the host leaves the cluster
-    background: set[asyncio.Task[Any]] = field(default_factory=set)
-
-    def spawn(self, work: Coroutine[Any, Any, Any], name: str) -> asyncio.Task[Any]:
-        """Run `work` in the background. The task is kept until it is done, and cancelled when the worker stops."""
-        task = asyncio.create_task(work, name=name)
-        self.background.add(task)
-        task.add_done_callback(self.background.discard)
-        return task
+    background: set[asyncio.Task[None]] = field(default_factory=set)  # cancelled when the worker stops
 
 
 class Runner:
     """One task on this host. `status` is what was last observed and reported."""
 
-    def __init__(self, host: RunnerContext, task: Task, status: TaskStatus) -> None:
+    def __init__(self, host: RunnerContext, task: Task) -> None:
         self.host = host
         self.task = task
-        self.status = status
+        self.status = task.status
         self.view: ContainerView | None = None
         self.row: EndpointRow | None = None  # as last published
         self.unhealthy = False
         self.leaving = False
         self._changed = asyncio.Event()
-        self._tickets = itertools.count(1)
-        self._shown = 0
+        self._sequence = itertools.count(1)
+        self._view_number = 0  # the sequence number of the inspection that `view` comes from
 
     # --- calls from the worker ----------------------------------------------------------------------------------------
 
@@ -143,18 +136,18 @@ class Runner:
     def wake(self) -> None:
         self._changed.set()
 
-    def see(self, view: ContainerView | None) -> None:
+    def set_view(self, view: ContainerView | None) -> None:
         """Record the container's state, overriding all earlier and pending inspections."""
-        self._shown = next(self._tickets)
+        self._view_number = next(self._sequence)
         self.view = view
         self.wake()
 
-    async def look(self, container_id: str | None = None, *, exit_cause: str = "") -> None:
+    async def inspect(self, container_id: str | None = None, *, exit_cause: str = "") -> None:
         """Inspect the container and update `view`. `exit_cause` is the external cause of its exit, if it has exited."""
         known = container_id or (self.view.id if self.view else None)
         if known is None:
             return
-        ticket = next(self._tickets)
+        number = next(self._sequence)
         try:
             container = await self.host.engine.inspect(known)
             await self.host.inspected(self.task, container)
@@ -163,9 +156,9 @@ class Runner:
             if error.status != 404:
                 raise
             view = None
-        if ticket <= self._shown:
+        if number <= self._view_number:
             return
-        self._shown = ticket
+        self._view_number = number
         if view is not None and view.life is Life.ENDED:
             known_cause = self.view.exit_cause if self.view is not None else ""
             view = replace(view, exit_cause=known_cause or exit_cause)
@@ -209,15 +202,15 @@ class Runner:
             except _Interrupted:
                 continue
             except Exception as error:
-                await self._fault(error)
+                await self._on_error(error)
 
-    async def _fault(self, error: Exception) -> None:
+    async def _on_error(self, error: Exception) -> None:
         """Handle an unexpected error: fail the task, or retry the step if the task is stopping or has ended."""
         log.exception("task %s (%s): unexpected error", self.task.id, self.task.name)
-        if self.leaving or self.unwanted or self.status.state.is_terminal:
+        if self.unwanted or self.status.state.is_terminal:
             await asyncio.sleep(RETRY_SECONDS)
         else:
-            self._report(task_state.failed(self.status.state, f"{type(error).__name__}: {error}"))
+            self._fail(f"{type(error).__name__}: {error}")
 
     async def _carry_out(self, decision: Decision) -> None:
         view = self.view
@@ -233,7 +226,7 @@ class Runner:
             case Step.ANNOUNCE if view is not None:
                 # Not awaited: a slow host must not delay the start.
                 self.row = endpoint_row(self.task, view, active=False)
-                self.host.spawn(self.host.networks.activate(self.row), f"announce {self.task.id}")
+                spawn(self.host.background, self.host.networks.activate(self.row), f"announce {self.task.id}")
             case Step.ACTIVATE if view is not None:
                 await self._activate(view)
             case Step.STOP if view is not None:
@@ -244,12 +237,7 @@ class Runner:
                 await self._stop(view)
 
     def _report(self, decision: Decision) -> None:
-        status = TaskStatus(
-            timestamp=times.now(),
-            state=decision.state,
-            message=decision.message,
-            err=decision.err,
-        )
+        status = TaskStatus(timestamp=times.now(), state=decision.state, message=decision.message, err=decision.err)
         if decision.state.rank >= TaskState.STARTING.rank:
             status = msgspec.structs.replace(
                 status,
@@ -257,9 +245,12 @@ class Runner:
                 port_status=port_status(self.view),
             )
         self.status = status
-        if decision.state in (TaskState.RUNNING, TaskState.COMPLETE, TaskState.SHUTDOWN) or decision.state.is_terminal:
+        if decision.state.rank >= TaskState.RUNNING.rank:
             log.info("task %s (%s): %s %s", self.task.id, self.task.name, decision.state, decision.err)
         self.host.changed(self)
+
+    def _fail(self, error: str) -> None:
+        self._report(task_state.failed(self.status.state, error))
 
     # --- preparing ----------------------------------------------------------------------------------------------------
 
@@ -278,30 +269,28 @@ class Runner:
             if self.view is not None and self.view.life is Life.CREATED:
                 # An agent or engine restart interrupted its creation, so it may lack networks.
                 await self.host.engine.remove(self.view.id)
-                self.see(None)
+                self.set_view(None)
             if self.view is None:
-                await self._make(spec, values)
+                await self._create(spec, values)
         except MissingDependency as error:
             if self.host.complete:
-                self._report(task_state.failed(self.status.state, str(error)))
+                self._fail(str(error))
             else:  # after an agent restart, secrets arrive with the next session
                 await self._changed.wait()
-            return
         except (PrepareError, FilesError, TemplateError) as error:
-            self._report(task_state.failed(self.status.state, str(error)))
-            return
+            self._fail(str(error))
         except EngineRefusal as error:
             await self._engine_alive(error)
-            self._report(task_state.failed(self.status.state, str(error)))
-            return
-        self._report(after)
+            self._fail(str(error))
+        else:
+            self._report(after)
 
     def _report_image(self, progress: str) -> None:
         """Report image progress as the task's error, which `docker service ps` and `docker service create` show."""
         if not self.unwanted:
             self._report(Decision(Step.REPORT, TaskState.PREPARING, "preparing", f"Preparing: {progress}"))
 
-    async def _make(self, spec: ContainerSpec, values: Mapping[str, Any]) -> None:
+    async def _create(self, spec: ContainerSpec, values: Mapping[str, Any]) -> None:
         """Prepare the image, networks and files, then create the container."""
         task, host = self.task, self.host
         files = plan_files(spec, host.secrets, host.configs, values)
@@ -326,23 +315,19 @@ class Runner:
         except EngineRefusal as error:
             if error.status != 409:
                 raise
-            await self._adopt_by_name(plan.name, error)
-            return
+            # A name conflict: adopt the container if this task created it before a crash.
+            found = await host.engine.inspect(plan.name)
+            if (found.config.labels or {}).get(container_config.TASK_ID_LABEL) != task.id:
+                raise
+            self.set_view(view_of(found))
+            raise _Interrupted from None  # decide again, now that the container is known
         try:
             for network, endpoint in plan.connects:
                 await host.engine.connect(network, created, endpoint)
         except EngineRefusal:
             await host.engine.remove(created)
             raise
-        self.see(ContainerView(created, Life.CREATED, hostname=spec.hostname))
-
-    async def _adopt_by_name(self, name: str, conflict: EngineRefusal) -> None:
-        """Resolve a name conflict: adopt the container if this task created it before a crash, else raise."""
-        found = await self.host.engine.inspect(name)
-        if (found.config.labels or {}).get(container_config.TASK_ID_LABEL) != self.task.id:
-            raise conflict
-        self.see(view_of(found))
-        raise _Interrupted  # decide again, now that the container is known
+        self.set_view(ContainerView(created, Life.CREATED, hostname=spec.hostname))
 
     async def _attach_networks(self) -> list[container_config.ContainerNetwork]:
         # Put the ingress network last, because the first one becomes the container's primary network.
@@ -360,7 +345,7 @@ class Runner:
         found = []
         for name, one in zip(names, attachments, strict=True):
             wanted = attachment_configs(self.task, one.network)
-            options = {key: value for wish in wanted for key, value in wish.driver_opts.items()}
+            options = {key: value for config in wanted for key, value in config.driver_opts.items()}
             found.append(container_config.engine_network(name, one.addresses, options))
         return found
 
@@ -387,20 +372,20 @@ class Runner:
     async def _start(self, view: ContainerView) -> None:
         try:
             await self.host.engine.start(view.id)
-            await self.look()
+            await self.inspect()
         except EngineRefusal as error:
             await self._engine_alive(error)
-            await self.look()
-            self._report(task_state.failed(self.status.state, f"starting container failed: {error}"))
+            await self.inspect()
+            self._fail(f"starting container failed: {error}")
 
     async def _activate(self, view: ContainerView) -> None:
         """Enable traffic as soon as the server listens. A passed healthcheck already proves that it does."""
         row = endpoint_row(self.task, view, active=True, gateway=await asyncio.to_thread(_gateway, view.pid))
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
-            wanted, patience = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
+            wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
             if wanted:
-                ready = until_listening(view.pid, wanted, patience)
+                ready = until_listening(view.pid, wanted, timeout)
                 if not await self._interruptible(ready, still=lambda: self.view == view):
                     log.info(
                         "task %s (%s): does not listen on its port yet; sending traffic anyway",
@@ -431,7 +416,7 @@ class Runner:
                 log.warning("task %s: stop of container %s failed: %s", self.task.id, view.id[:12], error)
                 await self._engine_alive(error)
                 await asyncio.sleep(RETRY_SECONDS)
-        await self.look()
+        await self.inspect()
 
     async def _withdraw(self) -> None:
         self.row = None

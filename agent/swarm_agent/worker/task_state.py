@@ -94,14 +94,14 @@ def _alive(facts: TaskFacts) -> Decision:
     """The next step of a task that is STARTING or RUNNING and should keep running."""
     view = facts.container
     if view is None:
-        return Decision(Step.REPORT, TaskState.FAILED, facts_message(facts), GONE)
+        return _failure(facts, GONE)
     starts = view.life is Life.CREATED or (view.life is Life.RUNNING and view.health is HealthState.STARTING)
     if starts and facts.networked and not facts.announced:
         return Decision(Step.ANNOUNCE)
     if view.life is Life.CREATED:
         if facts.state is TaskState.STARTING:
             return Decision(Step.START)
-        return Decision(Step.REPORT, TaskState.FAILED, facts_message(facts), "task: container was never started")
+        return _failure(facts, "task: container was never started")
     if view.life is Life.ENDED:
         return _finish(facts, view)
     if view.health is HealthState.UNHEALTHY:
@@ -120,12 +120,13 @@ def _finish(facts: TaskFacts, view: ContainerView) -> Decision:
     cause = UNHEALTHY if facts.unhealthy else ""
     if view.exit_code == 0 and not cause and not view.error and not view.exit_cause:
         return Decision(Step.REPORT, TaskState.COMPLETE, "finished")
-    return Decision(Step.REPORT, TaskState.FAILED, facts_message(facts), exit_text(view, cause))
+    return _failure(facts, exit_text(view, cause))
 
 
-def facts_message(facts: TaskFacts) -> str:
-    """The status message for a failure: that of the last state reached, as in Swarm."""
-    return "started" if facts.state is TaskState.RUNNING else "starting"
+def _failure(facts: TaskFacts, error: str) -> Decision:
+    """The report of a failed container. Its message is that of the last state reached, as in Swarm."""
+    message = "started" if facts.state is TaskState.RUNNING else "starting"
+    return Decision(Step.REPORT, TaskState.FAILED, message, error)
 
 
 def failed(state: TaskState, error: str) -> Decision:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.background import end, is_set_within
+from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.engine import EngineError, EngineGone
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
@@ -28,7 +28,7 @@ from swarm_agent.model.states import TaskState
 
 from . import statefile
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
-from .engine import Container, Engine, Event, ListedContainer
+from .engine import Container, Engine, Event
 from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
@@ -89,7 +89,6 @@ class Worker:
             engine_lost=self._engine_lost,
         )
         self._runners: dict[str, Runner] = {}
-        self._running: dict[str, asyncio.Task[None]] = {}
         # Containers with our labels that no assigned task claims (task id → container id), until a complete assignment.
         self._strays: dict[str, str] = {}
         self._dirty: dict[str, Runner] = {}
@@ -121,11 +120,8 @@ class Worker:
 
     async def stop(self) -> None:
         """Stop the worker. The containers keep running."""
-        tasks = [task for task in (self._follower, self._saver) if task is not None]
-        tasks += [*self._running.values(), *self._host.background]
-        await end(*tasks)
+        await end(self._follower, self._saver, *self._host.background)
         await self._host.puller.close()
-        self._running.clear()
         if self._saver is not None:
             await self._file.save(self._state())
         self._follower = self._saver = None
@@ -137,8 +133,7 @@ class Worker:
         for runner in list(self._runners.values()):
             runner.leave()
         self._discard_strays()
-        ending = [*self._running.values(), *self._host.background]
-        if ending:
+        if ending := list(self._host.background):
             engine_is_there = await is_set_within(self._host.up, LEAVE_ENGINE_SECONDS)
             _, late = await asyncio.wait(ending, timeout=LEAVE_SECONDS if engine_is_there else 0)
             if late:
@@ -175,7 +170,7 @@ class Worker:
         gone_tasks = set(assignments.gone_tasks)
         if assignments.complete:
             if not self._host.complete:
-                self._host.spawn(self._discard_files(), "discard files of unknown tasks")
+                spawn(self._host.background, self._discard_files(), "discard files of unknown tasks")
             self._host.complete = True
             gone_tasks |= self._runners.keys() - {task.id for task in assignments.tasks}
             for task in assignments.tasks:
@@ -207,16 +202,15 @@ class Worker:
     # --- runners ------------------------------------------------------------------------------------------------------
 
     def _add(self, task: Task) -> None:
-        runner = Runner(self._host, task, task.status)
-        self._runners[task.id] = runner
-        self._running[task.id] = asyncio.create_task(self._run(runner), name=f"task {task.id}")
+        runner = self._runners[task.id] = Runner(self._host, task)
+        spawn(self._host.background, self._run(runner), f"task {task.id}")
 
     async def _run(self, runner: Runner) -> None:
         task_id = runner.task.id
         await self._host.up.wait()
         while (container_id := self._strays.get(task_id)) is not None:
             try:
-                await runner.look(container_id)
+                await runner.inspect(container_id)
                 self._strays.pop(task_id, None)
             except EngineGone:
                 self._engine_lost()
@@ -226,7 +220,6 @@ class Worker:
                 await asyncio.sleep(RECONNECT_LONGEST)
         await runner.run()
         self._runners.pop(task_id, None)
-        self._running.pop(task_id, None)
         self._dirty.pop(task_id, None)
         self._signalled.pop(task_id, None)
         self._save_wanted.set()
@@ -292,7 +285,7 @@ class Worker:
         await self._engine.negotiate()
         async for event in self._engine.events([TASK_LABEL]):
             if event is not None:
-                self._heard(event)
+                self._on_event(event)
                 continue
             await self._inspect_all()
             self._outage = True  # the next full inspection follows a disconnect
@@ -304,28 +297,26 @@ class Worker:
     async def _inspect_all(self) -> None:
         """Compare all containers of this node with the tasks."""
         listed = await self._engine.list_containers([f"{NODE_ID_LABEL}={self._node_id}"])
-        by_task = {(one.labels or {}).get(TASK_ID_LABEL, ""): one for one in listed}
+        containers = {(one.labels or {}).get(TASK_ID_LABEL, ""): one.id for one in listed}  # by task id
         gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
 
-        async def look(runner: Runner, one: ListedContainer) -> None:
+        async def inspect(runner: Runner) -> None:
             # If the container exited unobserved during an engine or host outage, blame the outage, not the work.
             was_running = runner.view is None or runner.view.life is not Life.ENDED
-            on_the_way = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
-            interrupted = was_running and on_the_way and self._outage
+            started = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
+            interrupted = was_running and started and self._outage
             async with gate:
-                await runner.look(one.id, exit_cause=ENGINE_LOST if interrupted else "")
+                await runner.inspect(containers[runner.task.id], exit_cause=ENGINE_LOST if interrupted else "")
 
-        self._strays = {task_id: one.id for task_id, one in by_task.items() if task_id not in self._runners}
-        await asyncio.gather(
-            *(look(runner, by_task[task_id]) for task_id, runner in list(self._runners.items()) if task_id in by_task)
-        )
-        for task_id, runner in list(self._runners.items()):
-            if task_id not in by_task and runner.view is not None:
-                runner.see(None)
+        self._strays = {task_id: one for task_id, one in containers.items() if task_id not in self._runners}
+        await asyncio.gather(*(inspect(runner) for task_id, runner in self._runners.items() if task_id in containers))
+        for task_id, runner in self._runners.items():
+            if task_id not in containers and runner.view is not None:
+                runner.set_view(None)
         if self._host.complete:
             self._discard_strays()
 
-    def _heard(self, event: Event) -> None:
+    def _on_event(self, event: Event) -> None:
         """Handle a container event. Most events only trigger an inspection, whose result decides."""
         attributes = event.actor.attributes or {}
         runner = self._runners.get(attributes.get(TASK_ID_LABEL, ""))
@@ -336,17 +327,21 @@ class Worker:
                 self._signalled[runner.task.id] = time.monotonic()
         elif event.action == "destroy":
             if runner.view is not None and runner.view.id == event.actor.id:
-                runner.see(None)
+                runner.set_view(None)
         elif event.action in ("die", "start") or event.action.startswith("health_status"):
             if event.action == "start" and runner.status.state is TaskState.STARTING:
                 return  # our own start; the runner inspects the container itself
             since = time.monotonic() - self._signalled.pop(runner.task.id, -ENGINE_STOP_WINDOW)
             exit_cause = STOPPED if event.action == "die" and since < ENGINE_STOP_WINDOW else ""
-            self._host.spawn(self._look(runner, event.actor.id, exit_cause), f"look at {event.actor.id[:12]}")
+            spawn(
+                self._host.background,
+                self._inspect(runner, event.actor.id, exit_cause),
+                f"inspect {event.actor.id[:12]}",
+            )
 
-    async def _look(self, runner: Runner, container_id: str, exit_cause: str) -> None:
+    async def _inspect(self, runner: Runner, container_id: str, exit_cause: str) -> None:
         try:
-            await runner.look(container_id, exit_cause=exit_cause)
+            await runner.inspect(container_id, exit_cause=exit_cause)
         except EngineGone:
             self._engine_lost()
         except EngineError as error:

@@ -45,8 +45,8 @@ from .observe import (
     view_of,
 )
 from .pull import Puller
+from .sockets import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
-from .traffic import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 
 log = logging.getLogger(__name__)
 

@@ -1,6 +1,7 @@
 """Lists a container's TCP sockets, using the kernel's sock_diag interface in the container's network namespace.
 
-The list shows whether a server listens (`listening`) and whether a client waits for a response (`busy`).
+`until_listening` waits until a server listens, `until_drained` until no client awaits a response. Both return at once
+if the sockets cannot be read. `pid` is always the container's first process.
 
 Pitfalls: a thread that enters another namespace must not be reused, so each probe is opened in its own thread. Loopback
 sockets are ignored, because the engine's resolver listens there in every container.
@@ -10,17 +11,30 @@ Layout: linux/inet_diag.h, linux/sock_diag.h, linux/tcp.h.
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import errno
+import logging
 import os
 import socket
 import struct
-import threading
-from collections.abc import Collection, Sequence
+import time
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from swarm_agent.netlink import NetlinkSocket, attributes
 
+log = logging.getLogger(__name__)
+
+POLL = 0.02  # seconds between checks
+IN_FLIGHT = 0.2
+"""Seconds that a connection's first packet may need to reach the server on busy hosts, after these hosts have stopped
+sending new traffic to the task."""
+LISTEN_TIMEOUT = 5.0
+"""Seconds to wait for a task with published ports to listen. A slower task needs a healthcheck."""
+SERVE_TIMEOUT = 0.5
+"""The same for a task that is reached only through its VIP and whose image exposes ports."""
 QUIET = 0.25
 """Seconds without data after which a connection counts as idle, if the server sent last. Shorter than any keep-alive,
 longer than the pause between the parts of a response."""
@@ -32,7 +46,7 @@ _CLONE_NEWNET = 0x40000000
 _SOCK_DIAG = 4
 _BY_FAMILY = 20
 _INFO = 2  # INET_DIAG_INFO
-_SYN_RECEIVED, _LISTEN = 3, 10
+_ESTABLISHED, _SYN_RECEIVED, _CLOSE_WAIT, _LISTEN = 1, 3, 8, 10
 _OVER = (6, 7)  # TIME_WAIT, CLOSE
 _STATES = 0xFFF & ~sum(1 << state for state in _OVER)
 _MESSAGE = struct.Struct("=BBBB2s2s16s16sI8sIIIII")
@@ -56,6 +70,46 @@ class Socket:
     new: bool = False
 
 
+async def until_listening(pid: int, ports: Collection[int], timeout: float) -> bool:
+    """Wait until a server listens on one of the ports. Returns False after `timeout` seconds."""
+    return await _poll(pid, timeout, lambda found: not listening(found).isdisjoint(ports), times=1)
+
+
+async def until_drained(pid: int, timeout: float) -> bool:
+    """Wait until all connections to the server are idle. Returns False after `timeout` seconds.
+
+    Two consecutive checks must agree, because a packet may be in flight during the first.
+    """
+    known: set[int] = set()
+
+    def idle(found: Sequence[Socket]) -> bool:
+        known.update(listening(found))
+        return not busy(found, known)
+
+    return await _poll(pid, timeout, idle, times=2)
+
+
+async def _poll(pid: int, timeout: float, enough: Callable[[Sequence[Socket]], bool], *, times: int) -> bool:
+    probe = await asyncio.to_thread(Probe.open, pid) if pid else None
+    if probe is None:
+        return True
+    deadline = time.monotonic() + timeout
+    streak = 0
+    try:
+        while True:
+            streak = streak + 1 if enough(await asyncio.to_thread(probe.sockets)) else 0
+            if streak >= times:
+                return True
+            if time.monotonic() >= deadline:
+                return False
+            await asyncio.sleep(IN_FLIGHT if streak else POLL)
+    except OSError as error:
+        log.warning("cannot read the sockets of process %d: %s", pid, error)
+        return True
+    finally:
+        probe.close()
+
+
 def listening(sockets: Sequence[Socket]) -> set[int]:
     """The listening ports, except those bound to loopback."""
     return {one.port for one in sockets if one.state == _LISTEN and not one.loopback}
@@ -64,15 +118,15 @@ def listening(sockets: Sequence[Socket]) -> set[int]:
 def busy(sockets: Sequence[Socket], ports: Collection[int]) -> list[Socket]:
     """The connections to these ports that should not be closed now: data is queued, the client sent last, or data was
     transferred a moment ago. Idle keep-alive connections do not count."""
-    return [one for one in sockets if one.port in ports and not one.loopback and _under_way(one)]
+    return [one for one in sockets if one.port in ports and not one.loopback and _is_busy(one)]
 
 
-def _under_way(one: Socket) -> bool:
+def _is_busy(one: Socket) -> bool:
     if one.state == _LISTEN:
         return False
     if one.state == _SYN_RECEIVED or one.unread or one.unsent:
         return True
-    if one.state not in (1, 8):  # ESTABLISHED, CLOSE_WAIT: the only states in which the server can still respond
+    if one.state not in (_ESTABLISHED, _CLOSE_WAIT):  # the only states in which the server can still respond
         return False
     return one.received < one.sent or min(one.received, one.sent) < (FIRST_DATA_TIMEOUT if one.new else QUIET)
 
@@ -90,50 +144,41 @@ class Probe(NetlinkSocket):
 
     def sockets(self) -> list[Socket]:
         """All TCP sockets except those in TIME_WAIT or CLOSE. Raises OSError."""
-        questions = [
+        requests = [
             struct.pack("=BBBBI48x", family, socket.IPPROTO_TCP, 1 << (_INFO - 1), 0, _STATES)
             for family in (socket.AF_INET, socket.AF_INET6)
         ]
-        return [read(body) for question in questions for body in self.dump(_BY_FAMILY, question)]
+        return [read(body) for request in requests for body in self.dump(_BY_FAMILY, request)]
 
 
 def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket.socket:
     """Create a socket in a process's network namespace. Raises OSError, also if that is our own namespace."""
-    made: list[socket.socket | OSError] = []
-    thread = threading.Thread(target=_open_inside, args=(pid, family, kind, protocol, made), name=f"namespace of {pid}")
-    thread.start()
-    thread.join()
-    if isinstance(made[0], OSError):
-        raise made[0]
-    return made[0]
 
-
-def _open_inside(pid: int, family: int, kind: int, protocol: int, made: list[socket.socket | OSError]) -> None:
-    """Create the socket. Needs its own thread, because the thread stays in the other namespace."""
-    try:
+    def create() -> socket.socket:
         with open(f"/proc/{pid}/ns/net") as namespace:
             if os.fstat(namespace.fileno()).st_ino == os.stat("/proc/self/ns/net").st_ino:
                 raise OSError(errno.EINVAL, f"process {pid} has no network namespace of its own")
             if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET) != 0:
                 raise OSError(ctypes.get_errno(), f"the network namespace of process {pid} cannot be entered")
-        made.append(socket.socket(family, kind, protocol))
-    except OSError as error:
-        made.append(error)
+        return socket.socket(family, kind, protocol)
+
+    with ThreadPoolExecutor(1, f"namespace of {pid}") as thread:  # not the shared pool: it stays in that namespace
+        return thread.submit(create).result()
 
 
 def read(body: bytes) -> Socket:
     """Parse one kernel response: an inet_diag_msg with its attributes."""
     family, state, _, _, port, _, source, _, _, _, _, unread, unsent, _, _ = _MESSAGE.unpack_from(body)
     address = source[:4] if family == socket.AF_INET else source
-    found = Socket(state, int.from_bytes(port, "big"), _is_loopback(address))
+    port, loopback = int.from_bytes(port, "big"), _is_loopback(address)
     if state == _LISTEN:
-        return found  # its queues count connections, not bytes
+        return Socket(state, port, loopback)  # its queues count connections, not bytes
     info = dict(attributes(body, _MESSAGE.size)).get(_INFO, b"")
     sent = received = 0.0
     if len(info) >= _LAST_RECEIVED + 4:
         sent, received = (struct.unpack_from("=I", info, at)[0] / 1000 for at in (_LAST_SENT, _LAST_RECEIVED))
     new = len(info) >= _BYTES_RECEIVED + 8 and not any(info[_BYTES_RECEIVED : _BYTES_RECEIVED + 8])
-    return Socket(found.state, found.port, found.loopback, unread, unsent, received, sent, new)
+    return Socket(state, port, loopback, unread, unsent, received, sent, new)
 
 
 def _is_loopback(address: bytes) -> bool:

@@ -10,8 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pytest
 
-from swarm_agent.worker.sockets import QUIET, Probe, Socket, busy, listening
-from swarm_agent.worker.traffic import until_drained, until_listening
+from swarm_agent.worker.sockets import QUIET, Probe, Socket, busy, listening, until_drained, until_listening
 
 LISTEN, ESTABLISHED, SYN_RECEIVED, FIN_WAIT2, CLOSE_WAIT = 10, 1, 3, 5, 8
 LONG = QUIET * 10

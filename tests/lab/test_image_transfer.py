@@ -20,12 +20,12 @@ import pytest
 from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
-from swarm_agent.images import engine_archive, exchange
+from swarm_agent.images import exchange
+from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.cache import LayerCache
 from swarm_agent.images.contents import digest_of
-from swarm_agent.images.engine_archive import EngineArchive
-from swarm_agent.images.engine_store import find_layers
 from swarm_agent.images.exchange import GREETING
+from swarm_agent.images.layers import find_layers
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket, LayerRequest
 from swarm_agent.pki import authority
@@ -108,7 +108,7 @@ def engine() -> Iterator[PrivateEngine]:
 async def cluster(engine: PrivateEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
     """With the image app:1, which has one layer more than the engine's own image."""
     # The engine will forget the image, so its store cannot give the layers.
-    monkeypatch.setattr(engine_archive, "find_layers", lambda root, image: (root / "no store").read_bytes())
+    monkeypatch.setattr("swarm_agent.images.archive.find_layers", lambda root, image: (root / "no store").read_bytes())
     cluster = Cluster(engine, tmp_path)
     build = tmp_path / "build"
     build.mkdir()
@@ -130,11 +130,11 @@ class Disturbed(LayerCache):
         self.pieces = pieces
         self.sent = 0
 
-    def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
+    def serve(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
         def changed(size: int, pieces: Iterable[bytes]) -> None:
             send(size, self.counted(self.pieces(pieces)) if request.digest else pieces)
 
-        super().give(request, changed)
+        super().serve(request, changed)
 
     def counted(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         for piece in pieces:
@@ -273,12 +273,12 @@ async def test_an_image_is_not_cleaned_up_while_it_arrives(
 
 
 class Malformed(Disturbed):
-    def give(self, request: LayerRequest, send: Callable[..., None]) -> None:
+    def serve(self, request: LayerRequest, send: Callable[..., None]) -> None:
         send("no size", ())
 
 
 class NegativeSize(Disturbed):
-    def give(self, request: LayerRequest, send: Callable[..., None]) -> None:
+    def serve(self, request: LayerRequest, send: Callable[..., None]) -> None:
         send(-1, ())
 
 

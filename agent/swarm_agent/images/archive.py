@@ -1,4 +1,4 @@
-"""The archives of `docker save` and `docker load`.
+"""`docker save` and `docker load` on this host's engine, and their archives. Blocking: use a thread.
 
 `unpack` reads the engine's archive of one image and keeps the layers as files. `pack` builds an archive that every
 engine can load. It may omit layers that the engine already has.
@@ -6,20 +6,105 @@ engine can load. It may omit layers that the engine already has.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import http.client
 import posixpath
 import tarfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 import msgspec
 
+from swarm_agent.engine import EngineRefusal, refusal
+from swarm_agent.unix_http import UnixConnection
+
 from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, proof
+from .layers import CHUNK, LayerFile, StoredLayer, file_name, find_layers
 from .references import full_name
 
-PIECE = 1 << 20  # bytes
+TIMEOUT = 600.0
+"""Seconds to wait for the engine, which writes a whole image to disk before it responds."""
+
 _BLOCK = tarfile.BLOCKSIZE
+
+
+class EngineArchive:
+    """The engine at this socket. All methods raise EngineRefusal and OSError."""
+
+    def __init__(self, socket: Path) -> None:
+        self._socket = socket
+
+    def layers(self, image: str, folder: Path) -> tuple[Contents, Sequence[LayerFile | StoredLayer]]:
+        """The image's contents and layers. Reads a classic image store directly; otherwise saves the layers as files in
+        `folder`."""
+        try:
+            return find_layers(self.folder(), image)
+        except (OSError, ValueError):
+            contents = self._save(image, folder)
+            return contents, [LayerFile(folder, layer, layer.size) for layer in contents.layers]
+
+    def _save(self, image: str, folder: Path) -> Contents:
+        with self._request("GET", f"/images/{image}/get") as reply:
+            try:
+                return unpack(reply, folder, image)
+            except ValueError as error:
+                raise EngineRefusal(502, f"cannot read the engine's archive of {image}: {error}") from error
+
+    def load(self, archive: Sequence[bytes | LayerFile]) -> None:
+        """Load the archive that consists of these parts. Its layers may still be downloading."""
+        with self._request("POST", "/images/load?quiet=1", archive) as reply:
+            for message in (msgspec.json.decode(line) for line in reply if line.strip()):
+                if problem := message.get("error"):
+                    raise EngineRefusal(500, str(problem))
+                if (text := message.get("stream", "")).startswith("Error unpacking"):  # the containerd store
+                    raise EngineRefusal(500, text.strip())
+
+    def present(self, diff_ids: Sequence[str]) -> int:
+        """The number of an image's layers, counted from the lowest, that the engine already has in other images."""
+        most = 0
+        for image in self._json("/images/json"):
+            with contextlib.suppress(EngineRefusal):  # it was removed meanwhile
+                layers = self._json(f"/images/{image['Id']}/json")["RootFS"].get("Layers") or []
+                same = [one == other for one, other in zip(layers, diff_ids, strict=False)]
+                most = max(most, (*same, False).index(False))
+        return most
+
+    def folder(self) -> Path:
+        """Where the engine keeps its data."""
+        return Path(self._json("/info")["DockerRootDir"])
+
+    def _json(self, path: str) -> Any:
+        with self._request("GET", path) as reply:
+            return msgspec.json.decode(reply.read())
+
+    @contextlib.contextmanager
+    def _request(
+        self, method: str, path: str, archive: Sequence[bytes | LayerFile] = ()
+    ) -> Iterator[http.client.HTTPResponse]:
+        connection = UnixConnection(self._socket, TIMEOUT)
+        try:
+            connection.putrequest(method, path)
+            if archive:
+                size = sum(len(part) if isinstance(part, bytes) else part.layer.size for part in archive)
+                connection.putheader("Content-Type", "application/x-tar")
+                connection.putheader("Content-Length", str(size))
+            connection.endheaders()
+            with contextlib.suppress(BrokenPipeError):  # the engine has refused the archive; its answer says why
+                for part in archive:
+                    if isinstance(part, bytes):
+                        connection.send(part)
+                    else:
+                        part.copy_to(connection.sock)
+            reply = connection.getresponse()
+            if reply.status != 200:
+                raise refusal(reply.status, reply.read())
+            yield reply
+        except http.client.HTTPException as error:
+            raise OSError(f"the engine ended its answer to {method} {path}: {error!r}") from error
+        finally:
+            connection.close()
 
 
 def unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
@@ -49,18 +134,13 @@ def _unpack(stream: IO[bytes], folder: Path, image: str) -> Contents:
     return Contents(proof(image, digests[entry["Config"]].digest, documents), layers)
 
 
-def file_name(digest: str) -> str:
-    """The name of a layer's file."""
-    return digest.removeprefix("sha256:")
-
-
 def _write(content: IO[bytes], folder: Path) -> Layer:
     digest, size = hashlib.sha256(), 0
     fresh = folder / "unpacking"
     with fresh.open("wb") as file:
-        while piece := content.read(PIECE):
-            digest.update(piece)
-            size += file.write(piece)
+        while chunk := content.read(CHUNK):
+            digest.update(chunk)
+            size += file.write(chunk)
     layer = Layer(f"sha256:{digest.hexdigest()}", size)
     fresh.replace(folder / file_name(layer.digest))
     return layer

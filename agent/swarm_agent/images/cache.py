@@ -18,12 +18,10 @@ import msgspec
 from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.images import LayerRequest
 
-from .archive import file_name
+from .archive import EngineArchive
 from .contents import Contents
-from .engine_archive import EngineArchive
-from .engine_store import StoredLayer
 from .exchange import SourceError
-from .layer_files import LayerFile
+from .layers import LayerFile, StoredLayer, file_name
 
 TTL = 120.0
 """Seconds for which layers stay on the disk after their last use."""
@@ -132,7 +130,7 @@ class LayerCache:
             if self._entries.get(image) is entry:
                 del self._entries[image]
 
-    def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
+    def serve(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
         """Call `send` with the size and the chunks of the requested data. Call `prepare` first. Raises SourceError."""
         entry = self._entries.get(request.ticket.image)
         if entry is None or not entry.ready.is_set():
@@ -152,13 +150,13 @@ class LayerCache:
         if not self._uploads.acquire(blocking=False):
             raise SourceError("it is busy with other hosts")
         try:
-            send(file.layer.size - request.offset, _noted(entry, file.read(request.offset)))
+            send(file.layer.size - request.offset, _refreshing(entry, file.read(request.offset)))
         finally:
             self._uploads.release()
 
 
-def _noted(entry: CachedImage, pieces: Iterator[bytes]) -> Iterator[bytes]:
+def _refreshing(entry: CachedImage, chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Yield the chunks and refresh the entry's time of last use with each one."""
-    for piece in pieces:
+    for chunk in chunks:
         entry.used = time.monotonic()
-        yield piece
+        yield chunk

@@ -16,13 +16,18 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import IO, Protocol
+from typing import IO, TYPE_CHECKING
 
 import msgspec
 
 from swarm_agent.model.images import ImageTicket, LayerAnswer, LayerRequest
 from swarm_agent.pki.authority import identity_of_der
 from swarm_agent.pki.row_signatures import is_ticket
+
+from .layers import CHUNK
+
+if TYPE_CHECKING:
+    from .cache import LayerCache
 
 GREETING = b"swarm-images-tls1"
 WELCOME = b"+"
@@ -40,7 +45,6 @@ SLOW_SECONDS, SLOW_BYTES = 10.0, 10 * 1024 * 1024
 STEP = 1.0
 """Seconds after which a partly filled buffer is passed on."""
 
-PIECE = 1024 * 1024
 MAX_LINE = 16 * 1024 * 1024  # bytes; the contents of an image are sent as one answer
 
 
@@ -73,7 +77,7 @@ class LayerClient:
         return b"".join(map(bytes, self._ask(LayerRequest(self._ticket))))
 
     def layer(self, digest: str, offset: int, size: int) -> Iterator[memoryview]:
-        """The bytes of a layer of this size from `offset` on. Each piece is valid until the next one. Raises OSError,
+        """The bytes of a layer of this size from `offset` on. Each chunk is valid until the next one. Raises OSError,
         SourceError."""
         yield from self._ask(LayerRequest(self._ticket, digest, offset), size - offset)
 
@@ -84,7 +88,7 @@ class LayerClient:
             raise SourceError(answer.error)
         if answer.size != expected if expected is not None else not 0 <= answer.size <= MAX_LINE:
             raise SourceError(f"it sends {answer.size} bytes, which is not the expected size")
-        left, buffer = answer.size, memoryview(bytearray(min(PIECE, answer.size)))
+        left, buffer = answer.size, memoryview(bytearray(min(CHUNK, answer.size)))
         since, got = time.monotonic(), 0
         while left:
             count = self._receive(buffer[:left])
@@ -99,7 +103,7 @@ class LayerClient:
     def _answer(self) -> LayerAnswer:
         line, deadline = b"", time.monotonic() + ANSWER_TIMEOUT
         while not line.endswith(b"\n"):  # byte by byte, because the layer follows the line
-            if not (byte := self._socket.recv(1)) or len(line) > PIECE:
+            if not (byte := self._socket.recv(1)) or len(line) > CHUNK:
                 raise ConnectionError("it closed the connection")
             if time.monotonic() > deadline:
                 raise SourceError(f"it did not prepare the image in {ANSWER_TIMEOUT:.0f} s")
@@ -121,18 +125,8 @@ class LayerClient:
         return count
 
 
-class LayerProvider(Protocol):
-    """The source of the data that a server sends. Both methods raise SourceError."""
-
-    def prepare(self, image: str) -> Iterator[None]:
-        """Yield periodically until the image is ready to serve."""
-
-    def give(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
-        """Call `send` with the size and the chunks of the requested data."""
-
-
 def serve(
-    plain: socket.socket, context: ssl.SSLContext, key: str, provider: LayerProvider, proven: Callable[[], None]
+    plain: socket.socket, context: ssl.SSLContext, key: str, cache: LayerCache, proven: Callable[[], None]
 ) -> None:
     """Answer the requests on a connection whose greeting was read. `key`: public key of the leader's signatures.
     `proven()` is called when the client has presented a valid ticket."""
@@ -144,18 +138,18 @@ def serve(
             return
         node_id = identity_of_der(certificate).node_id
 
-        def send(size: int, pieces: Iterable[bytes]) -> None:
+        def send(size: int, chunks: Iterable[bytes]) -> None:
             secure.sendall(msgspec.json.encode(LayerAnswer(size=size)) + b"\n")
-            for piece in pieces:
-                secure.sendall(piece)
+            for chunk in chunks:
+                secure.sendall(chunk)
 
         while request := _next(requests):
             try:
                 check_ticket(request.ticket, node_id, key, time.time())
                 proven()
-                for _ in provider.prepare(request.ticket.image):
+                for _ in cache.prepare(request.ticket.image):
                     secure.sendall(b"\n")
-                provider.give(request, send)
+                cache.serve(request, send)
             except SourceError as refusal:
                 secure.sendall(msgspec.json.encode(LayerAnswer(error=str(refusal))) + b"\n")
 
@@ -169,7 +163,7 @@ def check_ticket(ticket: ImageTicket, node_id: str, key: str, now: float) -> Non
 
 
 def _next(requests: IO[bytes]) -> LayerRequest | None:
-    line = requests.readline(PIECE)
+    line = requests.readline(CHUNK)
     try:
         return msgspec.json.decode(line, type=LayerRequest) if line else None
     except msgspec.DecodeError:

@@ -8,21 +8,22 @@ from __future__ import annotations
 
 import hashlib
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import closing
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
 from swarm_agent.engine import EngineRefusal
 
-from .archive import pack
+from .archive import EngineArchive, pack
 from .cache import LayerCache
 from .contents import Contents, check
-from .engine_archive import EngineArchive
 from .exchange import LayerClient, SourceError
-from .layer_files import LayerFile
+from .layers import LayerFile
+
+T = TypeVar("T")
 
 DISK_FACTOR = 3
 """Disk space needed, as a multiple of the image's size: the download, the engine's copy, and the unpacked layers."""
@@ -62,7 +63,7 @@ class Receiver:
     def received(self) -> int:
         return sum(file.received for file in self._files or ())
 
-    def take(self, client: LayerClient, progress: Callable[[], None]) -> None:
+    def download(self, client: LayerClient, progress: Callable[[], None]) -> None:
         """Download all missing data from this source. Raises OSError, SourceError, ImageUnavailable, EngineError."""
         with closing(client):
             if self._files is None:
@@ -83,7 +84,7 @@ class Receiver:
             raise SourceError(f"the engine needs all layers: {error}") from error
         self._entry.arrived()
 
-    def give_up(self) -> None:
+    def abort(self) -> None:
         """Abort the load and discard the downloaded data."""
         self._cache.drop(self._image)
 
@@ -97,38 +98,48 @@ class Receiver:
         wanted = list(dict.fromkeys(contents.layers[self._present :]))
         needed, free = sum(layer.size for layer in wanted) * DISK_FACTOR, self._cache.free()
         if needed > free:
-            raise ImageUnavailable(f"no space left on device: it needs {show(needed)}, and {show(free)} are free")
+            raise ImageUnavailable(
+                f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free"
+            )
         files = [LayerFile(self._entry.folder, layer) for layer in wanted]
         self._entry.fill(contents, files)
         by_digest = {file.layer.digest: file for file in files}
         parts = pack(contents, self._tag, wanted)
         archive = [part if isinstance(part, bytes) else by_digest[part.digest] for part in parts]
-        threading.Thread(target=self._load, args=(archive, self._loaded), daemon=True).start()
+        self._loaded = in_thread(lambda: self._engine.load(archive))
         return files
-
-    def _load(self, archive: Sequence[bytes | LayerFile], loaded: Future[None]) -> None:
-        try:
-            self._engine.load(archive)
-            loaded.set_result(None)
-        except Exception as error:
-            loaded.set_exception(error)
 
     def _fill(self, file: LayerFile, client: LayerClient, progress: Callable[[], None]) -> None:
         layer = file.layer
         if file.received == layer.size:
             return
         digest = self._digests.setdefault(layer.digest, hashlib.sha256())
-        for piece in client.layer(layer.digest, file.received, layer.size):
+        for chunk in client.layer(layer.digest, file.received, layer.size):
             if self._loaded.done():
                 self.load()  # the engine refused the archive: no need to get the rest
-            digest.update(piece)
-            if file.received + len(piece) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
+            digest.update(chunk)
+            if file.received + len(chunk) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
                 self._restart()  # an earlier source may have sent the bad bytes, so discard everything
                 raise SourceError(f"layer {layer.digest} does not match its digest")
-            file.append(piece)
+            file.append(chunk)
             progress()
 
 
-def show(size: int) -> str:
+def in_thread(work: Callable[[], T]) -> Future[T]:
+    """Run blocking work in a thread of its own. The pool of `asyncio.to_thread` is small, and raft's disk needs it."""
+    future: Future[T] = Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(work())
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="image", daemon=True).start()
+    return future
+
+
+def format_size(size: int) -> str:
     """Format a byte count for display: 340 MB, 1.1 GB."""
     return f"{size / 1e9:.1f} GB" if size >= 1e9 else f"{size / 1e6:.0f} MB"

@@ -10,13 +10,12 @@ import contextlib
 import logging
 import os
 import socket
-import threading
 import time
-from collections.abc import Callable
-from concurrent.futures import Future
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -28,13 +27,11 @@ from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
 
 from . import exchange
+from .archive import EngineArchive
 from .arrivals import Arrival, Arrivals
 from .cache import LayerCache
-from .engine_archive import EngineArchive
 from .lookup import find, name_for
-from .receiving import ImageUnavailable, Receiver, show
-
-T = TypeVar("T")
+from .receiving import ImageUnavailable, Receiver, format_size, in_thread
 
 log = logging.getLogger(__name__)
 
@@ -53,44 +50,29 @@ LEADER_TIMEOUT = 2.5  # seconds to wait for a leader before falling back to the 
 SHORT_ID = 12
 
 
-class Post(Protocol):
-    """A request to the leader (LeaderClient.post)."""
-
-    async def __call__(self, path: str, body: bytes, patience: float = ...) -> bytes: ...
-
-
+@dataclass(eq=False)
 class ImageSharing:
-    """Downloads images from other hosts and serves them.
+    """Downloads images from other hosts and serves them."""
 
-    `key()`: the public key of the leader's signatures. `port`: the gossip port, which transfers also use. `keep`:
-    seconds after which unused images from other hosts are removed."""
+    folder: Path
+    engine: EngineHttp
+    post: Callable[[str, bytes, float], Awaitable[bytes]]  # a request to the leader (LeaderClient.post)
+    certificate: Callable[[], NodeCertificate]
+    key: Callable[[], str]  # the public key of the leader's signatures
+    port: int  # the gossip port, which transfers also use
+    keep: float  # seconds after which unused images from other hosts are removed
 
-    def __init__(
-        self,
-        folder: Path,
-        engine: EngineHttp,
-        post: Post,
-        certificate: Callable[[], NodeCertificate],
-        key: Callable[[], str],
-        port: int,
-        keep: float,
-    ) -> None:
-        self._engine = engine
-        self._archive = EngineArchive(Path(engine.socket))
-        self._cache = LayerCache(folder / "layers", self._archive)
-        self._arrivals = Arrivals(folder / "arrived.json", engine)
-        self._post = post
-        self._certificate = certificate
-        self._key = key
-        self._port = port
-        self._keep = keep
-        self._places = asyncio.Semaphore(AT_ONCE)
+    def __post_init__(self) -> None:
+        self._archive = EngineArchive(Path(self.engine.socket))
+        self._cache = LayerCache(self.folder / "layers", self._archive)
+        self._arrivals = Arrivals(self.folder / "arrived.json", self.engine)
+        self._downloads = asyncio.Semaphore(AT_ONCE)
         self._work: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
         """Remove files that an earlier process left, and start the periodic cleanup. Raises OSError."""
         await asyncio.to_thread(self._cache.open)
-        self._work.add(asyncio.create_task(self._tidy(), name="image-tidying"))
+        spawn(self._work, self._cleanup_loop(), "image cleanup")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Stop the cleanup and ordered downloads. With `leave`, also remove unused images from other hosts."""
@@ -98,12 +80,12 @@ class ImageSharing:
         if leave:
             await self._remove_unused(0)
 
-    async def _tidy(self) -> None:
+    async def _cleanup_loop(self) -> None:
         while True:
             for _ in range(CLEANUPS_PER_PRUNE):
                 await asyncio.sleep(CLEANUP_INTERVAL)
                 self._cache.evict_expired()
-            await self._remove_unused(self._keep)
+            await self._remove_unused(self.keep)
 
     async def _remove_unused(self, keep: float) -> None:
         try:
@@ -115,7 +97,7 @@ class ImageSharing:
 
     async def present(self, reference: str) -> str:
         """The image's name on this host, to create a container from; "" when it is not here. Raises EngineError."""
-        if (info := await find(self._engine, reference)) is not None:
+        if (info := await find(self.engine, reference)) is not None:
             return name_for(info, reference)
         if (info := await self._arrivals.find(reference)) is not None:
             return name_for(info, f"{reference.partition('@')[0]}@{info.id}")
@@ -125,9 +107,9 @@ class ImageSharing:
         """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
         return await self._ask(ImageRequest(reference=reference, everywhere=everywhere), LEADER_TIMEOUT)
 
-    async def _ask(self, request: ImageRequest, patience: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
+    async def _ask(self, request: ImageRequest, timeout: float = 4 * LEADER_TIMEOUT) -> ImageOffer:
         try:
-            answer = await self._post(ROUTE, msgspec.json.encode(request), patience)
+            answer = await self.post(ROUTE, msgspec.json.encode(request), timeout)
             return msgspec.json.decode(answer, type=ImageOffer)
         except ClusterError as error:
             return ImageOffer(reason=f"cannot ask the leader for sources: {error}")
@@ -135,14 +117,9 @@ class ImageSharing:
     async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
         """Download an offered image from other hosts and return its local name. `report` receives progress texts.
         Raises EngineError, also if no host can provide the image."""
-        loop = asyncio.get_running_loop()
-
-        def tell(progress: str) -> None:
-            loop.call_soon_threadsafe(report, progress)
-
-        async with self._places:
+        async with self._downloads:
             try:
-                name = await self._get(reference, offer, tell)
+                name = await self._get(reference, offer, _threadsafe(report))
             except EngineError as failure:
                 await self._ask(ImageRequest(reference=reference, done=True, error=str(failure)))
                 raise
@@ -163,7 +140,8 @@ class ImageSharing:
                 for source in offer.sources:
                     names[source.node_id] = source.hostname
                     try:
-                        await _in_thread(partial(self._take, receiver, source, offer.ticket, report))
+                        download = in_thread(partial(self._download, receiver, source, offer.ticket, report))
+                        await asyncio.wrap_future(download)
                     except (OSError, exchange.SourceError) as failure:
                         log.info("image %s from %s: %s", reference, source.hostname, failure)
                         failures[source.node_id] = str(failure) or type(failure).__name__
@@ -177,10 +155,10 @@ class ImageSharing:
             raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
         except BaseException:
             if receiver is not None:
-                receiver.give_up()  # other hosts may wait for it here
+                receiver.abort()  # other hosts may wait for it here
             raise
 
-    def _take(
+    def _download(
         self, receiver: Receiver, source: ImageSource, ticket: ImageTicket, report: Callable[[str], None]
     ) -> None:
         """Download the missing layers from one source and wait until the engine has loaded them. Runs in a thread."""
@@ -190,15 +168,15 @@ class ImageSharing:
             nonlocal last
             if time.monotonic() - last >= REPORT:
                 last = time.monotonic()
-                report(f"{show(receiver.received)} of {show(receiver.size)} from {source.hostname}")
+                report(f"{format_size(receiver.received)} of {format_size(receiver.size)} from {source.hostname}")
 
-        context = tls.client_context(self._certificate())
-        receiver.take(exchange.LayerClient((source.address, self._port), context, ticket), progress)
-        report(f"unpacking {show(receiver.size)}")
+        context = tls.client_context(self.certificate())
+        receiver.download(exchange.LayerClient((source.address, self.port), context, ticket), progress)
+        report(f"unpacking {format_size(receiver.size)}")
         receiver.load()
 
     async def _arrived(self, tag: str, reference: str) -> str:
-        info = await find(self._engine, tag)
+        info = await find(self.engine, tag)
         if info is None:
             raise ImageUnavailable("the image is missing from the engine after it was loaded")
         self._arrivals.add(info.id, Arrival(tag, reference, time.time()))
@@ -209,7 +187,7 @@ class ImageSharing:
         name = reference.partition("@")[0]
         if ":" not in name.rpartition("/")[2]:
             return f"{name}:{image.removeprefix('sha256:')[:SHORT_ID]}"
-        there = await find(self._engine, name)
+        there = await find(self.engine, name)
         if there is None or there.id == image or there.id in self._arrivals:
             return name
         return f"{name}-{image.removeprefix('sha256:')[:SHORT_ID]}"
@@ -231,38 +209,20 @@ class ImageSharing:
 
     async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], None]) -> None:
         """Serve images on a connection whose greeting has been read."""
-        loop = asyncio.get_running_loop()
         connection = socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno()))
         writer.transport.abort()  # closes only the event loop's descriptor; the duplicate stays open
-        context = tls.server_context(self._certificate())
-
-        def tell() -> None:
-            loop.call_soon_threadsafe(proven)
-
-        def work() -> None:
-            try:
-                exchange.serve(connection, context, self._key(), self._cache, tell)
-            except OSError as error:
-                log.debug("a host disconnected during an image transfer: %s", error)
-
+        context = tls.server_context(self.certificate())
+        work = partial(exchange.serve, connection, context, self.key(), self._cache, _threadsafe(proven))
         try:
-            await _in_thread(work)
+            await asyncio.wrap_future(in_thread(work))
+        except OSError as error:
+            log.debug("a host disconnected during an image transfer: %s", error)
         except asyncio.CancelledError:
             with contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)  # this ends the thread
             raise
 
 
-def _in_thread(work: Callable[[], T]) -> asyncio.Future[T]:
-    """Run blocking work in a thread of its own. The pool of `asyncio.to_thread` is small, and raft's disk needs it."""
-    future: Future[T] = Future()
-
-    def run() -> None:
-        future.set_running_or_notify_cancel()
-        try:
-            future.set_result(work())
-        except BaseException as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="image", daemon=True).start()
-    return asyncio.wrap_future(future)
+def _threadsafe(callback: Callable[..., None]) -> Callable[..., Any]:
+    """Wrap a callback so that a thread can call it. It runs in this event loop."""
+    return partial(asyncio.get_running_loop().call_soon_threadsafe, callback)

@@ -1,5 +1,8 @@
-"""Reads layers from this host's engine without `docker save`, which copies and hashes the whole image first.
+"""Layers on this host's disk, in two forms.
 
+A `LayerFile` is a temporary file. Threads can read it while another thread still writes it.
+
+A `StoredLayer` is read from the engine's store without `docker save`, which copies and hashes the whole image first.
 The classic image store (overlay2) keeps a layer's files and a record of the tar bytes between them. They reproduce
 the layer's archive byte for byte. The engine reads them in the same way. Below its data folder:
 
@@ -12,16 +15,81 @@ from __future__ import annotations
 
 import gzip
 import os
+import socket
+import threading
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import IO
 
 import msgspec
 
-from .archive import PIECE, file_name
 from .contents import Contents, Layer, digest_of
 
+CHUNK = 1 << 20  # bytes that are read or sent at once
+READ_TIMEOUT = 60.0
+"""Seconds that a reader waits for the next bytes of an incoming layer."""
+
 _FILE = 1  # type of an entry whose bytes are those of a file
+
+
+def file_name(digest: str) -> str:
+    """The name of a layer's file."""
+    return digest.removeprefix("sha256:")
+
+
+class LayerFile:
+    """The file of one layer. `received` is the number of bytes written so far."""
+
+    def __init__(self, folder: Path, layer: Layer, received: int = 0) -> None:
+        self.layer = layer
+        self.received = received
+        self._path = folder / file_name(layer.digest)
+        self._failed = False
+        self._grown = threading.Condition()
+
+    def append(self, data: memoryview) -> None:
+        """Add the next bytes. Raises OSError."""
+        with self._path.open("ab" if self.received else "wb") as file:
+            file.write(data)
+        with self._grown:
+            self.received += len(data)
+            self._grown.notify_all()
+
+    def fail(self) -> None:
+        """Tell all readers that no more bytes will come."""
+        with self._grown:
+            self._failed = True
+            self._grown.notify_all()
+
+    def read(self, offset: int = 0) -> Iterator[bytes]:
+        """The bytes from `offset` on, as they arrive. Raises OSError when they do not."""
+        for file, start, count in self._arriving(offset):
+            yield os.pread(file.fileno(), count, start)
+
+    def copy_to(self, connection: socket.socket) -> None:
+        """Send all bytes as they arrive. The kernel copies them from the file. Raises OSError when they do not
+        arrive."""
+        for file, start, count in self._arriving(0):
+            connection.sendfile(file, start, count)
+
+    def _arriving(self, offset: int) -> Iterator[tuple[IO[bytes], int, int]]:
+        """Yield (file, offset, count) for each chunk as it becomes available."""
+        if offset == self.layer.size:
+            return
+        self._wait_beyond(offset)
+        with self._path.open("rb", buffering=0) as file:
+            while offset < self.layer.size:
+                self._wait_beyond(offset)
+                count = min(CHUNK, self.received - offset)
+                yield file, offset, count
+                offset += count
+
+    def _wait_beyond(self, offset: int) -> None:
+        with self._grown:
+            self._grown.wait_for(lambda: self._failed or self.received > offset, READ_TIMEOUT)
+            if self.received <= offset:
+                raise OSError(f"layer {self.layer.digest} did not arrive in full")
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -56,10 +124,10 @@ class StoredLayer:
             if offset >= size:
                 offset -= size
                 continue
-            for piece in (part[offset:],) if isinstance(part, bytes) else self._content(part, offset, size):
-                gathered.append(piece)
-                count += len(piece)
-                if count >= PIECE:
+            for chunk in (part[offset:],) if isinstance(part, bytes) else self._content(part, offset, size):
+                gathered.append(chunk)
+                count += len(chunk)
+                if count >= CHUNK:
                     yield b"".join(gathered)
                     gathered, count = [], 0
             offset = 0
@@ -81,17 +149,17 @@ class StoredLayer:
     def _content(self, path: str, offset: int, size: int) -> Iterator[bytes]:
         found = os.open(path, os.O_PATH)  # does not open the file itself: opening a device can have side effects
         try:
-            place = f"/proc/self/fd/{found}"
-            if not os.readlink(place).startswith(f"{self._files}/"):
+            link = f"/proc/self/fd/{found}"
+            if not os.readlink(link).startswith(f"{self._files}/"):
                 raise OSError(f"a link leads out of layer {self.layer.digest}")
-            with open(place, "rb", buffering=0) as file:
+            with open(link, "rb", buffering=0) as file:
                 file.seek(offset)
                 while offset < size:
-                    piece = file.read(min(PIECE, size - offset))
-                    if not piece:
+                    chunk = file.read(min(CHUNK, size - offset))
+                    if not chunk:
                         raise OSError(f"a file of layer {self.layer.digest} is too short")
-                    offset += len(piece)
-                    yield piece
+                    offset += len(chunk)
+                    yield chunk
         finally:
             os.close(found)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.images.engine_store import StoredLayer
+from swarm_agent.images.layers import StoredLayer
 
 
 def test_a_record_that_is_cut_off_is_told_as_damaged(tmp_path: Path) -> None:

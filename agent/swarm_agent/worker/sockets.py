@@ -162,8 +162,9 @@ def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket
                 raise OSError(ctypes.get_errno(), f"the network namespace of process {pid} cannot be entered")
         return socket.socket(family, kind, protocol)
 
-    with ThreadPoolExecutor(1, f"namespace of {pid}") as thread:  # not the shared pool: it stays in that namespace
-        return thread.submit(create).result()
+    # Use a thread of its own, because the thread stays in the other namespace.
+    with ThreadPoolExecutor(1, f"namespace of {pid}") as pool:
+        return pool.submit(create).result()
 
 
 def read(body: bytes) -> Socket:

@@ -318,7 +318,7 @@ class Worker:
 
     def _on_event(self, event: Event) -> None:
         """Handle a container event. Most events only trigger an inspection, whose result decides."""
-        attributes = event.actor.attributes or {}
+        container, attributes = event.actor.id, event.actor.attributes or {}
         runner = self._runners.get(attributes.get(TASK_ID_LABEL, ""))
         if runner is None:
             return
@@ -326,18 +326,14 @@ class Worker:
             if attributes.get("signal") not in HARMLESS_SIGNALS:
                 self._signalled[runner.task.id] = time.monotonic()
         elif event.action == "destroy":
-            if runner.view is not None and runner.view.id == event.actor.id:
+            if runner.view is not None and runner.view.id == container:
                 runner.set_view(None)
         elif event.action in ("die", "start") or event.action.startswith("health_status"):
             if event.action == "start" and runner.status.state is TaskState.STARTING:
                 return  # our own start; the runner inspects the container itself
             since = time.monotonic() - self._signalled.pop(runner.task.id, -ENGINE_STOP_WINDOW)
             exit_cause = STOPPED if event.action == "die" and since < ENGINE_STOP_WINDOW else ""
-            spawn(
-                self._host.background,
-                self._inspect(runner, event.actor.id, exit_cause),
-                f"inspect {event.actor.id[:12]}",
-            )
+            spawn(self._host.background, self._inspect(runner, container, exit_cause), f"inspect {container[:12]}")
 
     async def _inspect(self, runner: Runner, container_id: str, exit_cause: str) -> None:
         try:

@@ -57,14 +57,6 @@ def dual_stack(network: Network) -> DualStack | None:
     return DualStack(own.subnet, own6.subnet) if own is not None and own6 is not None else None
 
 
-def fault(subnet: str, subnet6: str) -> str:
-    """The reason why these two subnets cannot be paired, or "" if they can."""
-    whole, whole6 = _subnets(subnet, subnet6)
-    if whole6.num_addresses < whole.num_addresses:
-        return f"it must have room for as many addresses as {subnet}, so at most /{128 - (32 - whole.prefixlen)}"
-    return ""
-
-
 def own_subnet6(network_id: str) -> str:
     """The default IPv6 subnet of a network: a unique local /64 (RFC 4193) with 56 bits hashed from its id."""
     digest = hashlib.blake2s(network_id.encode(), digest_size=7).digest()

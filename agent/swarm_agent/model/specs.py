@@ -10,6 +10,14 @@ from __future__ import annotations
 import msgspec
 
 from .base import Object, always
+from .times import SECOND
+
+# Swarm's defaults that several packages apply.
+STOP_GRACE_PERIOD = 10 * SECOND
+RESTART_DELAY = 5 * SECOND
+MONITOR = 5 * SECOND
+TASK_HISTORY_LIMIT = 5
+HEARTBEAT_PERIOD = 5 * SECOND
 
 
 class Driver(Object, frozen=True):

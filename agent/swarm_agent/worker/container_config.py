@@ -27,7 +27,6 @@ from swarm_agent.model.times import SECOND
 TASK_LABEL = "com.docker.swarm.task"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
 NODE_ID_LABEL = "com.docker.swarm.node.id"
-DEFAULT_GRACE = 10 * SECOND
 MULTI_NETWORK_API = (1, 44)
 
 
@@ -122,7 +121,7 @@ def labels(task: Task, spec: specs.ContainerSpec) -> dict[str, str]:
 
 def stop_grace_seconds(spec: specs.ContainerSpec | None) -> int:
     """Whole seconds that the engine waits between stop signal and SIGKILL; rounded up."""
-    grace = DEFAULT_GRACE if spec is None or spec.stop_grace_period is None else spec.stop_grace_period
+    grace = specs.STOP_GRACE_PERIOD if spec is None or spec.stop_grace_period is None else spec.stop_grace_period
     return math.ceil(grace / SECOND)
 
 

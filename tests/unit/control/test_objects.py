@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import functools
 import random
 from typing import Any
 
@@ -85,11 +86,14 @@ def node(id_: str, *, role: str = "worker", state: str = "ready", member: bool |
 
 # --- nodes -----------------------------------------------------------------------------------------------------------
 
+update_node = functools.partial(nodes.update_node, can_remove=lambda node_id: True)
+remove_node = functools.partial(nodes.remove_node, is_member=lambda node_id: node_id == "m")
+
 
 async def test_a_node_is_drained_by_its_hostname(store: Store) -> None:
     await put(store, node("n1"))
     changed = await store.update(
-        lambda tx: nodes.update_node(tx, "host-n1", 1, NodeSpec(role="worker", availability="Drain"))
+        lambda tx: update_node(tx, "host-n1", 1, NodeSpec(role="worker", availability="Drain"))
     )
     assert changed.spec == NodeSpec(role="worker", availability="drain")
 
@@ -97,20 +101,18 @@ async def test_a_node_is_drained_by_its_hostname(store: Store) -> None:
 async def test_the_last_manager_stays(store: Store) -> None:
     await put(store, node("m1", role="manager"), node("w1"))
     with pytest.raises(FailedPrecondition, match="attempting to demote the last manager of the swarm"):
-        await store.update(lambda tx: nodes.update_node(tx, "m1", 1, NodeSpec(role="worker", availability="active")))
+        await store.update(lambda tx: update_node(tx, "m1", 1, NodeSpec(role="worker", availability="active")))
 
 
 async def test_a_manager_stays_while_the_quorum_needs_it(store: Store) -> None:
     await put(store, node("m1", role="manager"), node("m2", role="manager"))
     with pytest.raises(FailedPrecondition, match="this would result in a loss of quorum"):
         await store.update(
-            lambda tx: nodes.update_node(
+            lambda tx: update_node(
                 tx, "m1", 1, NodeSpec(role="worker", availability="active"), can_remove=lambda node_id: False
             )
         )
-    demoted = await store.update(
-        lambda tx: nodes.update_node(tx, "m1", 1, NodeSpec(role="worker", availability="active"))
-    )
+    demoted = await store.update(lambda tx: update_node(tx, "m1", 1, NodeSpec(role="worker", availability="active")))
     assert demoted.spec.role == "worker"
 
 
@@ -126,18 +128,18 @@ async def test_a_manager_stays_while_the_quorum_needs_it(store: Store) -> None:
 async def test_unknown_words_for_nodes(store: Store, spec: NodeSpec, text: str) -> None:
     await put(store, node("n1"))
     with pytest.raises(BadRequest, match=text):
-        await store.update(lambda tx: nodes.update_node(tx, "n1", 1, spec))
+        await store.update(lambda tx: update_node(tx, "n1", 1, spec))
 
 
 async def test_removal_of_nodes(store: Store) -> None:
     await put(store, Cluster(id="c"), node("up"), node("down", state="down"), node("m", role="manager"))
     with pytest.raises(FailedPrecondition) as caught:
-        await store.update(lambda tx: nodes.remove_node(tx, "up"))
+        await store.update(lambda tx: remove_node(tx, "up"))
     assert caught.value.description == "node up is not down and can't be removed"
     with pytest.raises(FailedPrecondition, match="It must be demoted to worker before removal"):
-        await store.update(lambda tx: nodes.remove_node(tx, "m", force=True))
-    await store.update(lambda tx: nodes.remove_node(tx, "down"))
-    await store.update(lambda tx: nodes.remove_node(tx, "up", force=True))
+        await store.update(lambda tx: remove_node(tx, "m", force=True))
+    await store.update(lambda tx: remove_node(tx, "down"))
+    await store.update(lambda tx: remove_node(tx, "up", force=True))
     view = store.view()
     assert [item.id for item in view.all(Node)] == ["m"]
     assert set(view.all(Cluster)[0].blacklisted) == {"up", "down"}
@@ -146,7 +148,7 @@ async def test_removal_of_nodes(store: Store) -> None:
 async def test_a_removed_node_is_refused_as_long_as_its_certificate_could_live(store: Store) -> None:
     hour = SwarmSpec(ca_config=CAConfig(node_cert_expiry=3600 * 10**9))  # it was 90 days when the node joined
     await put(store, Cluster(id="c", spec=hour), node("n1", state="down"))
-    await store.update(lambda tx: nodes.remove_node(tx, "n1"))
+    await store.update(lambda tx: remove_node(tx, "n1"))
     until = times.parse_rfc3339(store.view().all(Cluster)[0].blacklisted["n1"])
     assert until >= times.parse_rfc3339(times.now()) + 89 * 24 * 3600 * times.SECOND
 
@@ -154,7 +156,7 @@ async def test_a_removed_node_is_refused_as_long_as_its_certificate_could_live(s
 async def test_refused_certificates_are_forgotten_a_week_after_they_have_expired(store: Store) -> None:
     ago = {days: times.rfc3339(times.parse_rfc3339(times.now()) - days * 24 * HOUR) for days in (6, 8)}
     await put(store, Cluster(id="c", blacklisted={"six": ago[6], "eight": ago[8]}), node("n1", state="down"))
-    await store.update(lambda tx: nodes.remove_node(tx, "n1"))
+    await store.update(lambda tx: remove_node(tx, "n1"))
     assert set(store.view().all(Cluster)[0].blacklisted) == {"six", "n1"}
 
 
@@ -164,7 +166,7 @@ async def test_a_removed_node_leaves_no_task_behind_that_seems_to_run(store: Sto
         for state in (TaskState.RUNNING, TaskState.FAILED)
     ]
     await put(store, Cluster(id="c"), node("n1", state="down"), *tasks)
-    await store.update(lambda tx: nodes.remove_node(tx, "n1"))
+    await store.update(lambda tx: remove_node(tx, "n1"))
     states = {task.id: task.status.state for task in store.view().all(Task)}
     assert states == {"running": TaskState.ORPHANED, "failed": TaskState.FAILED}
 
@@ -394,7 +396,7 @@ async def test_a_nodes_report_between_read_and_update_does_not_refuse_the_update
 
     async def label(name: str) -> Node:
         wanted = NodeSpec(role="worker", availability="active", labels={name: ""})
-        return await store.update(lambda tx: nodes.update_node(tx, "n1", read.version.index, wanted))
+        return await store.update(lambda tx: update_node(tx, "n1", read.version.index, wanted))
 
     labelled = await label("a")
     assert (labelled.status.state, labelled.spec.labels) == ("ready", {"a": ""})

@@ -8,6 +8,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.model import specs
 from swarm_agent.model.base import Object
 from swarm_agent.model.errors import NO_SWARM, BadRequest, InvalidArgument, Unavailable
 from swarm_agent.model.extensions import REBALANCE
@@ -24,12 +25,13 @@ from . import roots
 
 Settings = TypeVar("Settings", bound=Object)
 
-HISTORY_LIMIT = 5
-SNAPSHOT_INTERVAL = 10_000
-SLOW_FOLLOWER_ENTRIES = 500
-ELECTION_TICK = 10
-HEARTBEAT_TICK = 1
-HEARTBEAT_PERIOD = 5 * SECOND
+RAFT_DEFAULTS = specs.RaftConfig(
+    snapshot_interval=10_000,
+    keep_old_snapshots=0,
+    log_entries_for_slow_followers=500,
+    election_tick=10,
+    heartbeat_tick=1,
+)
 CERT_EXPIRY = 90 * 24 * 3600 * SECOND
 MIN_CERT_EXPIRY = 3600 * SECOND
 
@@ -43,7 +45,7 @@ def get_cluster(view: Reader) -> Cluster:
 
 def complete_spec(spec: SwarmSpec) -> SwarmSpec:
     """Fill in Swarm's defaults for the spec of a new cluster. Raises BadRequest, InvalidArgument."""
-    return _checked(spec, history_limit=HISTORY_LIMIT)
+    return _checked(spec, history_limit=specs.TASK_HISTORY_LIMIT)
 
 
 def merged(present: Settings, asked: Settings) -> Settings:
@@ -113,21 +115,11 @@ def _checked(spec: SwarmSpec, *, history_limit: int) -> SwarmSpec:
         raise InvalidArgument("minimum certificate expiry time is: 1h0m0s")
     if spec.dispatcher.heartbeat_period < 0:
         raise InvalidArgument("heartbeat time period cannot be a negative duration")
-    raft, given_limit = spec.raft, spec.orchestration.task_history_retention_limit
-    return replace(
-        spec,
+    defaults = SwarmSpec(
         name="default",
-        orchestration=replace(
-            spec.orchestration, task_history_retention_limit=history_limit if given_limit is None else given_limit
-        ),
-        raft=replace(
-            raft,
-            keep_old_snapshots=raft.keep_old_snapshots or 0,
-            snapshot_interval=raft.snapshot_interval or SNAPSHOT_INTERVAL,
-            log_entries_for_slow_followers=raft.log_entries_for_slow_followers or SLOW_FOLLOWER_ENTRIES,
-            election_tick=raft.election_tick or ELECTION_TICK,
-            heartbeat_tick=raft.heartbeat_tick or HEARTBEAT_TICK,
-        ),
-        dispatcher=replace(spec.dispatcher, heartbeat_period=spec.dispatcher.heartbeat_period or HEARTBEAT_PERIOD),
-        ca_config=replace(ca, node_cert_expiry=ca.node_cert_expiry or CERT_EXPIRY),
+        orchestration=specs.OrchestrationConfig(task_history_retention_limit=history_limit),
+        raft=RAFT_DEFAULTS,
+        dispatcher=specs.DispatcherConfig(heartbeat_period=specs.HEARTBEAT_PERIOD),
+        ca_config=specs.CAConfig(node_cert_expiry=CERT_EXPIRY),
     )
+    return merged(defaults, spec)

@@ -31,8 +31,8 @@ def candidates(view: Reader, kind: type[T], term: str) -> list[T]:
     # The name index ignores case, but a lookup must match the exact case. As in Swarm, only secrets and configs match
     # in any case.
     held = view.all(kind) if kind is Task else view.find(kind, name=term.lower())
-    named = [obj for obj in held if kind in (Secret, Config) or _name(obj) == term]
-    return named or view.by_prefix(kind, term)
+    matches = [obj for obj in held if kind in (Secret, Config) or _name(obj) == term]
+    return matches or view.by_prefix(kind, term)
 
 
 def _name(obj: Any) -> str:

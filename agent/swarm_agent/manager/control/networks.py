@@ -9,7 +9,7 @@ from swarm_agent.manager.allocator.networks import VXLAN_OPTION, held_vni, read_
 from swarm_agent.manager.allocator.pools import DEFAULT_SUBNET_SIZE, LAST_VNI, MESH_VNI
 from swarm_agent.manager.allocator.ports import needs_ingress
 from swarm_agent.model import predefined
-from swarm_agent.model.dualstack import dual_stack, fault, ipv4_config
+from swarm_agent.model.dualstack import dual_stack, ipv4_config
 from swarm_agent.model.encryption import OPTION, can_encrypt
 from swarm_agent.model.errors import (
     AlreadyExists,
@@ -64,9 +64,7 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
     if request.enable_ipv6 and request.ingress:
         raise Unimplemented(f"network {request.name}: published ports are reached by IPv4, so ingress has no IPv6")
     _check_vxlan_id(tx, request)
-    ipam = _ipam(request)
-    if ipam is not None:
-        _check_families(tx, request, ipam.configs)
+    ipam = _ipam(tx, request)
     if request.ingress:
         for network in tx.all(Network):
             if network.spec.ingress:
@@ -100,7 +98,7 @@ def _check_vxlan_id(tx: Tx, request: NetworkCreateRequest) -> None:
             raise InvalidArgument(f"VXLAN id {wanted} belongs to network {network.spec.name}; choose another")
 
 
-def _ipam(request: NetworkCreateRequest) -> IPAMOptions | None:
+def _ipam(tx: Tx, request: NetworkCreateRequest) -> IPAMOptions | None:
     ipam = request.ipam
     if ipam is None:
         return None
@@ -109,6 +107,7 @@ def _ipam(request: NetworkCreateRequest) -> IPAMOptions | None:
     configs = [IPAMConfig(item.subnet, item.ip_range, item.gateway, item.auxiliary_addresses) for item in ipam.config]
     for config in configs:
         _check_ipam(config)
+    _check_families(tx, request, configs)
     return IPAMOptions(driver=Driver(name="default", options=ipam.options), configs=configs)
 
 
@@ -152,10 +151,14 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
         )
     four = ipv4_config(configs)
     size = next((cluster.subnet_size for cluster in tx.all(Cluster)), 0) or DEFAULT_SUBNET_SIZE
-    reason = fault(four.subnet if four is not None else f"0.0.0.0/{size}", config.subnet)
-    if reason:
-        raise InvalidArgument(f"ipam configuration: subnet {config.subnet}: {reason}")
+    subnet4 = four.subnet if four is not None else f"0.0.0.0/{size}"
+    longest = 96 + ipaddress.IPv4Network(subnet4, strict=False).prefixlen
     wanted = ipaddress.IPv6Network(config.subnet, strict=False)
+    if wanted.prefixlen > longest:
+        raise InvalidArgument(
+            f"ipam configuration: subnet {config.subnet}: it must have room for as many addresses as {subnet4}, "
+            f"so at most /{longest}"
+        )
     for network in tx.all(Network):
         taken = dual_stack(network)
         if taken is not None and wanted.overlaps(ipaddress.IPv6Network(taken.subnet6, strict=False)):
@@ -167,10 +170,6 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
 def remove_network(tx: Tx, term: str) -> Network:
     """Remove an unused network. Tasks that are shutting down do not count. Raises FailedPrecondition."""
     network = find(tx, Network, term)
-    if network.spec.labels.get(predefined.LABEL) == "true":
-        raise FailedPrecondition(
-            f"network {network.id} ({network.spec.name}) is a swarm predefined network and cannot be removed"
-        )
     if network.spec.ingress:
         for service in tx.all(Service):
             if needs_ingress(service.spec.endpoint_spec):
@@ -185,8 +184,7 @@ def remove_network(tx: Tx, term: str) -> Network:
 
 def unused_networks(tx: Tx) -> list[Network]:
     """Networks that `docker network prune` removes: those that `remove_network` would not refuse; never ingress."""
-    own = (each for each in tx.all(Network) if each.spec.labels.get(predefined.LABEL) != "true")
-    return [network for network in own if not network.spec.ingress and not _user_of(tx, network.id)]
+    return [network for network in tx.all(Network) if not network.spec.ingress and not _user_of(tx, network.id)]
 
 
 def _user_of(tx: Tx, network_id: str) -> str:

@@ -13,6 +13,7 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
 
+from .cluster import CERT_EXPIRY
 from .lookup import find
 
 CERTIFICATE_GRACE = 7 * 24 * 3600 * times.SECOND
@@ -24,22 +25,14 @@ ROLES = ("worker", "manager")
 AVAILABILITIES = ("active", "pause", "drain")
 
 
-def normalize_node(spec: NodeSpec) -> NodeSpec:
-    """Return the spec in its stored form. Raises BadRequest for an unknown role or availability."""
-    role, availability = spec.role.lower(), spec.availability.lower()
-    if role not in ROLES:
-        raise BadRequest(f'invalid Role: "{spec.role}"')
-    if availability not in AVAILABILITIES:
-        raise BadRequest(f'invalid Availability: "{spec.availability}"')
-    return replace(spec, role=role, availability=availability)
-
-
-def update_node(
-    tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: Callable[[str], bool] = lambda node_id: True
-) -> Node:
+def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: Callable[[str], bool]) -> Node:
     """Replace the node's spec. `can_remove(node id)` says whether the quorum survives without that manager. Raises
     OutOfSequence, FailedPrecondition for the last manager or a quorum in danger, NotFound, BadRequest."""
-    spec = normalize_node(spec)
+    if spec.role.lower() not in ROLES:
+        raise BadRequest(f'invalid Role: "{spec.role}"')
+    if spec.availability.lower() not in AVAILABILITIES:
+        raise BadRequest(f'invalid Availability: "{spec.availability}"')
+    spec = replace(spec, role=spec.role.lower(), availability=spec.availability.lower())
     node = find(tx, Node, term)
     if node.spec.role == "manager" and spec.role == "worker":
         managers = tx.find(Node, role="manager")
@@ -51,23 +44,17 @@ def update_node(
 
 
 def remove_node(
-    tx: Tx,
-    term: str,
-    *,
-    force: bool = False,
-    is_member: Callable[[str], bool] | None = None,
-    with_tasks: bool = True,
+    tx: Tx, term: str, *, is_member: Callable[[str], bool], force: bool = False, with_tasks: bool = True
 ) -> Node:
     """Remove a node that is down, or with `force` any worker; its certificate is refused from then on.
 
-    `is_member(node id)` says whether the node is a raft member; without it, the node's manager status decides. The
-    node's unfinished tasks become orphaned, which frees their addresses and unblocks their replacements. If they do not
-    fit into one transaction, pass `with_tasks=False` and the dispatcher orphans them.
+    `is_member(node id)` says whether the node is a raft member. The node's unfinished tasks become orphaned, which
+    frees their addresses and unblocks their replacements. If they do not fit into one transaction, pass
+    `with_tasks=False` and the dispatcher orphans them.
     Raises FailedPrecondition, NotFound, BadRequest (ambiguous).
     """
     node = find(tx, Node, term)
-    member = is_member(node.id) if is_member is not None else node.manager_status is not None
-    if node.spec.role == "manager" and member:
+    if node.spec.role == "manager" and is_member(node.id):
         raise FailedPrecondition(
             f"node {node.id} is a cluster manager and is a member of the raft cluster. "
             "It must be demoted to worker before removal"
@@ -98,5 +85,5 @@ def _blacklist(cluster: Cluster, node_id: str, now: str) -> dict[str, str]:
         if times.parse_rfc3339(until) + CERTIFICATE_GRACE > present
     }
     # The node's certificate may have been issued under a longer expiry setting.
-    expiry = max(cluster.spec.ca_config.node_cert_expiry, 90 * 24 * 3600 * times.SECOND)
+    expiry = max(cluster.spec.ca_config.node_cert_expiry, CERT_EXPIRY)
     return {**kept, node_id: times.rfc3339(present + expiry)}

@@ -8,40 +8,17 @@ this behavior. Most unknown enum values are refused.
 from __future__ import annotations
 
 import random
-from collections.abc import Collection
-from typing import TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.model import specs
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.specs import (
-    BindOptions,
-    ConfigReference,
-    ContainerSpec,
-    CredentialSpec,
-    DNSConfig,
-    EndpointSpec,
-    Mount,
-    Placement,
-    PortConfig,
-    Replicated,
-    ReplicatedJob,
-    ResourceRequirements,
-    RestartPolicy,
-    ServiceMode,
-    ServiceSpec,
-    TaskSpec,
-    UpdateConfig,
-)
-from swarm_agent.model.times import SECOND
 
 from .names import random_name
 
-T = TypeVar("T")
-
-CONDITIONS = ("none", "on-failure", "any")
-FAILURE_ACTIONS = ("pause", "continue", "rollback")
-ORDERS = ("stop-first", "start-first")
+CONDITIONS = ("", "none", "on-failure", "any")
+FAILURE_ACTIONS = ("", "pause", "continue", "rollback")
+ORDERS = ("", "stop-first", "start-first")
 PROTOCOLS = ("tcp", "udp", "sctp")
 PUBLISH_MODES = ("ingress", "host")
 ISOLATIONS = ("default", "process", "hyperv")
@@ -51,7 +28,7 @@ SECCOMP_MODES = ("", "default", "unconfined", "custom")
 APPARMOR_MODES = ("", "default", "disabled")
 
 
-def normalize_service(spec: ServiceSpec, rng: random.Random) -> ServiceSpec:
+def normalize_service(spec: specs.ServiceSpec, rng: random.Random) -> specs.ServiceSpec:
     """Return the spec in its stored form. Raises BadRequest for unknown enum values and conflicting modes."""
     return replace(
         spec,
@@ -60,11 +37,11 @@ def normalize_service(spec: ServiceSpec, rng: random.Random) -> ServiceSpec:
         mode=_mode(spec.mode),
         update_config=_update(spec.update_config),
         rollback_config=_update(spec.rollback_config),
-        endpoint_spec=normalize_endpoint(spec.endpoint_spec),
+        endpoint_spec=_endpoint(spec.endpoint_spec),
     )
 
 
-def _task(task: TaskSpec) -> TaskSpec:
+def _task(task: specs.TaskSpec) -> specs.TaskSpec:
     if task.runtime not in ("", "container"):
         raise BadRequest("unsupported runtime")
     _not_negative(task.force_update, "TaskTemplate.ForceUpdate")
@@ -79,12 +56,12 @@ def _task(task: TaskSpec) -> TaskSpec:
     )
 
 
-def _container(spec: ContainerSpec) -> ContainerSpec:
-    isolation = spec.isolation.lower() or "default"
-    if isolation not in ISOLATIONS:
-        isolation = "default"
+def _container(spec: specs.ContainerSpec) -> specs.ContainerSpec:
     for reference in spec.configs:
-        _config(reference)
+        if reference.file is None and reference.runtime is None:
+            raise BadRequest("invalid Config: either File or Runtime should be set")
+        if reference.file is not None and reference.runtime is not None:
+            raise BadRequest("invalid Config: cannot specify both File and Runtime")
     privileges = spec.privileges
     if privileges is not None:
         if privileges.credential_spec is not None:
@@ -95,17 +72,11 @@ def _container(spec: ContainerSpec) -> ContainerSpec:
             raise BadRequest("Seccomp.Profile is only allowed when Seccomp.Mode is custom")
         if privileges.app_armor is not None and privileges.app_armor.mode not in APPARMOR_MODES:
             raise BadRequest("unrecognized AppArmor mode")
+    isolation = _enum(spec.isolation, ISOLATIONS)
     return replace(spec, isolation=isolation, mounts=[_mount(mount) for mount in spec.mounts])
 
 
-def _config(reference: ConfigReference) -> None:
-    if reference.file is None and reference.runtime is None:
-        raise BadRequest("invalid Config: either File or Runtime should be set")
-    if reference.file is not None and reference.runtime is not None:
-        raise BadRequest("invalid Config: cannot specify both File and Runtime")
-
-
-def _credentials(spec: CredentialSpec) -> None:
+def _credentials(spec: specs.CredentialSpec) -> None:
     given = [f'"{name}"' for name in ("config", "file", "registry") if getattr(spec, name)]
     if not given:
         raise BadRequest(
@@ -116,7 +87,7 @@ def _credentials(spec: CredentialSpec) -> None:
         raise BadRequest(f"invalid CredentialSpec: cannot specify both {names} credential specs")
 
 
-def _mount(mount: Mount) -> Mount:
+def _mount(mount: specs.Mount) -> specs.Mount:
     kind = mount.type.lower()
     if kind and kind not in MOUNT_TYPES:
         raise BadRequest(f'invalid MountType: "{mount.type}"')
@@ -125,60 +96,59 @@ def _mount(mount: Mount) -> Mount:
         if options.propagation not in PROPAGATIONS:
             raise BadRequest(f'invalid MountPropagation: "{options.propagation}"')
         # Drop empty bind options. Non-empty ones get the default propagation if they have none.
-        options = None if options == BindOptions() else replace(options, propagation=options.propagation or "rprivate")
+        propagation = options.propagation or "rprivate"
+        options = None if options == specs.BindOptions() else replace(options, propagation=propagation)
     return replace(mount, type=kind or "bind", bind_options=options)
 
 
-def _restart(policy: RestartPolicy | None) -> RestartPolicy | None:
+def _restart(policy: specs.RestartPolicy | None) -> specs.RestartPolicy | None:
     if policy is None:
         return None
     _not_negative(policy.max_attempts, "RestartPolicy.MaxAttempts")
-    condition = policy.condition or "any"
-    _known(condition, CONDITIONS, f'invalid RestartCondition: "{policy.condition}"')
-    return replace(policy, condition=condition, max_attempts=policy.max_attempts or 0)
+    if policy.condition not in CONDITIONS:
+        raise BadRequest(f'invalid RestartCondition: "{policy.condition}"')
+    return replace(policy, condition=policy.condition or "any", max_attempts=policy.max_attempts or 0)
 
 
-def _placement(placement: Placement | None) -> Placement | None:
+def _placement(placement: specs.Placement | None) -> specs.Placement | None:
     if placement is None:
         return None
     _not_negative(placement.max_replicas, "Placement.MaxReplicas")
     return replace(placement, preferences=[item for item in placement.preferences if item.spread is not None])
 
 
-def _update(config: UpdateConfig | None) -> UpdateConfig | None:
+def _update(config: specs.UpdateConfig | None) -> specs.UpdateConfig | None:
     if config is None:
         return None
     _not_negative(config.parallelism, "UpdateConfig.Parallelism")
-    action = config.failure_action or "pause"
-    _known(action, FAILURE_ACTIONS, f"unrecognized update failure action {config.failure_action}")
-    order = config.order or "stop-first"
-    _known(order, ORDERS, f"unrecognized update order {config.order}")
-    return replace(config, failure_action=action, order=order)
+    if config.failure_action not in FAILURE_ACTIONS:
+        raise BadRequest(f"unrecognized update failure action {config.failure_action}")
+    if config.order not in ORDERS:
+        raise BadRequest(f"unrecognized update order {config.order}")
+    return replace(config, failure_action=config.failure_action or "pause", order=config.order or "stop-first")
 
 
-def normalize_endpoint(spec: EndpointSpec | None) -> EndpointSpec | None:
-    """Return the endpoint spec in its stored form. Raises BadRequest."""
+def _endpoint(spec: specs.EndpointSpec | None) -> specs.EndpointSpec | None:
     if spec is None:
         return None
     if spec.mode not in ("", "vip", "dnsrr"):
         raise BadRequest(f'invalid resolution mode: "{spec.mode}"')
-    return EndpointSpec(mode=spec.mode or "vip", ports=[_port(port) for port in spec.ports])
+    return specs.EndpointSpec(mode=spec.mode or "vip", ports=[_port(port) for port in spec.ports])
 
 
-def _port(port: PortConfig) -> PortConfig:
+def _port(port: specs.PortConfig) -> specs.PortConfig:
     for number in (port.target_port, port.published_port):
         if not 0 <= number <= 65535:
             raise BadRequest(f"invalid port number: {number}")
-    # As in protobuf's name tables, unknown values fall back to the first one.
-    protocol, mode = port.protocol.lower(), port.publish_mode.lower()
-    return replace(
-        port,
-        protocol=protocol if protocol in PROTOCOLS else "tcp",
-        publish_mode=mode if mode in PUBLISH_MODES else "ingress",
-    )
+    return replace(port, protocol=_enum(port.protocol, PROTOCOLS), publish_mode=_enum(port.publish_mode, PUBLISH_MODES))
 
 
-def _mode(mode: ServiceMode) -> ServiceMode:
+def _enum(word: str, words: tuple[str, ...]) -> str:
+    """The word in lower case. As in protobuf's name tables, unknown values fall back to the first one."""
+    return word.lower() if word.lower() in words else words[0]
+
+
+def _mode(mode: specs.ServiceMode) -> specs.ServiceMode:
     given = [item for item in (mode.global_, mode.replicated, mode.replicated_job, mode.global_job) if item is not None]
     if len(given) > 1:
         raise BadRequest("must specify only one service mode")
@@ -188,10 +158,10 @@ def _mode(mode: ServiceMode) -> ServiceMode:
         concurrent = mode.replicated_job.max_concurrent
         concurrent = 1 if concurrent is None else concurrent
         total = mode.replicated_job.total_completions
-        job = ReplicatedJob(max_concurrent=concurrent, total_completions=concurrent if total is None else total)
-        return ServiceMode(replicated_job=job)
+        job = specs.ReplicatedJob(max_concurrent=concurrent, total_completions=concurrent if total is None else total)
+        return specs.ServiceMode(replicated_job=job)
     replicas = mode.replicated.replicas if mode.replicated is not None else None
-    return ServiceMode(replicated=Replicated(replicas=1 if replicas is None else replicas))
+    return specs.ServiceMode(replicated=specs.Replicated(replicas=1 if replicas is None else replicas))
 
 
 def _not_negative(number: int | None, where: str) -> None:
@@ -200,31 +170,23 @@ def _not_negative(number: int | None, where: str) -> None:
         raise BadRequest(f"invalid JSON: Expected a number that is not negative, got {number} - at {where}")
 
 
-def _known(word: str, words: Collection[str], message: str) -> None:
-    if word not in words:
-        raise BadRequest(message)
-
-
 # --- insertDefaults --------------------------------------------------------------------------------------------------
 
 
-def with_defaults(spec: ServiceSpec) -> ServiceSpec:
+def with_defaults(spec: specs.ServiceSpec) -> specs.ServiceSpec:
     """Return the spec with the orchestrator's defaults filled in."""
     task = spec.task_template
     container = task.container_spec
     if container is not None:
-        container = replace(
-            container,
-            stop_grace_period=_or(container.stop_grace_period, 10 * SECOND),
-            dns_config=_or(container.dns_config, DNSConfig()),
-        )
-    restart = task.restart_policy or RestartPolicy(condition="any", max_attempts=0)
+        grace = specs.STOP_GRACE_PERIOD if container.stop_grace_period is None else container.stop_grace_period
+        container = replace(container, stop_grace_period=grace, dns_config=container.dns_config or specs.DNSConfig())
+    restart = task.restart_policy or specs.RestartPolicy(condition="any", max_attempts=0)
     task = replace(
         task,
         container_spec=container,
-        resources=_or(task.resources, ResourceRequirements()),
-        restart_policy=replace(restart, delay=_or(restart.delay, 5 * SECOND)),
-        placement=_or(task.placement, Placement()),
+        resources=task.resources or specs.ResourceRequirements(),
+        restart_policy=replace(restart, delay=specs.RESTART_DELAY) if restart.delay is None else restart,
+        placement=task.placement or specs.Placement(),
     )
     return replace(
         spec,
@@ -234,11 +196,6 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     )
 
 
-def _update_defaults(config: UpdateConfig | None) -> UpdateConfig:
-    if config is None:
-        return UpdateConfig(parallelism=1, failure_action="pause", monitor=5 * SECOND, order="stop-first")
-    return replace(config, monitor=config.monitor or 5 * SECOND)
-
-
-def _or(value: T | None, default: T) -> T:
-    return default if value is None else value
+def _update_defaults(config: specs.UpdateConfig | None) -> specs.UpdateConfig:
+    config = config or specs.UpdateConfig(parallelism=1, failure_action="pause", order="stop-first")
+    return replace(config, monitor=config.monitor or specs.MONITOR)

@@ -108,7 +108,7 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
         root = Authority.create(now)
     if root.cert == cluster.ca_cert:
         # Cancel any rotation. Nodes that have already switched return to the current root.
-        return _settled(replace(cluster, ca_key=root.key, next_ca_cert="", next_ca_key="", cross_signed=""))
+        return _with_derived_fields(replace(cluster, ca_key=root.key, next_ca_cert="", next_ca_key="", cross_signed=""))
     if root.cert == cluster.next_ca_cert:
         return replace(cluster, next_ca_key=root.key)
     if authority.same_key(root.cert, cluster.ca_cert):
@@ -121,7 +121,9 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
             "present certificate with its key first"
         )
     cross_signed = Authority(cluster.ca_cert, cluster.ca_key).cross_sign(root.cert)
-    return _settled(replace(cluster, next_ca_cert=root.cert, next_ca_key=root.key, cross_signed=cross_signed))
+    return _with_derived_fields(
+        replace(cluster, next_ca_cert=root.cert, next_ca_key=root.key, cross_signed=cross_signed)
+    )
 
 
 def _check_signer(cluster: Cluster, ca: CAConfig) -> None:
@@ -144,7 +146,7 @@ def completed(cluster: Cluster, rng: random.Random) -> Cluster:
     cert, key = cluster.wanted_root
     tokens = JoinTokens(worker=new_token(cert, rng), manager=new_token(cert, rng))
     cluster = replace(cluster, ca_cert=cert, ca_key=key, next_ca_cert="", next_ca_key="", cross_signed="")
-    return _settled(replace(cluster, join_tokens=tokens))
+    return _with_derived_fields(replace(cluster, join_tokens=tokens))
 
 
 def tls_info(trusted: str, wanted: str) -> NodeTLSInfo:
@@ -157,8 +159,7 @@ def tls_info(trusted: str, wanted: str) -> NodeTLSInfo:
     )
 
 
-def _settled(cluster: Cluster) -> Cluster:
-    """Recompute the derived fields."""
+def _with_derived_fields(cluster: Cluster) -> Cluster:
     return replace(
         cluster,
         root_rotation_in_progress=bool(cluster.next_ca_cert),

@@ -22,11 +22,9 @@ from .names import validate_object_name
 
 S = TypeVar("S", bound=Secret | Config)
 
-
 _ALPHABET = frozenset((string.ascii_letters + string.digits + "+/").encode())
 _BASE64 = re.compile(rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _LINE_BREAKS = b"\r\n"
-
 
 _LIMITS: dict[type[Any], int] = {Secret: 500 * 1024, Config: 1000 * 1024}
 """Exclusive upper limits for the data size, in bytes."""
@@ -100,7 +98,7 @@ def _illegal_byte(text: bytes) -> int:
             continue
         if character != ord("=") or count < 2:
             return at
-        rest = [place for place in range(at + 1, len(text)) if text[place] not in _LINE_BREAKS]
+        rest = [offset for offset in range(at + 1, len(text)) if text[offset] not in _LINE_BREAKS]
         if count == 3:
             return rest[0]  # data after the padding
         if not rest:

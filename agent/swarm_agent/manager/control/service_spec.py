@@ -6,26 +6,15 @@ import re
 
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import constraints, extensions
+from swarm_agent.model.base import MAX_INT64
 from swarm_agent.model.errors import InvalidArgument, UnknownError
-from swarm_agent.model.specs import (
-    ContainerSpec,
-    EndpointSpec,
-    HealthConfig,
-    Placement,
-    ResourceRequirements,
-    RestartPolicy,
-    ServiceMode,
-    ServiceSpec,
-    TaskSpec,
-    UpdateConfig,
-)
+from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
 
 from .names import validate_name
 
 MILLISECOND = 1_000_000
 MIN_NANO_CPUS = 1_000_000
 MIN_MEMORY = 4 * 1024 * 1024
-MAX_INT64 = 2**63 - 1
 
 _HOST = r"(?:(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9])(?:\.(?:[a-zA-Z0-9]|[a-zA-Z0-9][a-zA-Z0-9-]*[a-zA-Z0-9]))*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"  # fmt: skip  # noqa: E501
 _PATH_PART = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
@@ -41,28 +30,35 @@ MAX_IMAGE = 1024
 def validate(spec: ServiceSpec) -> None:
     """Check a normalized spec. Raises InvalidArgument, or UnknownError for constraints, with Swarm's texts."""
     validate_name(spec.name)
-    _extensions(spec)
-    _task(spec.task_template)
-    _mode(spec.mode)
-    if mode_of(spec).is_job:
-        if spec.update_config is not None:
-            raise InvalidArgument("Jobs may not have an update config")
-    else:
-        _update(spec.update_config)
-    _endpoint(spec.endpoint_spec)
-
-
-def _extensions(spec: ServiceSpec) -> None:
+    job = mode_of(spec).is_job
     try:
-        extensions.check(spec.labels, job=mode_of(spec).is_job)
+        extensions.check(spec.labels, job=job)
     except ValueError as error:
         raise InvalidArgument(str(error)) from None
+    _task(spec.task_template)
+    _mode(spec.mode)
+    if spec.update_config is not None:
+        if job:
+            raise InvalidArgument("Jobs may not have an update config")
+        _not_negative("update-delay", spec.update_config.delay)
+        _not_negative("update-monitor", spec.update_config.monitor)
+        if not 0 <= spec.update_config.max_failure_ratio <= 1:
+            raise InvalidArgument("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")
+    if spec.endpoint_spec is not None:
+        _endpoint(spec.endpoint_spec)
 
 
 def _task(task: TaskSpec) -> None:
-    _resources(task.resources)
-    _restart(task.restart_policy)
-    _placement(task.placement)
+    for part in (task.resources.limits, task.resources.reservations) if task.resources is not None else ():
+        if part is not None:
+            _resources(part.nano_cpus, part.memory_bytes)
+    if task.restart_policy is not None:
+        _not_negative("restart-delay", task.restart_policy.delay)
+        _not_negative("restart-window", task.restart_policy.window)
+    try:
+        constraints.parse(task.placement.constraints if task.placement is not None else ())
+    except constraints.ConstraintError as error:
+        raise UnknownError(str(error)) from None
     container = task.container_spec
     if container is None:
         raise InvalidArgument("TaskSpec: missing runtime")
@@ -71,46 +67,16 @@ def _task(task: TaskSpec) -> None:
     _container(container)
 
 
-def _resources(resources: ResourceRequirements | None) -> None:
-    if resources is None:
-        return
-    for part in (resources.limits, resources.reservations):
-        if part is None:
-            continue
-        if part.nano_cpus and part.nano_cpus < MIN_NANO_CPUS:
-            raise InvalidArgument(f"invalid cpu value {part.nano_cpus / 1e9:g}: Must be at least 0.001")
-        if part.memory_bytes and part.memory_bytes < MIN_MEMORY:
-            raise InvalidArgument(f"invalid memory value {part.memory_bytes}: Must be at least 4MiB")
-
-
-def _restart(policy: RestartPolicy | None) -> None:
-    if policy is None:
-        return
-    _not_negative("restart-delay", policy.delay)
-    _not_negative("restart-window", policy.window)
+def _resources(nano_cpus: int, memory_bytes: int) -> None:
+    if nano_cpus and nano_cpus < MIN_NANO_CPUS:
+        raise InvalidArgument(f"invalid cpu value {nano_cpus / 1e9:g}: Must be at least 0.001")
+    if memory_bytes and memory_bytes < MIN_MEMORY:
+        raise InvalidArgument(f"invalid memory value {memory_bytes}: Must be at least 4MiB")
 
 
 def _not_negative(option: str, duration: int | None) -> None:
     if duration is not None and duration < 0:
         raise InvalidArgument(f"TaskSpec: {option} cannot be negative")
-
-
-def _placement(placement: Placement | None) -> None:
-    if placement is None:
-        return
-    try:
-        constraints.parse(placement.constraints)
-    except constraints.ConstraintError as error:
-        raise UnknownError(str(error)) from None
-
-
-def _update(config: UpdateConfig | None) -> None:
-    if config is None:
-        return
-    _not_negative("update-delay", config.delay)
-    _not_negative("update-monitor", config.monitor)
-    if not 0 <= config.max_failure_ratio <= 1:
-        raise InvalidArgument("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")
 
 
 def _mode(mode: ServiceMode) -> None:
@@ -133,7 +99,8 @@ def _container(container: ContainerSpec) -> None:
         if mount.target in targets:
             raise InvalidArgument(f"ContainerSpec: duplicate mount point: {mount.target}")
         targets.add(mount.target)
-    _health(container.healthcheck)
+    if container.healthcheck is not None:
+        _health(container.healthcheck)
 
 
 def valid_image(image: str) -> bool:
@@ -141,9 +108,7 @@ def valid_image(image: str) -> bool:
     return len(image) <= MAX_IMAGE and _IMAGE.fullmatch(image) is not None and not _IMAGE_ID.fullmatch(image)
 
 
-def _health(health: HealthConfig | None) -> None:
-    if health is None:
-        return
+def _health(health: HealthConfig) -> None:
     for name, value in (
         ("Interval", health.interval),
         ("Timeout", health.timeout),
@@ -192,9 +157,7 @@ def _target(kind: str, file: str, name: str, targets: dict[str, str]) -> None:
     targets[file] = name
 
 
-def _endpoint(spec: EndpointSpec | None) -> None:
-    if spec is None:
-        return
+def _endpoint(spec: EndpointSpec) -> None:
     published = set()
     for port in spec.ports:
         if spec.mode == "dnsrr" and port.publish_mode == "ingress":

@@ -36,13 +36,14 @@ def create_service(tx: Tx, spec: ServiceSpec, rng: random.Random, *, registry_au
     _check_ports(tx, spec)
     _check_ingress(tx, spec)
     _check_references(tx, spec)
+    scheduled = CRON in spec.labels  # a scheduled job has not run yet
     return tx.create(
         Service(
             id=new_id(rng),
             spec=spec,
             endpoint=Endpoint(),  # set by the allocator; stays empty for a service without ports and VIPs
-            job_status=_first_run(spec, tx.now) if mode_of(spec).is_job else None,
-            scheduled_to=tx.now if CRON in spec.labels else "",
+            job_status=JobStatus(last_execution="" if scheduled else tx.now) if mode_of(spec).is_job else None,
+            scheduled_to=tx.now if scheduled else "",
             registry_auth=registry_auth,
         )
     )
@@ -74,7 +75,9 @@ def update_service(
     _check_networks(tx, spec)
     if _publishing(spec) != _publishing(service.spec):
         _check_ports(tx, spec, service.id)
-    _check_old_networks(service.spec, spec)
+    # Networks at the top of the spec (before API 1.25) cannot change unless those of the task do.
+    if spec.networks != service.spec.networks and spec.task_template.networks == service.spec.task_template.networks:
+        raise Unimplemented("networks must be migrated to TaskSpec before being changed")
     _check_references(tx, spec)
     if mode_of(spec) != mode_of(service.spec):
         raise Unimplemented("service mode change is not allowed")
@@ -104,16 +107,15 @@ def pause_update(tx: Tx, term: str, *, pause: bool) -> Service:
     """Pause the service's update or rollback, or resume a paused one. The current and previous specs do not change, so
     the update can still be rolled back. Raises NotFound, BadRequest (ambiguous), FailedPrecondition."""
     service = find(tx, Service, term)
-    old = service.update_status.state if service.update_status is not None else ""
-    state = (_PAUSES if pause else _CONTINUES).get(old)
+    old = service.update_status or UpdateStatus()
+    state = (_PAUSES if pause else _CONTINUES).get(old.state)
     if state is None:
         wanted = "update in progress" if pause else "paused update"
         raise FailedPrecondition(f"service {service.spec.name} has no {wanted}")
     # A resumed update has no start time, so it counts as new and earlier failures do not pause it again.
     word = "rollback" if state.startswith("rollback") else "update"
-    status = UpdateStatus(state=state, message=f"{word} {'paused by a user' if pause else 'in progress'}")
-    if pause and service.update_status is not None:
-        status = replace(status, started_at=service.update_status.started_at)
+    message = f"{word} {'paused by a user' if pause else 'in progress'}"
+    status = UpdateStatus(state=state, message=message, started_at=old.started_at if pause else None)
     return tx.update(replace(service, update_status=status))
 
 
@@ -135,11 +137,6 @@ def _rolled_back(service: Service, now: str) -> Service:
         previous_spec_version=service.spec_version,
         update_status=UpdateStatus(state="rollback_started", message="manually requested rollback", started_at=now),
     )
-
-
-def _first_run(spec: ServiceSpec, now: str) -> JobStatus:
-    """A job's initial status. A scheduled job has not run yet."""
-    return JobStatus() if CRON in spec.labels else JobStatus(last_execution=now)
 
 
 def next_run(old: Service, new: Service, now: str) -> Service:
@@ -196,11 +193,7 @@ def _check_networks(view: Reader, spec: ServiceSpec) -> None:
         network = view.get(Network, config.target)
         if network is not None and network.spec.ingress:
             raise InvalidArgument(f'Service cannot be explicitly attached to the ingress network "{network.spec.name}"')
-    _check_alone(spec)
-
-
-def _check_alone(spec: ServiceSpec) -> None:
-    """A container on `host` or `none` cannot join any other network, including ingress."""
+    # A container on `host` or `none` cannot join any other network, including ingress.
     targets = {config.target for config in spec.task_template.networks}
     alone = next((name for name in predefined.ALONE if name in targets), None)
     if alone is not None and len(targets) > 1:
@@ -209,12 +202,6 @@ def _check_alone(spec: ServiceSpec) -> None:
         raise InvalidArgument(
             f"ports cannot be published in ingress mode on network {alone}: remove the ports or the network"
         )
-
-
-def _check_old_networks(old: ServiceSpec, new: ServiceSpec) -> None:
-    """Networks at the top of the spec (before API 1.25) cannot change unless those of the task do."""
-    if new.networks != old.networks and new.task_template.networks == old.task_template.networks:
-        raise Unimplemented("networks must be migrated to TaskSpec before being changed")
 
 
 def _publishing(spec: ServiceSpec) -> tuple[EndpointSpec | None, tuple[str, ...]]:

@@ -10,12 +10,9 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from swarm_agent.model.objects import Cluster, Service
-from swarm_agent.model.specs import TaskSpec, UpdateConfig
+from swarm_agent.model.specs import MONITOR, RESTART_DELAY, TASK_HISTORY_LIMIT, TaskSpec, UpdateConfig
 from swarm_agent.model.times import SECOND
 
-RESTART_DELAY = 5 * SECOND
-MONITOR = 5 * SECOND
-TASK_HISTORY_LIMIT = 5
 STOP_TIMEOUT = 60 * SECOND
 """How long a replacement waits for its predecessor to stop before it starts anyway (SwarmKit's value)."""
 

@@ -78,7 +78,7 @@ def test_the_first_subnet_that_overlaps_nothing_is_taken(held: list[str], expect
     pool = SubnetPool()
     for subnet in held:
         pool.hold(subnet)
-    assert pool.take() == expected
+    assert pool.peek() == expected
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -92,7 +92,7 @@ def test_subnets_agree_with_a_plain_search(seed: int) -> None:
         pool.hold(str(each))
     candidates = [part for whole in pools for part in ipaddress.IPv4Network(whole).subnets(new_prefix=26)]
     free = [str(each) for each in candidates if not any(each.overlaps(other) for other in held)]
-    assert pool.take() == next(iter(free), None)
+    assert pool.peek() == next(iter(free), None)
 
 
 def test_auxiliary_addresses_are_given_to_nobody() -> None:

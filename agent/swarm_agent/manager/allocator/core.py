@@ -12,7 +12,7 @@ error. Waiting objects are retried when a resource is freed. reservations.py tra
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -36,9 +36,9 @@ from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
-from .networks import Shortage, allocated, beside, is_allocated
-from .pools import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, AddressPool, to_int
-from .ports import PortTable, assign, complete, is_ingress, protocol, published
+from .networks import Shortage, allocated, is_allocated, with_ipv6
+from .pools import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, to_int
+from .ports import PortTable, assign, complete, declared, is_ingress, protocol, published
 from .reservations import NodeNetworks, Reservations
 
 PENDING = "pending task scheduling"
@@ -47,6 +47,7 @@ LINGER = 30 * SECOND
 """How long a node keeps its address on a network without tasks (nanoseconds)."""
 
 _KINDS = (Network, Service, Task, Node)
+T = TypeVar("T")
 
 
 class AllocatorCore:
@@ -95,13 +96,13 @@ class AllocatorCore:
             old, self._cluster = self._cluster, obj
             if (old.default_addr_pool, old.subnet_size) != (obj.default_addr_pool, obj.subnet_size):
                 pools = obj.default_addr_pool or DEFAULT_POOL
-                self._reservations.subnets.cut_from(pools, obj.subnet_size or DEFAULT_SUBNET_SIZE)
+                self._reservations.subnets.set_pools(pools, obj.subnet_size or DEFAULT_SUBNET_SIZE)
                 self._freed = True
         else:
             self._freed |= self._reservations.put(obj)
-            self._know(obj)
+            self._track(obj)
 
-    def _know(self, obj: Any) -> None:
+    def _track(self, obj: Any) -> None:
         """Record a stored or planned version of an object, and mark the work that it causes."""
         if isinstance(obj, Network):
             known = self._networks.get(obj.id)
@@ -124,9 +125,9 @@ class AllocatorCore:
             if before is None or before.attachments != obj.attachments:
                 self._dirty[Node][obj.id] = None
         elif isinstance(obj, Task):
-            self._know_task(obj)
+            self._track_task(obj)
 
-    def _know_task(self, task: Task) -> None:
+    def _track_task(self, task: Task) -> None:
         if task.status.state is TaskState.NEW and is_live(task):
             if task.id not in self._new:
                 self._dirty[Task][task.id] = None
@@ -188,24 +189,19 @@ class AllocatorCore:
                 waiting.clear()
         self._mark_expired_addresses(now)
         decisions: list[Any] = []
-        for network_id in self._drain(Network, limit):
-            network = self._networks.get(network_id)
-            if network is not None and not is_allocated(network):
+        for network in self._drain(Network, self._networks, limit):
+            if not is_allocated(network):
                 self._decide(self._plan_network(network), decisions)
         if decisions:
             return decisions
-        if self._dirty[Service]:
-            ports = PortTable(self._services.values())
-            for service_id in self._drain(Service, limit):
-                if service_id in self._services:
-                    self._decide(self._plan_service(self._services[service_id], ports), decisions)
+        ports = PortTable(self._services.values())
+        for service in self._drain(Service, self._services, limit):
+            self._decide(self._plan_service(service, ports), decisions)
         if not self._dirty[Service]:
-            for task_id in self._drain(Task, limit - len(decisions)):
-                if task_id in self._new:
-                    self._decide(self._plan_task(self._new[task_id], now), decisions)
-        for node_id in self._drain(Node, limit - len(decisions)):
-            if node_id in self._nodes:
-                self._decide(self._plan_node(self._nodes[node_id], now), decisions)
+            for task in self._drain(Task, self._new, limit - len(decisions)):
+                self._decide(self._plan_task(task, now), decisions)
+        for node in self._drain(Node, self._nodes, limit - len(decisions)):
+            self._decide(self._plan_node(node, now), decisions)
         self._mark_expired_addresses(now)
         return decisions
 
@@ -215,16 +211,18 @@ class AllocatorCore:
             if now - min(times.values()) >= LINGER or not self._scarce.isdisjoint(times):
                 self._dirty[Node][node_id] = None
 
-    def _drain(self, kind: type[Any], limit: int) -> Iterator[str]:
+    def _drain(self, kind: type[T], objects: dict[str, T], limit: int) -> Iterator[T]:
+        """Unmark up to `limit` dirty ids and yield their objects, if these still exist."""
         dirty = self._dirty[kind]
         for id_ in list(dirty)[: max(limit, 0)]:
             dirty.pop(id_, None)
-            yield id_
+            if id_ in objects:
+                yield objects[id_]
 
     def _decide(self, obj: Any, decisions: list[Any]) -> None:
         if obj is not None:
             self._reservations.expect(obj)
-            self._know(obj)
+            self._track(obj)
             self._dirty[type(obj)].pop(obj.id, None)
             decisions.append(obj)
 
@@ -245,8 +243,7 @@ class AllocatorCore:
         network = self._networks.get(target)
         if network is None:
             network = next((each for each in self._networks.values() if each.spec.name == target), None)
-        if network is None:
-            network = predefined.NETWORKS.get(target)
+        network = network or predefined.NETWORKS.get(target)
         if network is None:
             raise Shortage(f"network {target} not found")
         if not is_allocated(network):
@@ -258,8 +255,7 @@ class AllocatorCore:
         """The networks for tasks with this template: ingress first if the service publishes ports there, then the
         networks that the spec names."""
         spec = service.spec if service is not None else ServiceSpec()
-        ports = spec.endpoint_spec.ports if spec.endpoint_spec is not None else []
-        found = [self._ingress()] if any(is_ingress(port) for port in ports) else []
+        found = [self._ingress()] if any(is_ingress(port) for port in declared(spec)) else []
         found += [self._find(config.target) for config in template.networks or spec.networks]
         return list({network.id: network for network in found}.values())
 
@@ -269,23 +265,23 @@ class AllocatorCore:
             raise Shortage("service needs ingress network, but no ingress network is present")
         return self._find(network.id)
 
-    def _address(self, network: Network, what: str) -> tuple[AddressPool, int]:
+    def _address(self, network: Network, what: str) -> str:
         pool = self._reservations.pool(network.id)
         number = pool.peek() if pool is not None else None
         if pool is None or number is None:
             self._scarce.add(network.id)
             raise Shortage(f"failed to allocate {what} on network {network.spec.name}: could not find an available IP")
-        return pool, number
+        return pool.text(number)
 
-    def _task_address(self, network: Network, task: Task) -> tuple[AddressPool, int]:
+    def _task_address(self, network: Network, task: Task) -> str:
         if not task.wanted_address:
             return self._address(network, f"an address for task {task.id}")
         pool, number = self._reservations.pool(network.id), to_int(task.wanted_address)
-        if pool is None or not pool.can_give(number):
+        if pool is None or pool.is_held(number) or not pool.first <= number <= pool.last:
             held = pool is not None and pool.is_held(number)
             why = "it is in use" if held else "it is outside the allocatable range"
             raise Shortage(f"cannot allocate address {task.wanted_address} on network {network.spec.name}: {why}")
-        return pool, number
+        return pool.text(number)
 
     # --- services ----------------------------------------------------------------------------------------------------
 
@@ -312,7 +308,7 @@ class AllocatorCore:
         for port in spec.ports:
             for other, text in table.conflicts(service, port):
                 # `control` already refuses such services; this is a second line of defense.
-                if _yields(service, other, (protocol(port), port.published_port)):
+                if _must_wait(service, other, (protocol(port), port.published_port)):
                     raise Shortage(text)
         ports = assign(service, table)
         if ports is None:
@@ -324,17 +320,12 @@ class AllocatorCore:
         return Endpoint(spec=shown, ports=ports, virtual_ips=vips)
 
     def _vips(self, service: Service) -> list[EndpointVirtualIP]:
-        has = {vip.network_id: vip for vip in service.endpoint.virtual_ips if ":" not in vip.addr}
+        has = {vip.network_id: vip.addr for vip in service.endpoint.virtual_ips if ":" not in vip.addr}
         vips = []
         for network in self._networks_of(service.spec.task_template, service):
-            if not network.is_overlay:
-                continue
-            vip = has.get(network.id)
-            if vip is None:
-                pool, number = self._address(network, f"a virtual IP for service {service.spec.name}")
-                vip = EndpointVirtualIP(network_id=network.id, addr=pool.text(number))
-            vips.append(vip)
-            vips += [EndpointVirtualIP(network_id=network.id, addr=text) for text in beside(network, vip.addr)]
+            if network.is_overlay:
+                vip = has.get(network.id) or self._address(network, f"a virtual IP for service {service.spec.name}")
+                vips += [EndpointVirtualIP(network_id=network.id, addr=text) for text in with_ipv6(network, vip)]
         return vips
 
     # --- tasks -------------------------------------------------------------------------------------------------------
@@ -367,10 +358,7 @@ class AllocatorCore:
     def _attachments(self, task: Task, service: Service | None) -> list[NetworkAttachment]:
         attachments = []
         for network in self._networks_of(task.spec, service):
-            addresses = []
-            if network.is_overlay:
-                pool, number = self._task_address(network, task)
-                addresses = [pool.text(number), *beside(network, pool.text(number))]
+            addresses = with_ipv6(network, self._task_address(network, task)) if network.is_overlay else []
             attachments.append(NetworkAttachment(network=network, addresses=addresses))
         return attachments
 
@@ -390,11 +378,9 @@ class AllocatorCore:
             attachments[network_id] = address
         for network_id in sorted(wanted - node.attachments.keys()):
             try:
-                pool, number = self._address(self._networks[network_id], f"an address for node {node.id}")
+                attachments[network_id] = self._address(self._networks[network_id], f"an address for node {node.id}")
             except Shortage:
                 self._waiting[Node][node.id] = None
-                continue
-            attachments[network_id] = pool.text(number)
         return replace(node, attachments=attachments) if attachments != node.attachments else None
 
 
@@ -402,11 +388,11 @@ def endpoint_of(service: Service) -> Endpoint | None:
     """The task's copy of its service's endpoint. The `dnsrr` mode is kept even without ports."""
     if service.endpoint != Endpoint():
         return service.endpoint
-    declared = service.spec.endpoint_spec
-    return Endpoint(spec=declared) if declared is not None and declared.mode == "dnsrr" else None
+    spec = service.spec.endpoint_spec
+    return Endpoint(spec=spec) if spec is not None and spec.mode == "dnsrr" else None
 
 
-def _yields(service: Service, other: Service, port: tuple[str, int]) -> bool:
+def _must_wait(service: Service, other: Service, port: tuple[str, int]) -> bool:
     """Whether `service` must wait for a port that both declare. The service that already holds the port wins; otherwise
     the older one does."""
     mine, theirs = (port in published(replace(each, spec=ServiceSpec())) for each in (service, other))

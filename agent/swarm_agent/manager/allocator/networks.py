@@ -71,10 +71,10 @@ def complete_ipam(network: Network, subnets: SubnetPool) -> IPAMOptions:
         configs.insert(0, IPAMConfig())
     if network.spec.ipv6_enabled and ipv6_config(configs) is None:
         configs.append(IPAMConfig(own_subnet6(network.id)))
-    place = next(at for at, config in enumerate(configs) if ":" not in config.subnet)
-    config = configs[place]
+    index = next(at for at, config in enumerate(configs) if ":" not in config.subnet)
+    config = configs[index]
     if not config.subnet:
-        subnet = subnets.take()
+        subnet = subnets.peek()
         if subnet is None:
             raise Shortage("it has no subnet: the cluster's address pools are used up")
         config = replace(config, subnet=subnet)
@@ -82,7 +82,7 @@ def complete_ipam(network: Network, subnets: SubnetPool) -> IPAMOptions:
         pool = AddressPool(config.subnet, config.range, reserved=config.auxiliary_addresses.values())
         first = pool.peek()
         config = replace(config, gateway=to_text(pool.first if first is None else first))
-    configs[place] = config
+    configs[index] = config
     if network.spec.ipv6_enabled:
         configs = [_with_gateway6(each, config) if ":" in each.subnet else each for each in configs]
     driver = wanted.driver
@@ -111,7 +111,7 @@ def _choose_vni(network: Network, vnis: NumberPool) -> int:
     return number
 
 
-def beside(network: Network, address: str) -> list[str]:
-    """The IPv6 address derived from this IPv4 address; empty if the network has no IPv6."""
+def with_ipv6(network: Network, address: str) -> list[str]:
+    """This IPv4 address and, if the network has IPv6, the IPv6 address derived from it."""
     dual = dual_stack(network)
-    return [dual.with_prefix(address)] if dual is not None else []
+    return [address, dual.with_prefix(address)] if dual is not None else [address]

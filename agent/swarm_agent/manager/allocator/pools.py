@@ -9,11 +9,11 @@ manager. Subnets are allocated lowest first, as in Swarm.
 
 from __future__ import annotations
 
-import bisect
 import functools
 import ipaddress
 from collections import Counter
 from collections.abc import Iterable
+from typing import Any
 
 from swarm_agent.model.addresses import reserved_range
 
@@ -55,11 +55,7 @@ class NumberPool:
 
     def release(self, number: int) -> bool:
         """Remove a holder. Returns True if the number is now free."""
-        self._held[number] -= 1
-        if self._held[number] > 0:
-            return False
-        del self._held[number]
-        return True
+        return _release(self._held, number)
 
     def is_held(self, number: int) -> bool:
         return number in self._held
@@ -99,10 +95,6 @@ class AddressPool(NumberPool):
         for address in reserved:
             self._held[to_int(address)] += 1  # hold() would move the next address past this one
 
-    def can_give(self, number: int) -> bool:
-        """Whether the address is in the pool's range and free."""
-        return self.first <= number <= self.last and not self.is_held(number)
-
     def text(self, number: int) -> str:
         """The address with prefix length, as objects hold it: "10.0.1.5/24"."""
         return f"{to_text(number)}/{self.prefix}"
@@ -115,9 +107,9 @@ class SubnetPool:
 
     def __init__(self, pools: Iterable[str] = DEFAULT_POOL, size: int = DEFAULT_SUBNET_SIZE) -> None:
         self._held: Counter[tuple[int, int]] = Counter()
-        self.cut_from(pools, size)
+        self.set_pools(pools, size)
 
-    def cut_from(self, pools: Iterable[str], size: int) -> None:
+    def set_pools(self, pools: Iterable[str], size: int) -> None:
         """Set the pools and the prefix length for future subnets."""
         self._pools = [ipaddress.IPv4Network(pool, strict=False) for pool in pools]
         self._size = size
@@ -128,25 +120,19 @@ class SubnetPool:
 
     def release(self, subnet: str) -> bool:
         """Remove a holder. Returns True if this exact subnet has no holder left."""
-        bounds = _bounds(subnet)
-        self._held[bounds] -= 1
-        if self._held[bounds] > 0:
-            return False
-        del self._held[bounds]
-        return True
+        return _release(self._held, _bounds(subnet))
 
-    def take(self) -> str | None:
+    def peek(self) -> str | None:
         """Return the first free subnet without holding it, or None if the pools are exhausted."""
-        held = _merged(self._held)
-        starts = [start for start, _ in held]
+        held = sorted(self._held)
         for pool in self._pools:
-            size = 1 << (32 - max(self._size, pool.prefixlen))
-            candidate, end = int(pool.network_address), int(pool.broadcast_address)
-            while candidate + size - 1 <= end:
-                at = bisect.bisect_right(starts, candidate + size - 1) - 1
-                if at < 0 or held[at][1] < candidate:
-                    return f"{to_text(candidate)}/{max(self._size, pool.prefixlen)}"
-                candidate = (held[at][1] // size + 1) * size
+            prefix = max(self._size, pool.prefixlen)
+            size, candidate = 1 << (32 - prefix), int(pool.network_address)
+            for first, last in held:
+                if first < candidate + size and last >= candidate:
+                    candidate = (last // size + 1) * size
+            if candidate <= int(pool.broadcast_address):
+                return f"{to_text(candidate)}/{prefix}"
         return None
 
 
@@ -156,12 +142,9 @@ def _bounds(subnet: str) -> tuple[int, int]:
     return int(network.network_address), int(network.broadcast_address)
 
 
-def _merged(held: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Merge intervals into a sorted list of disjoint ones."""
-    merged: list[tuple[int, int]] = []
-    for start, stop in sorted(held):
-        if merged and start <= merged[-1][1] + 1:
-            merged[-1] = (merged[-1][0], max(stop, merged[-1][1]))
-        else:
-            merged.append((start, stop))
-    return merged
+def _release(held: Counter[Any], key: object) -> bool:
+    held[key] -= 1
+    if held[key] > 0:
+        return False
+    del held[key]
+    return True

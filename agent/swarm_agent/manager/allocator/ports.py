@@ -11,9 +11,9 @@ reserved until the allocator has processed the update.
 
 from __future__ import annotations
 
-import ipaddress
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Sequence
 from functools import cached_property
+from ipaddress import IPv4Network
 
 from msgspec.structs import replace
 
@@ -28,8 +28,6 @@ FIRST_DYNAMIC, LAST_DYNAMIC = 30000, 32767
 """Range of published ports to choose from when the spec gives only the container's port."""
 
 PortKey = tuple[str, int]
-Addresses = tuple[str, ...]
-"""Subnets of the host addresses that a service's ports are bound to. Empty means all addresses."""
 
 
 def protocol(port: PortConfig) -> str:
@@ -47,11 +45,14 @@ def complete(port: PortConfig) -> PortConfig:
     return replace(port, protocol=protocol(port), publish_mode="ingress" if is_ingress(port) else "host")
 
 
+def declared(spec: ServiceSpec) -> Sequence[PortConfig]:
+    return spec.endpoint_spec.ports if spec.endpoint_spec is not None else ()
+
+
 def published(service: Service) -> dict[PortKey, PortConfig]:
     """A service's declared and allocated ports. For a duplicate port, ingress mode wins over host mode."""
     found: dict[PortKey, PortConfig] = {}
-    spec = service.spec.endpoint_spec
-    for port in (*(spec.ports if spec is not None else ()), *service.endpoint.ports):
+    for port in (*declared(service.spec), *service.endpoint.ports):
         if port.published_port:
             key = protocol(port), port.published_port
             if key not in found or is_ingress(port):
@@ -70,10 +71,10 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
     cluster = next(iter(view.all(Cluster)), None)
     vxlan = (cluster.data_path_port if cluster is not None else 0) or DEFAULT_DATA_PATH_PORT
     own = {("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", vxlan - 1), ("udp", vxlan), ("udp", vxlan + 1)}
-    for port in spec.endpoint_spec.ports if spec.endpoint_spec is not None else ():
-        if is_ingress(port) and (protocol(port), port.published_port) in own:
+    for port in filter(is_ingress, declared(spec)):
+        if (protocol(port), port.published_port) in own:
             return f"port '{port.published_port}/{protocol(port)}' is the cluster's own; publish another one"
-        if is_ingress(port) and (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
+        if (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
             return (
                 "port '22/tcp' is reserved for SSH; publish another one, or bind it to other addresses of the hosts "
                 f"with the service label {PUBLISH_ADDRESSES}"
@@ -84,37 +85,31 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
 def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str | None:
     """Return Swarm's error message if a port of the spec conflicts with another service, else None. `service_id` is the
     service being updated."""
-    ports = spec.endpoint_spec.ports if spec.endpoint_spec is not None else ()
-    wanted = [port for port in ports if port.published_port]
+    wanted = [port for port in declared(spec) if port.published_port]
     for other in view.all(Service) if wanted else ():
         theirs = published(other) if other.id != service_id else {}
         for port in wanted:
             match = theirs.get((protocol(port), port.published_port))
-            text = _conflict(port, publish_addresses(spec.labels), other, match) if match is not None else None
+            text = _conflict(spec, port, other, match) if match is not None else None
             if text is not None:
                 return text
     return None
 
 
-def _conflict(port: PortConfig, addresses: Addresses, service: Service, theirs: PortConfig) -> str | None:
-    """The error message if this port, bound to `addresses`, conflicts with the other service's; else None."""
-    if not _exclude(is_ingress(port), addresses, is_ingress(theirs), publish_addresses(service.spec.labels)):
+def _conflict(spec: ServiceSpec, port: PortConfig, other: Service, theirs: PortConfig) -> str | None:
+    """The error message if this port of the spec conflicts with the other service's; else None."""
+    if not (is_ingress(port) or is_ingress(theirs)):
+        return None
+    if is_ingress(port) and is_ingress(theirs) and not _share_an_address(spec, other.spec):
         return None
     how = "an ingress port" if is_ingress(theirs) else "a host-published port"
-    return f"port '{port.published_port}' is already in use by service '{service.spec.name}' ({service.id}) as {how}"
+    return f"port '{port.published_port}' is already in use by service '{other.spec.name}' ({other.id}) as {how}"
 
 
-def _exclude(ingress: bool, addresses: Addresses, other_ingress: bool, other_addresses: Addresses) -> bool:
-    """Whether two services cannot both have a port."""
-    if not (ingress and other_ingress):
-        return ingress or other_ingress
-    if not (addresses and other_addresses):
-        return True
-    return any(
-        ipaddress.IPv4Network(one).overlaps(ipaddress.IPv4Network(other))
-        for one in addresses
-        for other in other_addresses
-    )
+def _share_an_address(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Whether the ports of both are open on a common host address. Without the label they are open on all."""
+    mine, theirs = (publish_addresses(spec.labels) or ("0.0.0.0/0",) for spec in (one, other))
+    return any(IPv4Network(subnet).overlaps(IPv4Network(their_subnet)) for subnet in mine for their_subnet in theirs)
 
 
 class PortTable:
@@ -139,10 +134,8 @@ class PortTable:
     def conflicts(self, service: Service, port: PortConfig) -> Iterator[tuple[Service, str]]:
         """Yield each other service that conflicts on this port, with the error message."""
         for other, theirs in self._users.get((protocol(port), port.published_port), ()):
-            if other.id != service.id:
-                text = _conflict(port, publish_addresses(service.spec.labels), other, theirs)
-                if text is not None:
-                    yield other, text
+            if other.id != service.id and (text := _conflict(service.spec, port, other, theirs)):
+                yield other, text
 
     def choose(self, wanted: str, taken: Container[PortKey]) -> int | None:
         """The lowest free dynamic port of a protocol that is not in `taken` either."""
@@ -157,25 +150,17 @@ def assign(service: Service, table: PortTable) -> list[PortConfig] | None:
 
     A port chosen before stays the same as long as protocol, container port and name do.
     """
-    spec = service.spec.endpoint_spec or EndpointSpec()
-    ports = [complete(port) for port in spec.ports]
-    taken = {(protocol(port), port.published_port) for port in ports}
+    ports = [complete(port) for port in declared(service.spec)]
+    taken = {(port.protocol, port.published_port) for port in ports}
     before = [complete(port) for port in service.endpoint.ports if port.published_port and is_ingress(port)]
-    done: list[PortConfig] = []
-    for port in ports:
+    for index, port in enumerate(ports):
         if port.published_port or not is_ingress(port):
-            done.append(port)
             continue
-        kept = next(
-            (old for old in before if _same(port, old) and (protocol(old), old.published_port) not in taken), None
-        )
-        number = kept.published_port if kept is not None else table.choose(protocol(port), taken)
+        earlier = (old.published_port for old in before if replace(old, published_port=0) == port)
+        kept = next((number for number in earlier if (port.protocol, number) not in taken), None)
+        number = kept or table.choose(port.protocol, taken)
         if number is None:
             return None
-        taken.add((protocol(port), number))
-        done.append(replace(port, published_port=number))
-    return done
-
-
-def _same(port: PortConfig, old: PortConfig) -> bool:
-    return (port.name, protocol(port), port.target_port) == (old.name, protocol(old), old.target_port)
+        taken.add((port.protocol, number))
+        ports[index] = replace(port, published_port=number)
+    return ports

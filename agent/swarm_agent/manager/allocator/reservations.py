@@ -160,20 +160,20 @@ class Reservations:
         config = ipv4(network)
         if config is None or not network.is_overlay or network.id in self._pools:
             return
-        reserved = [*config.auxiliary_addresses.values(), *_beside_reserved(network)]
+        reserved = [*config.auxiliary_addresses.values(), *_reserved_for_ipv6(network)]
         pool = self._pools[network.id] = AddressPool(config.subnet, config.range, config.gateway, reserved)
         for address in self._without_pool.pop(network.id, ()):
             pool.hold(address)
 
 
-def _beside_reserved(network: Network) -> list[str]:
+def _reserved_for_ipv6(network: Network) -> list[str]:
     """The IPv4 addresses that correspond to the IPv6 gateway and the auxiliary IPv6 addresses."""
     dual = dual_stack(network)
     if dual is None or network.ipam_options is None:
         return []
     config = ipv6_config(network.ipam_options.configs) or IPAMConfig()
     kept = [config.gateway, *config.auxiliary_addresses.values()]
-    return [beside for text in kept if text and (beside := dual.back(text))]
+    return [address for text in kept if text and (address := dual.back(text))]
 
 
 def _hosts(obj: Holder) -> list[str]:

@@ -111,10 +111,10 @@ def test_a_longer_heartbeat_period_is_told_and_kept() -> None:
 
 def test_time_in_which_the_leader_itself_was_asleep_counts_for_nobody() -> None:
     nodes = Liveness(5.0)
-    nodes.heard("n", 0.0)
+    nodes.heartbeat("n", 0.0)
     assert nodes.check(0.2, lambda _: None) == []
     assert nodes.check(100.0, lambda _: None) == []
-    nodes.heard("n", 100.1)
+    nodes.heartbeat("n", 100.1)
     assert nodes.check(100.3, lambda _: None) == []
     for step in range(1, 20):
         dead = nodes.check(100.3 + step * 0.25, lambda _: None)

@@ -18,7 +18,7 @@ def unknown(_: str) -> None:
 def after(seconds: float, gossip, *, closed: bool = False) -> bool:
     """Whether a node last heard at 0 counts as dead after so many seconds of regular checks."""
     liveness = Liveness()
-    liveness.heard("n", 0.0)
+    liveness.heartbeat("n", 0.0)
     if closed:
         liveness.closed("n", 0.0)
     now, found = 0.0, []
@@ -46,7 +46,7 @@ def test_a_closed_connection_means_that_the_agent_restarts_on_a_living_host():
 
 def test_an_agent_that_is_back_is_judged_as_before():
     liveness = Liveness()
-    liveness.heard("n", 0.0)
+    liveness.heartbeat("n", 0.0)
     liveness.closed("n", 0.0)
-    liveness.heard("n", 2.0)
+    liveness.heartbeat("n", 2.0)
     assert liveness.check(3.5, dead) == [("n", "heartbeat failure")]

@@ -42,7 +42,7 @@ class World:
         self.members: dict[str, EngineStreams] = {}
         self.asked: list[tuple[str, OpenStream]] = []
 
-    def tell(self, node_id: str, message: OpenStream) -> bool:
+    def send(self, node_id: str, message: OpenStream) -> bool:
         self.asked.append((node_id, message))
         if node_id in self.members:
             self.members[node_id].wanted(message, self.address)
@@ -194,7 +194,7 @@ async def test_a_worker_may_not_ask_for_streams(world):
 
 async def test_a_stream_is_only_for_the_node_that_was_asked(world):
     world.members["w1"] = None  # told, but it does not come
-    world.tell = lambda node_id, message: world.asked.append((node_id, message)) or True
+    world.send = lambda node_id, message: world.asked.append((node_id, message)) or True
     waiting = asyncio.create_task(world.server.streams.open("w1"))
     await asyncio.sleep(0)
     stream_id = world.asked[0][1].id

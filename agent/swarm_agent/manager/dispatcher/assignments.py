@@ -1,7 +1,7 @@
 """Builds the messages for a node: its tasks, their secrets and configs, and the cluster information that it needs.
 
 An `Outbox` remembers what it sent to its node. `next(view)` compares that with the store and returns the missing
-messages. The `mark_*` methods select what to compare again.
+messages. The `mark_*` methods select what to compare again, and set `pending`.
 
 A task stays in a node's assignments until it is removed from the store, even after it has ended. The node keeps the
 container (for its logs) for that time. There are two exceptions. An *orphaned* task is sent as gone, so the node cleans
@@ -10,17 +10,18 @@ it up. A task is not sent again if only its status changed.
 
 from __future__ import annotations
 
-import ipaddress
+import asyncio
 import itertools
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, TaskStatus, Version
 from swarm_agent.model.rows import PeerRow
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
+from swarm_agent.model.specs import HEARTBEAT_PERIOD
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.task_rows import row_of_task
 from swarm_agent.model.times import SECOND
@@ -29,7 +30,6 @@ from swarm_agent.store.view import Reader
 
 from .liveness import BEATS_PER_PERIOD
 
-DEFAULT_HEARTBEAT = 5.0
 SEEDS = 5
 """Number of gossip seeds that a node gets. It gets more if there are more managers."""
 
@@ -43,7 +43,7 @@ _NO_NODE_STATUS = NodeStatus()
 def heartbeat_period(cluster: Cluster | None) -> float:
     """The cluster's heartbeat period in seconds."""
     period = cluster.spec.dispatcher.heartbeat_period if cluster is not None else 0
-    return period / SECOND if period > 0 else DEFAULT_HEARTBEAT
+    return (period if period > 0 else HEARTBEAT_PERIOD) / SECOND
 
 
 def managers(view: Reader) -> list[ManagerPeer]:
@@ -71,11 +71,7 @@ def gossip_seeds(view: Reader, node_id: str, port: int) -> list[str]:
 
 def _may_be_seed(node: Node, asking: str) -> bool:
     """A seed must be another node with a known IP address. A hostname could keep the asking node from starting."""
-    try:
-        ipaddress.ip_address(node.status.addr)
-    except ValueError:
-        return False
-    return node.id != asking
+    return node.id != asking and is_address(node.status.addr)
 
 
 def is_in_assignments(task: Task) -> bool:
@@ -102,7 +98,7 @@ class Outbox:
         self._tasks: dict[str, Task] = {}
         self._files: dict[type[Secret | Config], dict[str, int]] = {}
         """Versions of the secrets and configs that the node has, by id."""
-        self._named: dict[tuple[type[Secret | Config], str], None] = {}
+        self._referenced: dict[tuple[type[Secret | Config], str], None] = {}
         """Secrets and configs that the node's unfinished tasks refer to, whether or not they exist."""
         self._welcome: Welcome | None = None
         self._started = False
@@ -111,19 +107,31 @@ class Outbox:
         self._marked: set[str] = set()
         self._files_marked = False
         self._welcome_marked = True
+        self._queued: list[ToNode] = []
+        self.pending = asyncio.Event()  # set when `next` may have messages
 
     def mark_task(self, task_id: str) -> None:
         self._marked.add(task_id)
+        self.pending.set()
 
     def mark_welcome(self) -> None:
         """Check the Welcome again: the node, the cluster, the managers or the networks may have changed."""
         self._welcome_marked = True
+        self.pending.set()
 
     def mark_file(self, kind: type[Secret | Config], id_: str) -> None:
-        self._files_marked |= (kind, id_) in self._named
+        if (kind, id_) in self._referenced:
+            self._files_marked = True
+            self.pending.set()
+
+    def enqueue(self, message: ToNode) -> None:
+        """Queue a one-off message. It follows the messages that bring the node up to date."""
+        self._queued.append(message)
+        self.pending.set()
 
     def next(self, view: Reader) -> list[ToNode]:
-        """The messages that bring the node up to date; none when the node is not in the store."""
+        """The messages that bring the node up to date, then the queued ones; none when the node is not in the store."""
+        self.pending.clear()
         node = view.get(Node, self._node_id)
         if node is None:
             return []
@@ -135,12 +143,14 @@ class Outbox:
         if self._welcome_marked:
             self._welcome_marked = False
             welcome = self._make_welcome(view, node, cluster)
-            if self._welcome is None or _essence_of_welcome(welcome) != _essence_of_welcome(self._welcome):
+            if self._welcome is None or _comparable(welcome) != _comparable(self._welcome):
                 self._welcome = welcome
                 # Choosing seeds scans all nodes, so do it only when the Welcome is sent.
                 messages.append(replace(welcome, gossip_seeds=gossip_seeds(view, node.id, self._gossip_port)))
         if assignments is not None:
             messages.append(assignments)
+        messages += self._queued
+        self._queued.clear()
         return messages
 
     def _assignments(self, view: Reader) -> Assignments | None:
@@ -150,16 +160,16 @@ class Outbox:
             self._started = True
             self._tasks.clear()
             self._files.clear()
-            looked_at = [task.id for task in view.find(Task, node_id=self._node_id)]
+            task_ids = [task.id for task in view.find(Task, node_id=self._node_id)]
         elif self._marked or self._files_marked:
-            looked_at = sorted(self._marked)
+            task_ids = sorted(self._marked)
         else:
             return None
         self._marked.clear()
         self._files_marked = False
         tasks: list[Task] = []
         gone = []
-        for task_id in looked_at:
+        for task_id in task_ids:
             task = view.get(Task, task_id)
             known = self._tasks.get(task_id)
             if task is None or task.node_id != self._node_id or not is_in_assignments(task):
@@ -173,8 +183,8 @@ class Outbox:
                 self._welcome_marked |= bool(task.networks_attachments)
             if known is None or _without_status(known) != _without_status(task):
                 tasks.append(task)
-        if self._named or any(any(_files_of(task)) for task in tasks):
-            self._named = dict.fromkeys(named for task in self._tasks.values() for named in _files_of(task))
+        if self._referenced or any(any(_files_of(task)) for task in tasks):
+            self._referenced = dict.fromkeys(file for task in self._tasks.values() for file in _files_of(task))
         secrets, gone_secrets = self._changed_files(view, Secret)
         configs, gone_configs = self._changed_files(view, Config)
         if not (complete or tasks or gone or secrets or gone_secrets or configs or gone_configs):
@@ -192,7 +202,7 @@ class Outbox:
 
     def _changed_files(self, view: Reader, kind: type[File]) -> tuple[list[File], list[str]]:
         """New or changed secrets or configs for the node, and the ids of those that it no longer needs."""
-        found = (view.get(kind, id_) for of_kind, id_ in self._named if of_kind is kind)
+        found = (view.get(kind, id_) for of_kind, id_ in self._referenced if of_kind is kind)
         files = [file for file in found if file is not None]
         known, now = self._files.get(kind, {}), {file.id: file.version.index for file in files}
         self._files[kind] = now
@@ -213,8 +223,8 @@ class Outbox:
             return []
         path = self.data_path
         rows = [
-            PeerRow(network_id, ip_of(place), mac_of(place), path.key, path.address, path.source)
-            for network_id, place in sorted(node.attachments.items())
+            PeerRow(network_id, ip_of(address), mac_of(address), path.key, path.address, path.source)
+            for network_id, address in sorted(node.attachments.items())
         ]
         if not self._row_key:
             return rows
@@ -244,8 +254,7 @@ class Outbox:
             if not task.status.state.is_terminal:
                 for attachment in task.networks_attachments:
                     # A removed network stays in this list until its last task has ended.
-                    stored = view.get(Network, attachment.network.id)
-                    found[attachment.network.id] = stored if stored is not None else attachment.network
+                    found[attachment.network.id] = view.get(Network, attachment.network.id) or attachment.network
         for network_id in node.attachments:
             network = view.get(Network, network_id)
             if network is not None:
@@ -266,7 +275,7 @@ def _without_status(task: Task) -> Task:
     return replace(task, status=_NO_STATUS, version=_NO_VERSION, updated_at="")
 
 
-def _essence_of_welcome(welcome: Welcome) -> Welcome:
+def _comparable(welcome: Welcome) -> Welcome:
     """The Welcome without the fields that do not justify a resend. Seeds are not compared: only startup needs them."""
     node = replace(welcome.node, version=_NO_VERSION, updated_at="", status=_NO_NODE_STATUS)
     return replace(welcome, node=node)

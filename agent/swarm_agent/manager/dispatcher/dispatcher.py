@@ -84,8 +84,8 @@ class Dispatcher:
         self._nodes = Liveness(heartbeat_period(next(iter(view.all(Cluster)), None)))
         for node in view.all(Node):
             self._expect(node)
-        named = {task.node_id for task in view.all(Task) if task.node_id and occupies_node(task)}
-        self._removed = {node_id for node_id in named if view.get(Node, node_id) is None}
+        occupied = {task.node_id for task in view.all(Task) if task.node_id and occupies_node(task)}
+        self._removed = {node_id for node_id in occupied if view.get(Node, node_id) is None}
         for loop in (self._watch, self._orphans, self._reports):
             await loop.start()
 
@@ -116,12 +116,12 @@ class Dispatcher:
                 if session.closed_by_node:
                     self._nodes.closed(node_id, self._now())
 
-    def tell(self, node_id: str, message: ToNode) -> bool:
+    def send(self, node_id: str, message: ToNode) -> bool:
         """Send a message in the node's session; False when it has none now."""
         session = self._sessions.get(node_id)
         if session is None or not session.registered:
             return False
-        session.say(message)
+        session.outbox.enqueue(message)
         return True
 
     def all_know_signatures(self) -> bool:
@@ -131,12 +131,12 @@ class Dispatcher:
 
     # --- calls from sessions -----------------------------------------------------------------------------------------
 
-    def heard(self, node_id: str) -> None:
+    def heartbeat(self, node_id: str) -> None:
         """Record a message from a node. It counts only if the session is registered, so non-members are ignored and a
         down node must register again."""
         session = self._sessions.get(node_id)
         if session is not None and session.registered:
-            self._nodes.heard(node_id, self._now())
+            self._nodes.heartbeat(node_id, self._now())
 
     async def register(self, node_id: str, hello: Hello) -> bool:
         """Mark the node ready and store its address and description. Returns False if it is not a member. Raises
@@ -148,7 +148,7 @@ class Dispatcher:
         if before is not None and (before.status.state, before.status.addr) != ("ready", addr):
             log.info("node %s is ready at %s", node_id, addr)
         if known:
-            self._nodes.heard(node_id, self._now())
+            self._nodes.heartbeat(node_id, self._now())
         return known
 
     async def describe(self, node_id: str, description: NodeDescription) -> None:
@@ -193,27 +193,29 @@ class Dispatcher:
             old, new = change.old, change.new
             if change.kind is Task:
                 for node_id in nodes_to_notify(old, new):
-                    self._mark(node_id, functools.partial(Outbox.mark_task, task_id=change.id))
+                    if node_id in self._sessions:
+                        self._sessions[node_id].outbox.mark_task(change.id)
             elif change.kind is Node:
                 everybody |= _as_manager(old) != _as_manager(new)
                 self._node_changed(change.id, old, new)
             elif change.kind in (Secret, Config):
-                for node_id in self._sessions:
-                    self._mark(node_id, functools.partial(Outbox.mark_file, kind=change.kind, id_=change.id))
+                for session in self._sessions.values():
+                    session.outbox.mark_file(change.kind, change.id)
             elif change.kind is Cluster:
                 everybody = True
-                self._nodes.set_period(heartbeat_period(new))
+                self._nodes.period = heartbeat_period(new)
             elif change.kind is Network:
                 everybody = True
         if everybody:
-            for node_id in self._sessions:
-                self._mark(node_id, Outbox.mark_welcome)
+            for session in self._sessions.values():
+                session.outbox.mark_welcome()
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
         if new is not None:
             if old is None:
                 self._expect(new)
-            self._mark(node_id, Outbox.mark_welcome)
+            if node_id in self._sessions:
+                self._sessions[node_id].outbox.mark_welcome()
             return
         self._nodes.forget(node_id)
         self._changes.forget(node_id)
@@ -221,12 +223,6 @@ class Dispatcher:
             self._sessions[node_id].end("the node was removed from the cluster")
         self._removed.add(node_id)
         self._orphans.wake()
-
-    def _mark(self, node_id: str, mark: Callable[[Outbox], None]) -> None:
-        session = self._sessions.get(node_id)
-        if session is not None:
-            mark(session.outbox)
-            session.wake()
 
     # --- silent nodes ------------------------------------------------------------------------------------------------
 

@@ -44,7 +44,7 @@ Gossip = Callable[[str], bool | None]
 
 @dataclass(slots=True)
 class _LastContact:
-    heard: float
+    at: float
     registered: bool
     closed: bool = False  # the node's side ended the session
 
@@ -53,42 +53,33 @@ class Liveness:
     """Tracks the time of each node's last message. Nodes that are known to be down are not tracked."""
 
     def __init__(self, period: float = 5.0) -> None:
-        self._period = period
+        self.period = period
         self._nodes: dict[str, _LastContact] = {}
         self._checked: float | None = None
 
     @property
     def beat(self) -> float:
-        return self._period / BEATS_PER_PERIOD
+        return self.period / BEATS_PER_PERIOD
 
     @property
     def interval(self) -> float:
         """Seconds between calls of `check`."""
         return min(self.beat / 4, 0.5)
 
-    def set_period(self, period: float) -> None:
-        self._period = period
-
     def expect(self, node_id: str, now: float) -> None:
         """Start tracking a member that should report to this leader soon."""
         self._nodes.setdefault(node_id, _LastContact(now, registered=False))
 
-    def heard(self, node_id: str, now: float) -> None:
-        """Record a message from the node."""
-        witness = self._nodes.get(node_id)
-        if witness is None:
-            self._nodes[node_id] = _LastContact(now, registered=True)
-        else:
-            witness.heard = now
-            witness.registered = True
-            witness.closed = False
+    def heartbeat(self, node_id: str, now: float) -> None:
+        """Record a message from the node. Every message counts as a heartbeat."""
+        self._nodes[node_id] = _LastContact(now, registered=True)
 
     def closed(self, node_id: str, now: float) -> None:
         """Record that the node closed its session: its agent stopped, but its host is alive."""
-        witness = self._nodes.get(node_id)
-        if witness is not None:
-            witness.heard = now
-            witness.closed = True
+        contact = self._nodes.get(node_id)
+        if contact is not None:
+            contact.at = now
+            contact.closed = True
 
     def forget(self, node_id: str) -> None:
         self._nodes.pop(node_id, None)
@@ -98,28 +89,28 @@ class Liveness:
         message."""
         self._discount_leader_stall(now)
         dead = []
-        for node_id, witness in self._nodes.items():
-            silent = now - witness.heard
-            if silent > self.beat and self._is_dead(witness, silent, gossip(node_id)):
-                dead.append((node_id, FAILED if witness.registered else FAILED_UNKNOWN))
+        for node_id, contact in self._nodes.items():
+            silent = now - contact.at
+            if silent > self.beat and self._is_dead(contact, silent, gossip(node_id)):
+                dead.append((node_id, FAILED if contact.registered else FAILED_UNKNOWN))
         for node_id, _ in dead:
             del self._nodes[node_id]
         return dead
 
-    def _is_dead(self, witness: _LastContact, silent: float, alive: bool | None) -> bool:
-        if witness.closed:
-            return silent >= RESTART * self._period
-        patience = 1 if witness.registered else 2
+    def _is_dead(self, contact: _LastContact, silent: float, alive: bool | None) -> bool:
+        if contact.closed:
+            return silent >= RESTART * self.period
+        patience = 1 if contact.registered else 2
         if alive is False:
-            return witness.registered or silent >= SILENT_BEATS * self.beat
+            return contact.registered or silent >= SILENT_BEATS * self.beat
         if alive is None:
             beats = SILENT_BEATS * self.beat
-            return silent >= (beats if witness.registered else max(beats, REGISTRATION * self._period))
-        return silent >= patience * SILENT_PERIODS * self._period
+            return silent >= (beats if contact.registered else max(beats, REGISTRATION * self.period))
+        return silent >= patience * SILENT_PERIODS * self.period
 
     def _discount_leader_stall(self, now: float) -> None:
         late = now - self._checked - 2 * self.interval if self._checked is not None else 0.0
         self._checked = now
         if late > 0:
-            for witness in self._nodes.values():
-                witness.heard = min(now, witness.heard + late)
+            for contact in self._nodes.values():
+                contact.at = min(now, contact.at + late)

@@ -12,9 +12,8 @@ import re
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model.objects import ContainerStatus, NodeDescription, PortStatus, TaskStatus
+from swarm_agent.model.objects import ContainerStatus, NodeDescription, TaskStatus
 from swarm_agent.model.session import DataPath
-from swarm_agent.model.specs import GenericResource
 
 MAX_TEXT = 2000
 """Maximum length of a task's message or error, in characters."""
@@ -23,7 +22,7 @@ MAX_DESCRIPTION = 128 * 1024
 """Maximum size of a node's description, in bytes. One with a hundred plugins and labels has 20 KiB."""
 
 MAX_PORTS = 1000
-MOST_CPUS = 1_000_000 * 10**9  # NanoCPUs
+MAX_CPUS = 1_000_000 * 10**9  # NanoCPUs
 MAX_AMOUNT = 2**60  # bytes of memory, or units of a generic resource
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
 _INT32 = range(-(2**31), 2**31)
@@ -49,66 +48,47 @@ class RateLimit:
         self._free_at.pop(node_id, None)
 
 
-def status(told: TaskStatus, stamp: str) -> TaskStatus:
-    """Return the status with truncated texts and the leader's timestamp in place of the node's."""
-    return replace(
-        told,
-        timestamp=stamp,
-        message=_cut(told.message),
-        err=_cut(told.err),
-        container_status=_container(told.container_status),
-        port_status=_ports(told.port_status),
-    )
+def status(report: TaskStatus, stamp: str) -> TaskStatus:
+    """Return the status with truncated texts and the leader's timestamp in place of the node's. Raises
+    ValueError if the container's status or a port is out of range."""
+    container, ports = report.container_status or ContainerStatus(), report.port_status.ports
+    if container.pid not in _INT32 or container.exit_code not in _INT32 or len(container.container_id) > MAX_TEXT:
+        raise ValueError("the container's status has a number that is out of range")
+    wrong = any(not 0 <= port.published_port < 65536 or not 0 < port.target_port < 65536 for port in ports)
+    if wrong or len(ports) > MAX_PORTS or any(len(port.name) > MAX_TEXT for port in ports):
+        raise ValueError("the task's status has invalid ports")
+    return replace(report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err))
 
 
-def description(told: NodeDescription) -> NodeDescription:
+def description(report: NodeDescription) -> NodeDescription:
     """Validate a node's description. Raises ValueError if it is too large or a number is out of range."""
-    size = len(msgspec.msgpack.encode(told))
+    size = len(msgspec.msgpack.encode(report))
     if size > MAX_DESCRIPTION:
         raise ValueError(f"the node's description has {size} bytes, {MAX_DESCRIPTION} are allowed")
-    resources = told.resources
-    if not 0 <= resources.nano_cpus <= MOST_CPUS or not 0 <= resources.memory_bytes <= MAX_AMOUNT:
+    resources = report.resources
+    if not 0 <= resources.nano_cpus <= MAX_CPUS or not 0 <= resources.memory_bytes <= MAX_AMOUNT:
         raise ValueError(f"no host has {resources.nano_cpus} NanoCPUs and {resources.memory_bytes} bytes of memory")
     for resource in resources.generic_resources:
-        if not 0 <= _count(resource) <= MAX_AMOUNT:
-            raise ValueError(f"no host has {_count(resource)} of a generic resource")
-    return told
+        discrete = resource.discrete_resource_spec
+        if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:
+            raise ValueError(f"no host has {discrete.value} of a generic resource")
+    return report
 
 
-def address(told: str) -> str:
+def address(report: str) -> str:
     """Validate a node's address. Raises ValueError unless it is an IP address: names may resolve differently."""
     try:
-        return str(ipaddress.ip_address(told))
+        return str(ipaddress.ip_address(report))
     except ValueError:
-        raise ValueError(f"{_cut(told)!r} is not an IP address, so other nodes cannot reach this one") from None
+        raise ValueError(f"{_truncate(report)!r} is not an IP address, so other nodes cannot reach this one") from None
 
 
-def data_path(told: DataPath) -> DataPath:
+def data_path(report: DataPath) -> DataPath:
     """Validate a node's data path. Raises ValueError for an invalid address or WireGuard key."""
-    if not _KEY.fullmatch(told.key):
-        raise ValueError(f"{_cut(told.key)!r} is not a WireGuard public key")
-    return replace(told, address=address(told.address), source=address(told.source) if told.source else "")
+    if not _KEY.fullmatch(report.key):
+        raise ValueError(f"{_truncate(report.key)!r} is not a WireGuard public key")
+    return replace(report, address=address(report.address), source=address(report.source) if report.source else "")
 
 
-def _cut(text: str) -> str:
+def _truncate(text: str) -> str:
     return text if len(text) <= MAX_TEXT else f"{text[: MAX_TEXT - 1]}…"
-
-
-def _container(told: ContainerStatus | None) -> ContainerStatus | None:
-    if told is None:
-        return None
-    if told.pid not in _INT32 or told.exit_code not in _INT32 or len(told.container_id) > MAX_TEXT:
-        raise ValueError("the container's status has a number that is out of range")
-    return told
-
-
-def _ports(told: PortStatus) -> PortStatus:
-    wrong = any(not 0 <= port.published_port < 65536 or not 0 < port.target_port < 65536 for port in told.ports)
-    if wrong or len(told.ports) > MAX_PORTS or any(len(port.name) > MAX_TEXT for port in told.ports):
-        raise ValueError("the task's status has invalid ports")
-    return told
-
-
-def _count(resource: GenericResource) -> int:
-    discrete = resource.discrete_resource_spec
-    return discrete.value if discrete is not None else 0

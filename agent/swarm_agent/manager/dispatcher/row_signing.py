@@ -47,13 +47,12 @@ class RowSigning(SingleLoop):
         elif self._since is None:
             self._since = now
             if not cluster.row_key:
-                await self._store.update(lambda tx: _change(tx, cluster.id, row_key=new_key()))
+                await self._store.update(lambda tx: _change(tx, row_key=new_key()))
         elif now - self._since >= self._grace:
-            await self._store.update(lambda tx: _change(tx, cluster.id, rows_signed=True))
+            await self._store.update(lambda tx: _change(tx, rows_signed=True))
             log.info("all nodes announce signed rows; unsigned rows are refused from now on")
 
 
-def _change(tx: Tx, cluster_id: str, **changes: object) -> None:
-    cluster = tx.get(Cluster, cluster_id)
-    if cluster is not None:
+def _change(tx: Tx, **changes: object) -> None:
+    for cluster in tx.all(Cluster):
         tx.update(replace(cluster, **changes))

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
+from swarm_agent import background
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.session import (
     DataPath,
@@ -25,7 +25,6 @@ from swarm_agent.model.session import (
     Heartbeat,
     Hello,
     Statuses,
-    ToNode,
     decode_from_node,
     encode_message,
 )
@@ -65,19 +64,9 @@ class Session:
         self._channel = channel
         self._store = store
         self._dispatcher = dispatcher
-        self._wake = asyncio.Event()
         self._ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self.registered = False
         self.closed_by_node = False
-        self._asides: list[ToNode] = []
-
-    def say(self, message: ToNode) -> None:
-        """Queue a one-off message. It is sent after the pending outbox messages."""
-        self._asides.append(message)
-        self._wake.set()
-
-    def wake(self) -> None:
-        self._wake.set()
 
     def end(self, reason: str) -> None:
         if not self._ended.done():
@@ -91,8 +80,7 @@ class Session:
             if self._ended.done():
                 log.info("session of node %s ended: %s", self.node_id, self._ended.result())
         finally:
-            work.cancel()
-            (outcome,) = await asyncio.gather(work, return_exceptions=True)
+            (outcome,) = await background.end(work)
             self._ended.cancel()
         if isinstance(outcome, Exception):
             log.warning("session of node %s ended: %s", self.node_id, _reason(outcome))
@@ -109,9 +97,15 @@ class Session:
             raise SessionError(f"it began with {type(hello).__name__} where Hello was expected")
         if not await self._dispatcher.register(self.node_id, hello):
             raise SessionError("this node is not, or no longer, a member of the cluster")
-        self._take_data_path(hello.data_path)
+        self._set_data_path(hello.data_path)
         self.registered = True
-        await _first_of(self._read, self._write)
+        tasks = asyncio.create_task(self._read()), asyncio.create_task(self._write())
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                task.result()
+        finally:
+            await background.end(*tasks)
 
     async def _read(self) -> None:
         while (message := await self._receive()) is not None:
@@ -119,45 +113,28 @@ class Session:
                 self._dispatcher.report(self.node_id, message.updates)
             elif isinstance(message, Describe):
                 await self._dispatcher.describe(self.node_id, message.description)
-                self._take_data_path(message.data_path)
+                self._set_data_path(message.data_path)
             elif not isinstance(message, Heartbeat):
                 raise SessionError(f"unexpected {type(message).__name__} within a session")
         self.closed_by_node = True
 
-    def _take_data_path(self, data_path: DataPath | None) -> None:
+    def _set_data_path(self, data_path: DataPath | None) -> None:
         if data_path is not None and data_path != self.outbox.data_path:
             self.outbox.data_path = reported.data_path(data_path)
             self.outbox.mark_welcome()
-            self.wake()
 
     async def _write(self) -> None:
         while True:
-            self._wake.clear()
             for message in self.outbox.next(self._store.view()):
                 await self._channel.send(encode_message(message))
-            while self._asides:
-                await self._channel.send(encode_message(self._asides.pop(0)))
-            await self._wake.wait()
+            await self.outbox.pending.wait()
 
     async def _receive(self) -> FromNode | None:
         data = await self._channel.receive()
         if data is None:
             return None
-        self._dispatcher.heard(self.node_id)
+        self._dispatcher.heartbeat(self.node_id)
         return decode_from_node(data)
-
-
-async def _first_of(*works: Callable[[], Awaitable[None]]) -> None:
-    """Run until one returns or fails, then cancel the others."""
-    tasks = [asyncio.ensure_future(work()) for work in works]
-    try:
-        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            task.result()
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _reason(error: Exception) -> str:

@@ -28,19 +28,7 @@ BATCH_DELAY = 0.002
 RETRY = 0.2
 """Seconds before a write that failed is tried again."""
 
-_REPORTABLE = frozenset(
-    (
-        TaskState.ACCEPTED,
-        TaskState.PREPARING,
-        TaskState.READY,
-        TaskState.STARTING,
-        TaskState.RUNNING,
-        TaskState.COMPLETE,
-        TaskState.SHUTDOWN,
-        TaskState.FAILED,
-        TaskState.REJECTED,
-    )
-)
+_REPORTABLE = {state for state in TaskState if TaskState.ACCEPTED.rank <= state.rank <= TaskState.REJECTED.rank}
 
 
 def advance(task: Task, node_id: str, status: TaskStatus) -> Task | None:
@@ -55,10 +43,6 @@ def advance(task: Task, node_id: str, status: TaskStatus) -> Task | None:
     return replace(task, status=status)
 
 
-Waiting = dict[tuple[str, str], TaskStatus]
-"""The newest report by node and task. One node's report cannot displace another's."""
-
-
 class Reports(BackgroundLoop):
     """Collects reports and writes them. Failed writes are retried."""
 
@@ -67,7 +51,8 @@ class Reports(BackgroundLoop):
     def __init__(self, store: Store) -> None:
         super().__init__(retry=0)
         self._store = store
-        self._waiting: Waiting = {}
+        self._waiting: dict[tuple[str, str], TaskStatus] = {}
+        """The newest report by node and task. One node's report cannot displace another's."""
 
     def add(self, node_id: str, updates: Iterable[TaskStatusUpdate]) -> None:
         """Queue a node's status updates."""

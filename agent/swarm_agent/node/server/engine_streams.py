@@ -45,7 +45,7 @@ class StreamBroker:
         self._waiting[message.id] = node_id, future
         try:
             async with asyncio.timeout(OPEN_TIMEOUT):
-                while (leader := self._manager.dispatcher) is None or not leader.tell(node_id, message):  # noqa: ASYNC110
+                while (leader := self._manager.dispatcher) is None or not leader.send(node_id, message):  # noqa: ASYNC110
                     await asyncio.sleep(SESSION_RETRY)
                 return await asyncio.shield(future)
         except BaseException as error:

@@ -150,7 +150,7 @@ class ImageRoutes:
         """Order these nodes to fetch an image. `outcome` reports the results."""
         for node_id in node_ids:
             self._ordered[reference, node_id] = ""
-            if not leading(self._manager).tell(node_id, GetImage(reference=reference)):
+            if not leading(self._manager).send(node_id, GetImage(reference=reference)):
                 self._ordered[reference, node_id] = "the node has no session with the leader"
 
     def outcome(self, reference: str) -> dict[str, str]:

@@ -6,7 +6,6 @@ satisfies a constraint with an unknown key, as in Swarm.
 
 from __future__ import annotations
 
-import enum
 import functools
 import ipaddress
 import re
@@ -26,17 +25,12 @@ class ConstraintError(ValueError):
     """The expression is not a valid constraint. The message is Swarm's and is shown to the user."""
 
 
-class Operator(enum.Enum):
-    EQUAL = "=="
-    NOT_EQUAL = "!="
-
-
 @dataclass(frozen=True, slots=True)
 class Constraint:
     """One condition on a node."""
 
     key: str
-    operator: Operator
+    equal: bool  # the operator is ==, not !=
     value: str
 
 
@@ -45,13 +39,9 @@ def parse(expressions: Iterable[str]) -> tuple[Constraint, ...]:
     return tuple(_parse_one(expression) for expression in expressions)
 
 
-def parsed(expressions: Iterable[str]) -> tuple[Constraint, ...] | None:
-    """Like `parse`, but cached. Returns None if a constraint is malformed; no node satisfies such a list."""
-    return _parsed(tuple(expressions))
-
-
 @functools.lru_cache(maxsize=4096)
-def _parsed(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
+def parsed(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
+    """Like `parse`, but cached. Returns None if a constraint is malformed; no node satisfies such a list."""
     try:
         return parse(expressions)
     except ConstraintError:
@@ -59,8 +49,8 @@ def _parsed(expressions: tuple[str, ...]) -> tuple[Constraint, ...] | None:
 
 
 def _parse_one(expression: str) -> Constraint:
-    for operator in Operator:
-        key, found, value = expression.partition(operator.value)
+    for operator in ("==", "!="):
+        key, found, value = expression.partition(operator)
         if not found:
             continue
         key, value = key.strip(), value.strip()
@@ -68,7 +58,7 @@ def _parse_one(expression: str) -> Constraint:
             raise ConstraintError(f"key '{key}' is invalid")
         if not _VALUE.fullmatch(value):
             raise ConstraintError(f"value '{value}' is invalid")
-        return Constraint(key, operator, value)
+        return Constraint(key, operator == "==", value)
     raise ConstraintError("constraint expected one operator from ==, !=")
 
 
@@ -79,7 +69,7 @@ def matches(constraints: Iterable[Constraint] | None, node: Node) -> bool:
 
 def node_satisfies(expressions: Iterable[str], node: Node) -> bool:
     """Whether the node satisfies these constraints, given as text."""
-    return matches(parsed(expressions), node)
+    return matches(parsed(tuple(expressions)), node)
 
 
 def actual(expression: str, node: Node) -> str:
@@ -87,24 +77,20 @@ def actual(expression: str, node: Node) -> str:
     constraint = _parse_one(expression)
     if constraint.key.lower() == "node.ip":
         return node.status.addr or "not known"
-    found = _attribute(constraint.key.lower(), constraint.key, node)
+    found = _attribute(constraint.key, node)
     return "a key that no node has" if found is None else repr(found) if found else "not set"
 
 
 def _holds(constraint: Constraint, node: Node) -> bool:
-    key = constraint.key.lower()
-    if key == "node.ip":
+    if constraint.key.lower() == "node.ip":
         return _address_holds(constraint, node)
-    actual = _attribute(key, constraint.key, node)
-    if actual is None:
-        return False
-    equal = actual.casefold() == constraint.value.casefold()
-    return equal is (constraint.operator is Operator.EQUAL)
+    actual = _attribute(constraint.key, node)
+    return actual is not None and (actual.casefold() == constraint.value.casefold()) is constraint.equal
 
 
-def _attribute(key: str, written: str, node: Node) -> str | None:
+def _attribute(written: str, node: Node) -> str | None:
     """The node's value for a key ("" when it has none), or None for a key that does not exist."""
-    description = node.description
+    key, description = written.lower(), node.description
     match key:
         case "node.id":
             return node.id
@@ -133,4 +119,4 @@ def _address_holds(constraint: Constraint, node: Node) -> bool:
         inside = ipaddress.ip_address(node.status.addr) in network
     except ValueError:  # the node's address is not known yet
         inside = False
-    return inside is (constraint.operator is Operator.EQUAL)
+    return inside is constraint.equal

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import calendar
 import datetime
+import itertools
 from dataclasses import dataclass
 
 from .times import SECOND
@@ -38,7 +39,6 @@ _MINUTE = 60 * SECOND
 class Schedule:
     """The minutes at which something is due."""
 
-    text: str
     minutes: frozenset[int]
     hours: frozenset[int]
     days: frozenset[int]
@@ -58,7 +58,7 @@ class Schedule:
         sets = [_field(word, *field) for word, field in zip(words, _FIELDS, strict=True)]
         either = not words[2].startswith("*") and not words[4].startswith("*")
         weekdays = frozenset(day % 7 for day in sets[4])
-        found = cls(text, sets[0], sets[1], sets[2], sets[3], weekdays, either)
+        found = cls(sets[0], sets[1], sets[2], sets[3], weekdays, either)
         # A search of nine years from 1970 covers every day of the year and every weekday.
         if found.next_after(0) is None:
             raise ValueError(f"{text!r} never matches: no such day in any of these months")
@@ -75,7 +75,8 @@ class Schedule:
                 continue
             if self._is_due_on(day):
                 earliest = (start.hour, start.minute) if day == start.date() else (0, 0)
-                found = self._first_at_or_after(earliest)
+                times = itertools.product(sorted(self.hours), sorted(self.minutes))
+                found = next((time for time in times if time >= earliest), None)
                 if found is not None:
                     at = datetime.datetime(day.year, day.month, day.day, *found, tzinfo=datetime.UTC)
                     return int(at.timestamp()) * SECOND
@@ -102,10 +103,6 @@ class Schedule:
         in_week = (day.weekday() + 1) % 7 in self.weekdays
         return (in_month or in_week) if self.either_day else (in_month and in_week)
 
-    def _first_at_or_after(self, earliest: tuple[int, int]) -> tuple[int, int] | None:
-        times = ((hour, minute) for hour in sorted(self.hours) for minute in sorted(self.minutes))
-        return next((time for time in times if time >= earliest), None)
-
 
 def _field(text: str, name: str, low: int, high: int, names: dict[str, int]) -> frozenset[int]:
     found: set[int] = set()
@@ -131,9 +128,8 @@ def _field(text: str, name: str, low: int, high: int, names: dict[str, int]) -> 
 
 
 def _number(word: str, part: str, name: str, low: int, high: int, names: dict[str, int]) -> int:
-    named = names.get(word.lower())
-    if named is not None:
-        return named
+    if word.lower() in names:
+        return names[word.lower()]
     if not (word.isascii() and word.isdecimal()) or not low <= int(word) <= high:
         raise ValueError(f"{part!r} in the {name} is not within {low}-{high}")
     return int(word)

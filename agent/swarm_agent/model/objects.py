@@ -327,6 +327,3 @@ class Cluster(Stored, frozen=True):
     def trust_bundle(self) -> str:
         """The roots that nodes trust now."""
         return self.ca_cert + self.next_ca_cert
-
-
-KINDS: dict[str, type[Stored]] = {kind.KIND: kind for kind in (Cluster, Node, Service, Task, Network, Secret, Config)}

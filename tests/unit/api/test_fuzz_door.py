@@ -29,10 +29,11 @@ import pytest
 
 from swarm_agent.api import cluster
 from swarm_agent.api.local import LocalApi
-from swarm_agent.model.objects import KINDS
+from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Task
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.api.swarm_story import EVERYTHING, web
 
+KINDS = (Cluster, Node, Service, Task, Network, Secret, Config)
 REQUESTS = 10_000
 CLIENTS = 8
 
@@ -215,7 +216,7 @@ async def ask(door: Door, data: bytes) -> tuple[int, Any]:
 
 def state(door: Door) -> tuple[int, list[Any]]:
     view = door.store.view()
-    return view.index, [view.all(kind) for kind in KINDS.values()]
+    return view.index, [view.all(kind) for kind in KINDS]
 
 
 def open_files() -> int:
@@ -243,7 +244,7 @@ async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
         if number % 250 == 0:
             await fill(door)
         method, path = table[number % len(table)]
-        service = door.store.view().all(KINDS["service"])
+        service = door.store.view().all(Service)
         versions = ["1", str(door.store.view().index), *[str(item.version.index) for item in service[:1]]]
         data = mangler.request(method, path, ["web", "key", "conf", "back", NODE_ID, "first", "ingress"], versions)
         before = state(door)
@@ -257,7 +258,7 @@ async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
             assert status in (500, 501, 503), what
             assert status != 500 or answer["message"].startswith(SWARMS_OWN_500), what
         if rng.random() < 0.01:
-            for kind in KINDS.values():
+            for kind in KINDS:
                 for item in door.store.view().all(kind):
                     json.loads(door.store.encoded(item))
     return seen

@@ -92,5 +92,5 @@ def test_malformed_constraints_are_refused_in_swarms_words(expression: str, text
 
 
 def test_a_malformed_list_is_satisfied_by_no_node() -> None:
-    assert parsed(["node.id"]) is None
+    assert parsed(("node.id",)) is None
     assert not node_satisfies(["node.id"], NODE)

@@ -77,8 +77,7 @@ class MemberlistCore(GossipCore):
                 peer.heard = self.context.timers.now
             return peer
 
-        membership._last_check = verdict  # type: ignore[method-assign]
-        membership._verdict = verdict  # type: ignore[method-assign]
+        membership._on_timeout = verdict  # type: ignore[method-assign]
         membership.heard = heard  # type: ignore[method-assign]
         membership.prober.prefer = lambda peer: None  # type: ignore[method-assign]
 

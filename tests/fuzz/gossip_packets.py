@@ -108,7 +108,7 @@ def judge(data: bytes) -> None:
             if way == 2:
                 core.serve(0.1, data)
             else:
-                request = OpenExchange(StreamKind.SYNC, PEER, "n1", core.context.stream_payload(core.sync.opening()))
+                request = OpenExchange(StreamKind.SYNC, PEER, "n1", b"")
                 core.stream_reply(0.1, request, data)
         except m.Malformed:
             assert picture(core) == before, "a malformed message changed something"

@@ -10,22 +10,19 @@ from __future__ import annotations
 
 from . import messages as m
 from .context import GossipContext
-from .tables import RowLog
-from .timers import Timer
 from .types import AckChanged, Address, RowVersion
 
 MAX_ASKED = 64  # members asked per round
 
 
 class Acks:
-    def __init__(self, context: GossipContext, own: RowLog) -> None:
+    def __init__(self, context: GossipContext) -> None:
         self.context = context
-        self._own = own
+        self._own = context.own_rows
         self._acked: dict[str, int] = {}  # member: the sequence of our rows that it applied, in our current epoch
         self._applied: dict[str, RowVersion] = {}  # owner: what this host has applied
         self._waits: list[int] = []
-        self._turns = 0
-        self._timer: Timer | None = None
+        self._asking = False
 
     def missing(self, sequence: int) -> set[str]:
         """Live members that have not applied this change of ours."""
@@ -38,33 +35,32 @@ class Acks:
     def wait(self, sequence: int) -> None:
         """Ask late members to acknowledge this sequence until end_wait() is called."""
         self._waits.append(sequence)
-        if self._timer is None:
-            self._turns = 0
-            self._timer = self.context.timers.after(self.context.config.ask_interval, self._ask)
+        if not self._asking:
+            self._asking = True
+            self.context.timers.after(self.context.config.ask_interval, self._ask, 1)
 
     def end_wait(self, sequence: int) -> None:
         self._waits.remove(sequence)
 
-    def _ask(self) -> None:
+    def _ask(self, attempt: int) -> None:
         context = self.context
-        self._timer = None
         if not self._waits:
+            self._asking = False
             return
         wanted = max(self._waits)
         late = sorted(self.missing(wanted))
         if len(late) > MAX_ASKED:
             late = context.rng.sample(late, MAX_ASKED)
-        self._turns += 1
         for id in late:
             peer = context.members.get(id)
             if peer is None:
                 continue
             question = m.AskApplied(id, self._own.owner, self._own.epoch, wanted)
             context.tell(peer, question)
-            if self._turns >= 3:
+            if attempt >= 3:
                 for helper in context.members.pick(1, {id}):
                     context.tell(helper, question)
-        self._timer = context.timers.after(context.config.ask_interval, self._ask)
+        context.timers.after(context.config.ask_interval, self._ask, attempt + 1)
 
     def on_applied(self, ack: m.Applied, sender: str) -> None:
         """Record an acknowledgement, or forward it to the owner. One hop at most, so wrong addresses cause no loop."""

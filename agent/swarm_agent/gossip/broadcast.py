@@ -17,6 +17,8 @@ import math
 from collections.abc import Hashable
 from dataclasses import dataclass
 
+from .messages import PACKET_FRAME
+
 
 class Rank(enum.IntEnum):
     MEMBERSHIP = 0
@@ -42,12 +44,11 @@ class Broadcast:
 
 
 class Queue:
-    """`frame` is the cost of framing one message in a packet, in bytes."""
+    """Holds at most `limit` facts of each rank."""
 
-    def __init__(self, limit: int, frame: int) -> None:
+    def __init__(self, limit: int) -> None:
         self._entries: tuple[dict[Hashable, Broadcast], ...] = ({}, {}, {})
         self._limit = limit
-        self._frame = frame
         self.dropped = 0
 
     def __len__(self) -> int:
@@ -92,7 +93,7 @@ class Queue:
             for entry in queued:
                 if fresh_only and (entry.sent or entry.rounds):
                     continue
-                cost = len(entry.data) + self._frame
+                cost = len(entry.data) + PACKET_FRAME
                 if cost > budget or to in entry.skip:
                     continue
                 budget -= cost

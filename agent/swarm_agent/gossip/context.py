@@ -16,6 +16,7 @@ from .config import GossipConfig
 from .members import Digest, MemberList, Peer
 from .seal import OVERHEAD, Keyring, PacketSealer
 from .suspicion import Awareness
+from .tables import RowLog
 from .timers import ROUNDING, Timer, Timers
 from .types import Address, Effect, OpenExchange, SendPacket, StreamKind
 
@@ -34,17 +35,17 @@ class GossipContext:
         now: float,
     ) -> None:
         self.me = me
+        self.own_rows = RowLog(me.id, me.epoch)
         self.config = config
         self.rng = rng
         self.timers = Timers(now, config.stall)
         self.members = MemberList(rng)
         self.awareness = Awareness(config.awareness_max)
-        self.queue = Queue(config.queue_limit, m.PACKET_FRAME)
+        self.queue = Queue(config.queue_limit)
         self.digest = Digest()
         self.sealer = PacketSealer(label, ring, session)
         self.counters: Counter[str] = Counter()
         self.effects: list[Effect] = []
-        self.row_sequence = 0  # our own rows' version, for the header
         self.leaving = False
         self._tick: Timer | None = None
         self._last_tick = now - 1.0
@@ -59,11 +60,11 @@ class GossipContext:
         return self._seq
 
     def update_own_digest(self) -> None:
-        self.digest.put(self.me.id, self.me.incarnation, self.me.epoch, self.row_sequence)
+        self.digest.put(self.me.id, self.me.incarnation, self.me.epoch, self.own_rows.watermark)
 
     def header(self) -> bytes:
         me = self.me
-        return m.begin(m.Header(me.id, me.incarnation, me.epoch, self.row_sequence, self.digest.value))
+        return m.begin(m.Header(me.id, me.incarnation, me.epoch, self.own_rows.watermark, self.digest.value))
 
     def member(self, id: str) -> Peer | None:
         """The member with that id, which may be this node."""

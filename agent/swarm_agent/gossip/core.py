@@ -63,7 +63,7 @@ class GossipCore:
         self._handlers: dict[type, Callable[..., object]] = {
             m.Ping: self._on_ping,
             m.PingReq: lambda msg, sender, addr: self.prober.relay(msg, addr),
-            m.Ack: lambda msg, sender, addr: self.prober.ack(msg.seq, sender),
+            m.Ack: lambda msg, sender, addr: self.prober.ack(msg.seq),
             m.Nack: lambda msg, sender, addr: self.prober.nack(msg.seq),
             m.Alive: lambda msg, sender, addr: self.membership.alive(msg),
             m.Suspect: lambda msg, sender, addr: self.membership.suspect(msg.id, msg.incarnation, msg.by, sender),
@@ -73,7 +73,7 @@ class GossipCore:
             m.AskApplied: self._on_ask,
             m.Pull: lambda msg, sender, addr: self.rows.on_pull(msg, addr),
             m.Delta: lambda msg, sender, addr: self.rows.on_delta(msg),
-            m.TooBig: self._on_too_big,
+            m.TooBig: lambda msg, sender, addr: self.rows.on_too_big(msg.owner, sender),
             m.Who: lambda msg, sender, addr: self.context.send(addr, me.alive()),
         }
         self.context.update_own_digest()
@@ -126,7 +126,7 @@ class GossipCore:
                 raise Refused("own_id")
             self._guard.check(session, sequence, header.sender)
         except Refused as refused:
-            counters[f"refused_{refused.reason}"] += 1
+            counters[f"refused_{refused}"] += 1
             return
         except m.Malformed:
             counters["refused_malformed"] += 1
@@ -136,7 +136,8 @@ class GossipCore:
             handler = self._handlers.get(type(message))
             if handler is not None:
                 handler(message, header.sender, address)
-        self._after_header(header, peer)
+        if peer is not None:
+            self._after_header(header, peer)
 
     def _unpack(self, payload: bytes, frame: int = m.PACKET_FRAME) -> tuple[m.Header, list[m.Message]]:
         """Decode a payload and drop the members that are not admitted. Raises Malformed."""
@@ -146,10 +147,8 @@ class GossipCore:
         self.context.counters["members_refused"] += len(messages) - len(admitted)
         return header, admitted
 
-    def _after_header(self, header: m.Header, peer: Peer | None) -> None:
+    def _after_header(self, header: m.Header, peer: Peer) -> None:
         """Compare the header with our state. This runs after the messages, which may have removed the difference."""
-        if peer is None:
-            return
         if header.epoch >= peer.epoch:
             self.rows.heard_version(header.sender, header.epoch, header.sequence)
             self.rows.correct(peer, header.epoch)
@@ -165,11 +164,6 @@ class GossipCore:
     def _on_ask(self, question: m.AskApplied, sender: str, address: Address) -> None:
         if self.rows.acks.on_ask(question, sender, address):
             self.rows.heard_version(question.owner, question.epoch, question.seq)
-
-    def _on_too_big(self, message: m.TooBig, sender: str, address: Address) -> None:
-        peer = self.context.members.get_live(sender)
-        if peer is not None:
-            self.rows.on_too_big(message.owner, peer)
 
     # -- streams
 
@@ -201,7 +195,7 @@ class GossipCore:
         if request.kind is StreamKind.PING:
             for message in messages:
                 if isinstance(message, m.Ack):
-                    self.prober.ack(message.seq, header.sender, stream=True)
+                    self.prober.ack(message.seq, stream=True)
         self.membership.merge(messages, header.sender)
         more = False
         for message in messages:
@@ -217,14 +211,16 @@ class GossipCore:
         self._wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
-            self.membership.accepted(peer)
+            peer.accepted = self.context.timers.now
+            self.membership.extend_suspicion(peer)
 
     def stream_refused(self, now: float, request: OpenExchange) -> None:
         """The peer's host refused the connection: its agent is not running. Call stream_failed() next."""
         self._wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
-            self.membership.refused(peer)
+            peer.away = self.context.timers.now
+            self.membership.extend_suspicion(peer)
 
     def stream_failed(self, now: float, request: OpenExchange) -> None:
         self._wake(now)
@@ -240,7 +236,7 @@ class GossipCore:
     def join(self, now: float, address: Address) -> None:
         """Start a full exchange with the node at that address."""
         self._wake(now)
-        if address != (self.context.me.host, self.context.me.port):
+        if address != self.context.me.address:
             self.sync.begin(address)
 
     def leave(self, now: float) -> None:
@@ -289,8 +285,7 @@ class GossipCore:
         context = self.context
         if context.leaving:
             return
-        here = (context.me.host, context.me.port)
-        absent = [seed for seed in self.seeds if seed != here and context.members.at(seed) is None]
+        absent = [seed for seed in self.seeds if seed != context.me.address and context.members.at(seed) is None]
         if absent:
             self.sync.begin(context.rng.choice(absent))
         context.timers.after(context.config.seed_interval, self._call_seed)
@@ -304,6 +299,5 @@ class GossipCore:
             if now - peer.since > keep:
                 context.members.remove(peer.id)
                 self.rows.forget(peer.id)
-        for owner in self.rows.orphans():
-            self.rows.forget(owner)
+        self.rows.forget_orphans()
         context.timers.after(HOUSEKEEPING, self._housekeeping)

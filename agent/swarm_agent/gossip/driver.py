@@ -177,7 +177,7 @@ class GossipNode:
     @property
     def address(self) -> Address:
         """The address at which peers reach this node."""
-        return self.core.context.me.host, self.core.context.me.port
+        return self.core.context.me.address
 
     def members(self) -> list[Member]:
         return self.core.members()

@@ -120,9 +120,6 @@ class MemberList:
     def __len__(self) -> int:
         return len(self._peers)
 
-    def __contains__(self, id: str) -> bool:
-        return id in self._peers
-
     def get(self, id: str) -> Peer | None:
         return self._peers.get(id)
 
@@ -166,10 +163,9 @@ class MemberList:
         return old
 
     def remove(self, id: str) -> None:
-        peer = self._peers.pop(id)
-        if peer.place >= 0:
-            self._delist(peer)
-        self._gone.pop(id, None)
+        """Forget a member that is dead or has left."""
+        del self._gone[id]
+        self._peers.pop(id)
 
     def pick(self, count: int, exclude: Collection[str] = ()) -> list[Peer]:
         """Pick `count` distinct live peers uniformly at random, or all if there are fewer."""

@@ -72,7 +72,7 @@ class MembershipRules:
             # An accusation with this incarnation arrived before the member's Alive, or a process whose clock is behind
             # reuses it. Accept the address, epoch and meta, but keep the state.
             self._take_info(peer, fact)
-            self._lengthen(peer)
+            self.extend_suspicion(peer)
             context.spread(fact)
             self._changed(peer, peer.state)
 
@@ -103,7 +103,7 @@ class MembershipRules:
         wanted = context.config.confirmations if size - 2 >= context.config.confirmations else 0
         high = low * context.config.suspicion_max_mult
         low = max(low, self._patience(peer))
-        peer.suspicion = Suspicion(now, low, max(low, high), wanted, by)
+        peer.suspicion = Suspicion(now, low, max(low, high), wanted, {by} if by else set())
         old = context.members.set_state(peer, State.SUSPECT, now)
         context.counters["suspicions"] += 1
         self._schedule(peer, peer.suspicion)
@@ -125,10 +125,8 @@ class MembershipRules:
             return
         if incarnation < peer.incarnation:
             return
-        if by == id:
-            if peer.state != State.LEFT:
-                self._mark_gone(peer, incarnation, State.LEFT, by)
-            peer.incarnation = incarnation
+        if by == id and peer.state != State.LEFT:
+            self._mark_gone(peer, incarnation, State.LEFT, by)
         elif not peer.live:
             peer.incarnation = incarnation
         elif hearsay or context.timers.now - peer.heard < context.config.contradiction:
@@ -256,21 +254,9 @@ class MembershipRules:
         if context.me.id not in suspicion.accusers and context.members.live_count > 3:
             # We are not an accuser. Let the accusers go first, and add jitter so a large group does not check at once.
             deadline += context.config.probe_interval * (1 + context.rng.random())
-        if suspicion.asked:
-            suspicion.timer = context.timers.at(deadline, self._verdict, peer, suspicion)
-        else:
-            check = max(context.timers.now, deadline - context.awareness.scale(context.config.probe_timeout))
-            suspicion.timer = context.timers.at(check, self._last_check, peer, suspicion)
-
-    def accepted(self, peer: Peer) -> None:
-        """The member's host accepted a TCP connection, so it is up. Its process may be paused."""
-        peer.accepted = self.context.timers.now
-        self._lengthen(peer)
-
-    def refused(self, peer: Peer) -> None:
-        """The member's host refused a TCP connection, so it is up, but its agent is not running."""
-        peer.away = self.context.timers.now
-        self._lengthen(peer)
+        if not suspicion.asked:
+            deadline = max(context.timers.now, deadline - context.awareness.scale(context.config.probe_timeout))
+        suspicion.timer = context.timers.at(deadline, self._on_timeout, peer, suspicion)
 
     def _patience(self, peer: Peer) -> float:
         """Minimum suspicion of this member, in seconds, given its known pauses and restarts."""
@@ -284,7 +270,7 @@ class MembershipRules:
             low = max(low, min(lasted + context.config.suspicion_unresponsive, context.config.suspicion_away))
         return low
 
-    def _lengthen(self, peer: Peer) -> None:
+    def extend_suspicion(self, peer: Peer) -> None:
         """Extend a running suspicion if the member's minimum has grown."""
         low, suspicion = self._patience(peer), peer.suspicion
         if suspicion is not None and low > suspicion.low:
@@ -293,25 +279,20 @@ class MembershipRules:
             suspicion.asked = False
             self._schedule(peer, suspicion)
 
-    def _last_check(self, peer: Peer, suspicion: Suspicion) -> None:
+    def _on_timeout(self, peer: Peer, suspicion: Suspicion) -> None:
+        """The first timeout starts the last check. The second is the verdict."""
         context = self.context
         if peer.suspicion is not suspicion:
             return
         if peer.heard > suspicion.start:
             self._renew(peer, suspicion)
-            return
-        suspicion.asked = True
-        self.prober.call(peer, True)
-        wait = max(suspicion.deadline - context.timers.now, context.awareness.scale(context.config.probe_timeout))
-        suspicion.timer = context.timers.after(wait, self._verdict, peer, suspicion)
-
-    def _verdict(self, peer: Peer, suspicion: Suspicion) -> None:
-        if peer.suspicion is not suspicion:
-            return
-        if peer.heard > suspicion.start:
-            self._renew(peer, suspicion)
+        elif suspicion.asked:
+            self._mark_gone(peer, peer.incarnation, State.DEAD, context.me.id)
         else:
-            self._mark_gone(peer, peer.incarnation, State.DEAD, self.context.me.id)
+            suspicion.asked = True
+            self.prober.call(peer, True)
+            wait = max(suspicion.deadline - context.timers.now, context.awareness.scale(context.config.probe_timeout))
+            suspicion.timer = context.timers.after(wait, self._on_timeout, peer, suspicion)
 
     def _renew(self, peer: Peer, suspicion: Suspicion) -> None:
         """Resend the accusation and restart the suspicion: the member sent us a packet but no refutation."""

@@ -143,7 +143,7 @@ class Prober:
             context.awareness.scale(context.config.probe_interval), self._end, seq, round
         )
 
-    def ack(self, seq: int, sender: str, stream: bool = False) -> None:
+    def ack(self, seq: int, stream: bool = False) -> None:
         context = self.context
         relay = self._relays.pop(seq, None)
         if relay is not None:
@@ -154,8 +154,6 @@ class Prober:
             return
         if round.timer is not None:
             round.timer.cancel()
-        if sender == round.target.id:
-            round.target.heard = context.timers.now
         if round.verdict:
             context.awareness.add(-1)
             if stream:

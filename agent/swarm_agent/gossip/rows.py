@@ -34,8 +34,8 @@ class _Repair:
 class Rows:
     def __init__(self, context: GossipContext) -> None:
         self.context = context
-        self.own = RowLog(context.me.id, context.me.epoch)
-        self.acks = Acks(context, self.own)
+        self.own = context.own_rows
+        self.acks = Acks(context)
         self._logs: dict[str, RowLog] = {}
         self._repairs: dict[str, _Repair] = {}
         self._pulling: set[str] = set()
@@ -76,7 +76,7 @@ class Rows:
                     n: r for n, r in self._replaces.items() if ("row", self.own.owner, n) in context.queue
                 }
         self.own.trim(context.config.tombstone_limit)
-        self._own_moved()
+        context.update_own_digest()
         if not context.broadcast(("row", self.own.owner, record.seq), "", Rank.OWN, record):
             context.show_header()
         if (table, key) != BASELINE:
@@ -97,12 +97,7 @@ class Rows:
         context.me.epoch = epoch
         self.own.restamp(epoch)
         self.acks.reset()
-        self._own_moved()
         context.announce_anew(epoch)
-
-    def _own_moved(self) -> None:
-        self.context.row_sequence = self.own.watermark
-        self.context.update_own_digest()
 
     def rows(self, table: str) -> list[Row]:
         """Visible rows of all owners, by owner and key."""
@@ -146,8 +141,10 @@ class Rows:
         self._repairs.pop(id, None)
         self.acks.forget_owner(id)
 
-    def orphans(self) -> list[str]:
-        return [owner for owner in self._logs if self.context.members.get(owner) is None]
+    def forget_orphans(self) -> None:
+        """Drop the rows of owners that are not members."""
+        for owner in [owner for owner in self._logs if self.context.members.get(owner) is None]:
+            self.forget(owner)
 
     def _log(self, owner: str) -> RowLog | None:
         """The owner's log, created if missing: rows may arrive before their owner is known."""
@@ -183,14 +180,8 @@ class Rows:
 
     def on_record(self, record: m.Record, sender: str) -> None:
         context = self.context
-        if record.owner == self.own.owner:
-            self.bump_epoch_if_behind(record.epoch, record.seq)
-            return
-        log = self._log(record.owner)
-        if log is None:
-            return
-        self._switch(log, record.epoch)
-        if not log.merge_record(record):
+        log = self._log_for(record.owner, record.epoch, record.seq)
+        if log is None or not log.merge_record(record):
             return
         context.counters["rows_received"] += 1
         for old in record.replaces:
@@ -200,16 +191,20 @@ class Rows:
         self._after_merge(log)
 
     def on_delta(self, delta: m.Delta) -> None:
-        if delta.owner == self.own.owner:
-            self.bump_epoch_if_behind(delta.epoch, delta.upto)
-            return
-        log = self._log(delta.owner)
-        if log is None:
-            return
-        self._switch(log, delta.epoch)
-        if log.merge_delta(delta):
+        log = self._log_for(delta.owner, delta.epoch, delta.upto)
+        if log is not None and log.merge_delta(delta):
             self.context.counters["rows_repaired"] += len(delta.rows)
             self._after_merge(log)
+
+    def _log_for(self, owner: str, epoch: int, sequence: int) -> RowLog | None:
+        """The replica into which changes of this version go. None if they must be ignored."""
+        if owner == self.own.owner:
+            self.bump_epoch_if_behind(epoch, sequence)
+            return None
+        log = self._log(owner)
+        if log is not None:
+            self._switch(log, epoch)
+        return log
 
     def _after_merge(self, log: RowLog) -> None:
         log.trim(self.context.config.tombstone_limit)
@@ -235,13 +230,13 @@ class Rows:
             self.context.send(to, m.TooBig(pull.owner))
         return []
 
-    def on_too_big(self, owner: str, sender: Peer) -> None:
-        log = self._logs.get(owner)
-        if log is None or not log.behind or owner in self._pulling or len(self._pulling) >= MAX_PULLS:
+    def on_too_big(self, owner: str, sender: str) -> None:
+        log, peer = self._logs.get(owner), self.context.members.get_live(sender)
+        if peer is None or log is None or not log.behind or owner in self._pulling or len(self._pulling) >= MAX_PULLS:
             return
         self._pulling.add(owner)
         pull = m.Pull(owner, log.epoch, log.watermark)
-        self.context.open_stream(StreamKind.PULL, sender.address, sender.id, [pull])
+        self.context.open_stream(StreamKind.PULL, peer.address, peer.id, [pull])
 
     def pull_ended(self, request: bytes) -> None:
         for message in m.unpack(request, m.STREAM_FRAME)[1]:
@@ -271,22 +266,20 @@ class Rows:
         context = self.context
         if self._repairs.get(owner) is not repair:
             return
-        log = self._logs.get(owner)
+        log = self._logs[owner]
         holder = context.members.get_live(owner)
-        gone = holder is None
-        if log is not None and log.version != repair.reached:
+        if log.version != repair.reached:
             repair.reached, repair.tries = log.version, 0
-        if log is None or not log.behind or repair.tries >= (GIVE_UP_DEAD if gone else GIVE_UP):
-            if log is not None and gone:
+        if not log.behind or repair.tries >= (GIVE_UP_DEAD if holder is None else GIVE_UP):
+            if holder is None:
                 log.heard = log.version  # no member can supply the missing changes
-            elif log is not None and log.behind:
+            elif log.behind:
                 log.doubt()
                 context.timers.after(context.config.takeover_grace, self._end_grace, log, log.epoch)
             del self._repairs[owner]
             return
         if holder is None or repair.tries % 3 == 2:
-            picked = context.members.pick(1, {owner})
-            holder = picked[0] if picked else None
+            holder = next(iter(context.members.pick(1, {owner})), None)
         if holder is not None:
             context.counters["pulls"] += 1
             context.tell(holder, m.Pull(owner, log.epoch, log.watermark))

@@ -40,15 +40,12 @@ SESSIONS_EACH = 8  # sessions remembered per sender
 
 HELLO_SIZE = 17
 FRAME_PLAIN = 64 * 1024
+FRAME_LIMIT = FRAME_PLAIN + 1 + 16  # with the flag and the tag
 MAX_STREAM_MESSAGE = 32 * 1024 * 1024
 
 
 class Refused(Exception):
-    """A packet or frame was rejected, for example as undecryptable or replayed. `reason` names a counter."""
-
-    def __init__(self, reason: str) -> None:
-        super().__init__(reason)
-        self.reason = reason
+    """A packet or frame was rejected, for example as undecryptable or replayed. The message names a counter."""
 
 
 class Keyring:
@@ -58,7 +55,6 @@ class Keyring:
     """
 
     def __init__(self, keys: Sequence[bytes]) -> None:
-        self.keys: tuple[bytes, ...] = ()
         self.replace(keys)
 
     def replace(self, keys: Sequence[bytes]) -> None:
@@ -202,16 +198,13 @@ class StreamSealer:
         if self._cipher is None:
             raise Refused("foreign")
         frames: list[bytes] = []
-        at = 0
-        while True:
-            part = message[at : at + FRAME_PLAIN]
-            at += len(part)
-            last = at >= len(message)
-            sealed = self._cipher.encrypt(self._nonce(self._client, self._sent), bytes((last,)) + part, self._label)
+        for at in range(0, max(1, len(message)), FRAME_PLAIN):
+            end = at + FRAME_PLAIN
+            plain = bytes((end >= len(message),)) + message[at:end]  # the flag marks the last frame
+            sealed = self._cipher.encrypt(self._nonce(self._client, self._sent), plain, self._label)
             self._sent += 1
             frames.append(len(sealed).to_bytes(4, "big") + sealed)
-            if last:
-                return b"".join(frames)
+        return b"".join(frames)
 
     def open(self, frame: bytes) -> bytes | None:
         """The message that this frame completes, or None. Raises Refused."""
@@ -232,13 +225,9 @@ class StreamSealer:
         return message
 
     def _open(self, nonce: bytes, frame: bytes) -> bytes:
-        if self._cipher is not None:
-            try:
-                return self._cipher.decrypt(nonce, frame, self._label)
-            except InvalidTag:
-                raise Refused("undecryptable") from None
-        for key in self._ring.keys:
-            cipher = _derive(key, b"stream", self._label, self._salt)
+        """Decrypt a frame. The first frame that the server receives selects the key."""
+        derived = (_derive(key, b"stream", self._label, self._salt) for key in self._ring.keys)
+        for cipher in derived if self._cipher is None else [self._cipher]:
             try:
                 plain = cipher.decrypt(nonce, frame, self._label)
             except InvalidTag:
@@ -250,6 +239,3 @@ class StreamSealer:
     @staticmethod
     def _nonce(client: bool, count: int) -> bytes:
         return bytes((client, 0, 0, 0)) + count.to_bytes(8, "big")
-
-
-FRAME_LIMIT = FRAME_PLAIN + 1 + 16

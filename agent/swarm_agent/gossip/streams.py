@@ -88,7 +88,7 @@ class StreamServer:
         try:
             await self._converse(reader, writer, lambda: self._proven(task))
         except Refused as refused:
-            self._count(f"streams_refused_{refused.reason}")
+            self._count(f"streams_refused_{refused}")
         except Malformed:
             self._count("streams_refused_malformed")
         except (OSError, EOFError, TimeoutError):

@@ -7,7 +7,7 @@ toward the minimum. So one faulty accuser leaves a long time to refute, while a 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from .config import GossipConfig
 from .timers import Timer
@@ -42,13 +42,9 @@ class Suspicion:
     low: float
     high: float
     wanted: int
-    accuser: str
-    accusers: set[str] = field(init=False)
+    accusers: set[str]
     asked: bool = False  # the last direct check before the verdict is under way
     timer: Timer | None = None
-
-    def __post_init__(self) -> None:
-        self.accusers = {self.accuser} if self.accuser else set()
 
     def confirm(self, accuser: str) -> bool:
         """Add an accuser. Return True if it is new and counts as a confirmation."""

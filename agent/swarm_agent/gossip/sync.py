@@ -75,21 +75,17 @@ class AntiEntropy:
     def begin(self, to: Address, peer: str = "") -> None:
         self._running += 1
         self._last = self.context.timers.now
-        self.context.open_stream(StreamKind.SYNC, to, peer, self.opening())
-
-    def opening(self) -> list[m.Message]:
-        return [self.context.me.alive(), m.Sync(tuple(self._entries()))]
+        self.context.open_stream(StreamKind.SYNC, to, peer, [self.context.me.alive(), m.Sync(tuple(self._entries()))])
 
     def answer(self, sync: m.Sync) -> list[m.Message]:
         """The reply to a Sync: news for the sender, then what we want from it."""
         theirs = {entry.id: entry for entry in sync.entries}
         news, more = self._news(theirs, [self.context.me, *self.context.members])
         wants = tuple(entry for entry in self._entries() if self._ahead(theirs.get(entry.id), entry))
-        known = {entry.id for entry in wants}
         unknown = tuple(
             m.SyncEntry(entry.id, 0, 0, 0, 0, 0)
             for entry in sync.entries
-            if entry.id not in known and self.context.member(entry.id) is None and entry.state != State.LEFT
+            if self.context.member(entry.id) is None and entry.state != State.LEFT
         )
         return [*news, m.Want(wants + unknown, more)]
 
@@ -117,9 +113,7 @@ class AntiEntropy:
     @staticmethod
     def _ahead(theirs: m.SyncEntry | None, ours: m.SyncEntry) -> bool:
         """Whether the peer's entry for this member is newer than ours in any field."""
-        if theirs is None:
-            return False
-        return (
+        return theirs is not None and (
             (theirs.incarnation, theirs.state) > (ours.incarnation, ours.state)
             or theirs.info > ours.info
             or (theirs.epoch, theirs.seq) > (ours.epoch, ours.seq)

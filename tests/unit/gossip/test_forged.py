@@ -53,10 +53,10 @@ def test_an_accusation_from_the_future_is_ignored_and_others_can_be_refuted() ->
     # That is a moment too early for the others; it is not a moment later.
     other, witness = core("n3"), Liar()
     witness.tell(other, victim.context.me.alive())
-    assert "n1" not in other.context.members
+    assert other.context.members.get("n1") is None
     other.set_wall_clock(NOW + 1)
     witness.tell(other, victim.context.me.alive())
-    assert "n1" in other.context.members
+    assert other.context.members.get("n1") is not None
 
 
 def test_rows_forged_in_our_name_end_with_a_new_epoch_of_ours() -> None:

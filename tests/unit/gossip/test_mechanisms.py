@@ -54,7 +54,7 @@ def test_who_stops_now_and_then_is_given_half_as_much_again() -> None:
 
 
 def test_an_accuser_counts_once_and_the_unknown_never() -> None:
-    suspicion = Suspicion(100.0, 2.0, 12.0, 3, "a")
+    suspicion = Suspicion(100.0, 2.0, 12.0, 3, {"a"})
     assert not suspicion.confirm("a")
     assert not suspicion.confirm("")
     assert suspicion.deadline == 112.0
@@ -112,7 +112,7 @@ def test_sends_per_fact(members: int, count: int) -> None:
 
 
 def test_membership_goes_before_own_rows_and_these_before_relayed_ones() -> None:
-    queue = Queue(100, 2)
+    queue = Queue(100)
     queue.put("relayed", "", Rank.RELAYED, b"r" * 10)
     queue.put("own", "", Rank.OWN, b"o" * 10)
     queue.put("dead", "x", Rank.MEMBERSHIP, b"m" * 10)
@@ -121,7 +121,7 @@ def test_membership_goes_before_own_rows_and_these_before_relayed_ones() -> None
 
 
 def test_least_sent_first_and_retired_after_its_sends() -> None:
-    queue = Queue(100, 2)
+    queue = Queue(100)
     queue.put("a", "", Rank.OWN, b"a")
     assert queue.fill("p", 3, 3) == [b"a"]
     queue.put("b", "", Rank.OWN, b"b")
@@ -130,7 +130,7 @@ def test_least_sent_first_and_retired_after_its_sends() -> None:
 
 
 def test_a_newer_fact_replaces_the_older_of_its_subject_and_a_group_can_be_dropped() -> None:
-    queue = Queue(100, 2)
+    queue = Queue(100)
     queue.put(("suspect", "x", "a"), "x", Rank.MEMBERSHIP, b"1")
     queue.put(("suspect", "x", "b"), "x", Rank.MEMBERSHIP, b"2")
     queue.put(("suspect", "x", "a"), "x", Rank.MEMBERSHIP, b"3")
@@ -140,7 +140,7 @@ def test_a_newer_fact_replaces_the_older_of_its_subject_and_a_group_can_be_dropp
 
 
 def test_a_fact_that_nobody_may_get_does_not_stay() -> None:
-    queue = Queue(100, 2)
+    queue = Queue(100)
     queue.put("row", "", Rank.RELAYED, b"x", frozenset({"p"}))
     for _ in range(30):
         assert queue.fill("p", 100, 6) == []
@@ -149,7 +149,7 @@ def test_a_fact_that_nobody_may_get_does_not_stay() -> None:
 
 
 def test_a_full_queue_drops_what_was_sent_most() -> None:
-    queue = Queue(2, 2)
+    queue = Queue(2)
     queue.put("old", "", Rank.OWN, b"1")
     queue.fill("p", 100, 9)
     queue.put("new", "", Rank.OWN, b"2")
@@ -161,7 +161,7 @@ def test_a_full_queue_drops_what_was_sent_most() -> None:
 def test_a_packet_is_never_over_budget_and_only_what_is_in_it_is_charged(
     items: list[tuple[Rank, int]], budget: int
 ) -> None:
-    queue = Queue(100, 2)
+    queue = Queue(100)
     for number, (rank, size) in enumerate(items):
         queue.put(number, "", rank, bytes([rank]) * size)
     picked = queue.fill("p", budget, 5)

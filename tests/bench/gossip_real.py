@@ -32,6 +32,7 @@ from pathlib import Path
 sys.path[:0] = [str(Path(__file__).parents[2]), str(Path(__file__).parents[2] / "agent")]
 
 from swarm_agent.gossip import GossipConfig, GossipNode, Member, State  # noqa: E402
+from tests.sim.gossip_watch import watch_members  # noqa: E402
 
 VICTIMS = 6  # nodes with a process of their own: half are killed, half are stopped
 CROWDS = 2
@@ -63,7 +64,7 @@ async def drive(names: list[str]) -> None:
             if old is None or member.state in (State.DEAD, State.ALIVE):
                 tell(name, member.id, "dead" if member.state is State.DEAD else "alive")
 
-        node.on_members(changed)
+        watch_members(node, changed)
         nodes.append(node)
     for node in nodes:
         node.set_seeds([(HOST, OURS)])

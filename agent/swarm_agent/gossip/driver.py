@@ -23,9 +23,8 @@ import random
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 
 from .config import GossipConfig
 from .core import GossipCore
@@ -44,7 +43,6 @@ from .types import (
     RowsChanged,
     RowVersion,
     SendPacket,
-    State,
     StreamKind,
 )
 
@@ -96,9 +94,8 @@ class GossipNode:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
         self._tasks: set[asyncio.Task[None]] = set()
-        self._row_callbacks: list[Callable[[], None]] = []
-        self._member_callbacks: list[Callable[[Member, State | None], None]] = []
-        self._news: list[MemberChanged | RowsChanged] = []  # for the callbacks
+        self._callbacks: list[Callable[[], None]] = []
+        self._changed = False  # the callbacks are scheduled
         self._acked = asyncio.Event()  # set, and replaced, with each acknowledgement
         self._joins: dict[Address, asyncio.Future[bool]] = {}
         self._ticked = asyncio.Event()
@@ -186,10 +183,6 @@ class GossipNode:
         """One member by id, in constant time. None if it is unknown."""
         return self.core.member(id)
 
-    def on_members(self, callback: Callable[[Member, State | None], None]) -> None:
-        """Register callback(member, old state) for each change. The old state is None for a new member."""
-        self._member_callbacks.append(callback)
-
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
         """Create or replace a row of this node. Raises RowTooLarge."""
         version = self.core.rows.publish(table, key, value)
@@ -214,9 +207,9 @@ class GossipNode:
         """Rows of all live owners, by owner and key. Rows of dead ones are hidden until they return."""
         return self.core.rows.rows(table)
 
-    def on_rows(self, callback: Callable[[], None]) -> None:
-        """Register a callback for row changes. It should read rows(), then use snapshot() and mark_applied()."""
-        self._row_callbacks.append(callback)
+    def on_change(self, callback: Callable[[], None]) -> None:
+        """Register a callback for changes of members or rows. It should use snapshot(), then mark_applied()."""
+        self._callbacks.append(callback)
 
     def snapshot(self) -> dict[str, RowVersion]:
         """The row versions received so far. Pass them to mark_applied() when the host has applied them."""
@@ -292,13 +285,10 @@ class GossipNode:
                     except OSError:
                         self._count("send_errors")  # no route or a full buffer: the same as packet loss
                 case OpenExchange():
-                    task = loop.create_task(self._stream(effect))
-                    self._tasks.add(task)
-                    task.add_done_callback(self._tasks.discard)
-                case RowsChanged() | MemberChanged():
-                    if not self._news:
-                        loop.call_soon(self._notify)
-                    self._news.append(effect)
+                    spawn(self._tasks, self._stream(effect), "gossip stream")
+                case RowsChanged() | MemberChanged() if not self._changed:
+                    self._changed = True
+                    loop.call_soon(self._notify)
                 case AckChanged():
                     self._acked.set()
                     self._acked = asyncio.Event()
@@ -315,16 +305,10 @@ class GossipNode:
             self._timer = loop.call_later(max(0.0, deadline - time.monotonic()), self._on_timer)
 
     def _notify(self) -> None:
-        news, self._news = self._news, []
-        changes = [event for event in news if isinstance(event, MemberChanged)]
-        calls: list[Callable[[], None]] = [
-            partial(callback, change.member, change.old) for change in changes for callback in self._member_callbacks
-        ]
-        if len(changes) < len(news):
-            calls += self._row_callbacks
-        for call in calls:
+        self._changed = False
+        for callback in self._callbacks:
             try:
-                call()
+                callback()
             except Exception:
                 log.exception("gossip: a callback failed")
 

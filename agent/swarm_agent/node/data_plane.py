@@ -131,8 +131,7 @@ class DataPlane:
         dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.others_of)
         self.parts = Parts(gossip, network, dns)
         self._use_keys(gossip)  # they may have changed meanwhile
-        gossip.on_rows(self._refresh)
-        gossip.on_members(lambda member, old: self._refresh())
+        gossip.on_change(self._refresh)
         for row in self._rows.values():
             gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
         gossip.baseline()

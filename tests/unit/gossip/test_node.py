@@ -14,6 +14,7 @@ from swarm_agent.gossip import GossipConfig, GossipNode, Member, RowTooLarge, St
 from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
+from tests.sim.gossip_watch import watch_members
 
 KEY = bytes(32)
 ANY = ("127.0.0.1", 0)
@@ -36,7 +37,7 @@ async def make() -> AsyncIterator[Callable[..., object]]:
         node = GossipNode(id, ANY, ANY, options.pop("label", "lab"), options.pop("keys", [KEY]), **options)  # type: ignore[arg-type]
         await node.start()
         nodes.append(node)
-        node.on_rows(lambda: node.mark_applied(node.snapshot()))
+        node.on_change(lambda: node.mark_applied(node.snapshot()))
         if to is not None:
             assert await node.join([to.address]) == 1
         return node
@@ -60,7 +61,7 @@ async def test_three_nodes_find_each_other_share_rows_and_notice_a_death(make: C
     assert [a.member(member.id) for member in a.members()] == a.members()
     assert a.member("nobody") is None
     changes: list[tuple[str, State | None, State]] = []
-    a.on_members(lambda member, old: changes.append((member.id, old, member.state)))
+    watch_members(a, lambda member, old: changes.append((member.id, old, member.state)))
 
     version = b.publish("endpoints", "task", b"10.0.0.5")
     assert await b.wait_applied(version, 5) == set()
@@ -79,6 +80,16 @@ async def test_three_nodes_find_each_other_share_rows_and_notice_a_death(make: C
     await until(lambda: [(id, new) for id, _, new in changes if new is State.DEAD] == [("b", State.DEAD)])
     assert a.rows("endpoints") == []
     assert "hidden" in inspect.explain_row(a.core, "endpoints", "other", "b")
+
+
+async def test_the_callback_runs_when_a_member_without_rows_joins_or_leaves(make: Callable[..., object]) -> None:
+    a = await make("a")
+    seen: list[State | None] = []
+    a.on_change(lambda: seen.append(states(a).get("b")))
+    b = await make("b", a)
+    await until(lambda: State.ALIVE in seen)
+    await b.leave()
+    await until(lambda: State.LEFT in seen)
 
 
 async def test_a_farewell_is_no_death_and_does_not_last(make: Callable[..., object]) -> None:
@@ -244,8 +255,8 @@ async def test_a_blocked_loop_accuses_nobody(make: Callable[..., object]) -> Non
     b = await make("b", a)
     await until(lambda: len(a.members()) == 2)
     events: list[tuple[Member, State | None]] = []
-    a.on_members(lambda member, old: events.append((member, old)))
-    b.on_members(lambda member, old: events.append((member, old)))
+    watch_members(a, lambda member, old: events.append((member, old)))
+    watch_members(b, lambda member, old: events.append((member, old)))
     for _ in range(3):
         time.sleep(1.0)  # noqa: ASYNC251 - the point: both nodes' timers are late, the answers wait in the sockets
         await asyncio.sleep(0.3)

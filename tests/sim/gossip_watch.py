@@ -1,0 +1,22 @@
+"""Each change of a member at a real node, for tests and benchmarks. The agent only needs to know that there was one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from swarm_agent.gossip import GossipNode
+from swarm_agent.gossip.types import Effect, Member, MemberChanged, State
+
+
+def watch_members(node: GossipNode, callback: Callable[[Member, State | None], None]) -> None:
+    """Call callback(member, old state) for each change. The old state is None for a new member."""
+    take = node.core.take
+
+    def watched() -> list[Effect]:
+        effects = take()
+        for effect in effects:
+            if isinstance(effect, MemberChanged):
+                callback(effect.member, effect.old)
+        return effects
+
+    node.core.take = watched  # type: ignore[method-assign]

@@ -6,7 +6,7 @@
 
 All times stretch with our health score. Missing nacks raise that score: if the relays are silent too, the fault is
 probably local. An ack over TCP alone means that UDP is broken on the path. That is counted but causes no suspicion. The
-target's process must answer, not its context, so a frozen host is detected even if its TCP connections look alive.
+target's process must answer, not its kernel, so a frozen host is detected even if its TCP connections look alive.
 """
 
 from __future__ import annotations
@@ -25,13 +25,12 @@ MAX_SKIPS = 8  # members skipped in one round
 
 @dataclass(slots=True, eq=False)
 class Round:
-    """One probe of one member. `verdict`: whether a missing ack leads to a suspicion."""
+    """One probe of one member."""
 
     target: Peer
-    verdict: bool
+    timer: Timer
     relays: int = 0
     nacks: int = 0
-    timer: Timer | None = None
 
 
 class Prober:
@@ -87,12 +86,10 @@ class Prober:
     def _begin(self, target: Peer) -> None:
         context = self.context
         seq = context.next_seq()
-        round = self._rounds[seq] = Round(target, True)
         context.counters["probes"] += 1
         self._ping(target, seq)
-        round.timer = context.timers.after(
-            context.awareness.scale(context.config.probe_timeout), self._indirect, seq, round
-        )
+        timer = context.timers.after(context.awareness.scale(context.config.probe_timeout), self._indirect, seq)
+        self._rounds[seq] = Round(target, timer)
 
     def _ping(self, target: Peer, seq: int) -> None:
         messages: list[m.Message] = [m.Ping(seq, target.id)]
@@ -100,9 +97,10 @@ class Prober:
             messages.append(target.fact())  # the accused member receives the accusation with the ping
         self.context.tell(target, *messages)
 
-    def _indirect(self, seq: int, round: Round) -> None:
+    def _indirect(self, seq: int) -> None:
         context = self.context
         config = context.config
+        round = self._rounds[seq]
         target = round.target
         context.counters["probes_indirect"] += 1
         helpers = context.members.pick(config.indirect_checks, {target.id})
@@ -111,13 +109,11 @@ class Prober:
             context.tell(helper, m.PingReq(seq, target.id, target.host, target.port))
         context.open_stream(StreamKind.PING, target.address, target.id, [m.Ping(seq, target.id)])
         rest = context.awareness.scale(config.probe_interval - config.probe_timeout)
-        round.timer = context.timers.after(rest, self._end, seq, round)
+        round.timer = context.timers.after(rest, self._end, seq)
 
-    def _end(self, seq: int, round: Round) -> None:
+    def _end(self, seq: int) -> None:
         context = self.context
-        del self._rounds[seq]
-        if not round.verdict:
-            return
+        round = self._rounds.pop(seq)
         context.counters["probes_failed"] += 1
         context.awareness.add(max(0, round.relays - round.nacks) if round.relays else 1)
         if round.target.live:
@@ -132,16 +128,12 @@ class Prober:
             self.call(context.rng.choice(dead), False)
 
     def call(self, peer: Peer, stream: bool) -> None:
-        """Ping a suspect or dead member directly. Any reply counts as a sign of life."""
+        """Ping a suspect or dead member directly. The reply needs no round: any packet counts as a sign of life."""
         context = self.context
         seq = context.next_seq()
-        round = self._rounds[seq] = Round(peer, False)
         self._ping(peer, seq)
         if stream:
             context.open_stream(StreamKind.PING, peer.address, peer.id, [m.Ping(seq, peer.id)])
-        round.timer = context.timers.after(
-            context.awareness.scale(context.config.probe_interval), self._end, seq, round
-        )
 
     def ack(self, seq: int, stream: bool = False) -> None:
         context = self.context
@@ -152,12 +144,10 @@ class Prober:
         round = self._rounds.pop(seq, None)
         if round is None:
             return
-        if round.timer is not None:
-            round.timer.cancel()
-        if round.verdict:
-            context.awareness.add(-1)
-            if stream:
-                context.counters["probes_tcp_only"] += 1
+        round.timer.cancel()
+        context.awareness.add(-1)
+        if stream:
+            context.counters["probes_tcp_only"] += 1
 
     def nack(self, seq: int) -> None:
         round = self._rounds.get(seq)

@@ -173,9 +173,8 @@ class GossipCore:
         header, messages = self._unpack(payload, m.STREAM_FRAME)
         answer: list[m.Message] = []
         for message in messages:
-            if isinstance(message, m.Ping):
-                if message.target == self.context.me.id:
-                    answer.append(m.Ack(message.seq))
+            if isinstance(message, m.Ping) and message.target == self.context.me.id:
+                answer.append(m.Ack(message.seq))
             elif isinstance(message, m.Pull):
                 answer += self.rows.on_pull(message, None)
         self.membership.merge(messages, header.sender)

@@ -101,12 +101,8 @@ class Rows:
 
     def rows(self, table: str) -> list[Row]:
         """Visible rows of all owners, by owner and key."""
-        found = list(self.own.rows(table))
-        for owner, log in self._logs.items():
-            if self._visible(owner):
-                found.extend(log.rows(table))
-        found.sort(key=lambda row: (row.owner, row.key))
-        return found
+        visible = [log for log in self.logs() if log is self.own or self._visible(log.owner)]
+        return [row for log in sorted(visible, key=lambda log: log.owner) for row in log.rows(table)]
 
     def log(self, owner: str) -> RowLog | None:
         return self.own if owner == self.own.owner else self._logs.get(owner)

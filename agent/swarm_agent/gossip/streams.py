@@ -128,8 +128,8 @@ class StreamServer:
             async with asyncio.timeout(patience):
                 try:
                     message = await _message(reader, sealer)
-                except asyncio.IncompleteReadError as end:
-                    if not end.partial:
+                except asyncio.IncompleteReadError as error:
+                    if not error.partial:
                         return
                     raise
             proven()

@@ -118,7 +118,7 @@ class RowLog:
             return False
         sequence = record.seq
         self.heard = max(self.heard, RowVersion(record.epoch, sequence))
-        if sequence <= self.watermark or sequence in self.ahead or sequence < 1:
+        if sequence <= self.watermark or sequence in self.ahead:
             return False
         if len(self.ahead) >= MAX_AHEAD:
             return False  # a repair will bring it
@@ -136,9 +136,7 @@ class RowLog:
         before = self.version
         top = max((row.seq for row in delta.rows), default=0)
         self.heard = max(self.heard, RowVersion(delta.epoch, max(delta.upto, top)))
-        listed: set[Key] = set()
         for row in delta.rows:
-            listed.add((row.table, row.key))
             news |= self._merge((row.table, row.key), row.seq, row.value)
             if row.seq > self.watermark:
                 self.ahead.add(row.seq)
@@ -146,6 +144,7 @@ class RowLog:
         if delta.since <= upto < delta.upto:
             upto = delta.upto
             if delta.since == 0:
+                listed = {(row.table, row.key) for row in delta.rows}
                 for key, entry in list(self.entries.items()):
                     if entry.epoch == self.epoch and entry.sequence <= upto and key not in listed:
                         del self.entries[key]
@@ -199,7 +198,6 @@ class RowLog:
         self.watermark = watermark
         while self.watermark + 1 in self.ahead:
             self.watermark += 1
-            self.ahead.discard(self.watermark)
         if self.ahead:
             self.ahead = {n for n in self.ahead if n > self.watermark}
         base = self.entries.get(BASELINE)

@@ -71,14 +71,14 @@ class MemberlistCore(GossipCore):
             if peer.suspicion is suspicion:
                 membership._mark_gone(peer, peer.incarnation, State.DEAD, self.context.me.id)
 
-        def heard(header: Any, address: Any) -> Any:
+        def on_header(header: Any, address: Any) -> Any:
             peer = self.context.members.get(header.sender)
             if peer is not None:
-                peer.heard = self.context.timers.now
+                peer.last_contact = self.context.timers.now
             return peer
 
         membership._on_timeout = verdict  # type: ignore[method-assign]
-        membership.heard = heard  # type: ignore[method-assign]
+        membership.on_header = on_header  # type: ignore[method-assign]
         membership.prober.prefer = lambda peer: None  # type: ignore[method-assign]
 
 

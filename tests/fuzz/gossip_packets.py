@@ -65,7 +65,7 @@ def sealer() -> PacketSealer:
 
 
 def picture(core: GossipCore) -> object:
-    logs = [(log.owner, log.version, log.heard, sorted(log.entries)) for log in core.rows.logs()]
+    logs = [(log.owner, log.version, log.highest, sorted(log.entries)) for log in core.rows.logs()]
     return core.members(), logs, core.context.digest.value, core.context.queue.lengths()
 
 

@@ -27,7 +27,7 @@ class Common:
         for core in cores:
             me = core.context.me
             peer = Peer(me.id, me.host, me.port, me.incarnation, me.epoch, me.meta, now)
-            peer.place = len(self.peers)
+            peer.index = len(self.peers)
             self.peers[me.id] = peer
             self.by_address[peer.address] = me.id
             digest.put(me.id, me.incarnation, me.epoch, 0)
@@ -74,13 +74,13 @@ class _Parts(dict[str, int]):
 class _Peers(dict[str, Peer]):
     """This node's own records over the shared ones."""
 
-    __slots__ = ("base", "last", "own", "own_place", "removed")
+    __slots__ = ("base", "last", "own", "own_index", "removed")
 
     def __init__(self, common: Common, own: str) -> None:
         super().__init__()
         self.base = common.peers
         self.own = own
-        self.own_place = common.peers[own].place
+        self.own_index = common.peers[own].index
         self.last = common.ids[-1]
         self.removed: set[str] = set()
 
@@ -89,7 +89,7 @@ class _Peers(dict[str, Peer]):
         if shared is None or id == self.own or id in self.removed:
             raise KeyError(id)
         peer = Peer(shared.id, shared.host, shared.port, shared.incarnation, shared.epoch, shared.meta, shared.since)
-        peer.place = self.own_place if id == self.last else shared.place
+        peer.index = self.own_index if id == self.last else shared.index
         self[id] = peer
         return peer
 
@@ -136,7 +136,7 @@ class SharedMembers(MemberList):
         self._live = list(common.ids)
         last = self._live.pop()
         if last != own:
-            self._live[self._mine.own_place] = last
+            self._live[self._mine.own_index] = last
 
     def __iter__(self) -> Iterator[Peer]:
         return self._mine.read()

@@ -44,4 +44,4 @@ def test_a_forged_header_is_forgotten() -> None:
         forger.say(world.nodes["n1"], m.Who(), header=m.Header("n2", me.incarnation, me.epoch, sequence, 0))
     world.run(60)
     log = world.nodes["n1"].core.rows.log("n2")
-    assert not log.behind and log.heard == world.nodes["n2"].core.rows.own.version
+    assert not log.behind and log.highest == world.nodes["n2"].core.rows.own.version

@@ -55,11 +55,11 @@ class Acks:
             peer = context.members.get(id)
             if peer is None:
                 continue
-            question = m.AskApplied(id, self._own.owner, self._own.epoch, wanted)
-            context.tell(peer, question)
+            request = m.AskApplied(id, self._own.owner, self._own.epoch, wanted)
+            context.send_to(peer, request)
             if attempt >= 3:
-                for helper in context.members.pick(1, {id}):
-                    context.tell(helper, question)
+                for relay in context.members.pick(1, {id}):
+                    context.send_to(relay, request)
         context.timers.after(context.config.ask_interval, self._ask, attempt + 1)
 
     def on_applied(self, ack: m.Applied, sender: str) -> None:
@@ -68,7 +68,7 @@ class Acks:
         if ack.owner != self._own.owner:
             owner = context.members.get_live(ack.owner)
             if owner is not None and sender == ack.node:
-                context.tell(owner, ack)
+                context.send_to(owner, ack)
             return
         if ack.epoch != self._own.epoch or ack.seq > self._own.watermark or context.members.get(ack.node) is None:
             return
@@ -100,19 +100,19 @@ class Acks:
             self._applied[owner] = version
             peer = context.members.get_live(owner)
             if peer is not None:
-                context.tell(peer, m.Applied(context.me.id, owner, *version))
+                context.send_to(peer, m.Applied(context.me.id, owner, *version))
 
-    def on_ask(self, question: m.AskApplied, sender: str, back: Address) -> bool:
+    def on_ask(self, request: m.AskApplied, sender: str, address: Address) -> bool:
         """Answer the request, or forward it (one hop at most). Return whether it was for this node."""
         context = self.context
-        if question.target != context.me.id:
-            target = context.members.get_live(question.target)
-            if target is not None and sender == question.owner:
-                context.tell(target, question)
+        if request.target != context.me.id:
+            target = context.members.get_live(request.target)
+            if target is not None and sender == request.owner:
+                context.send_to(target, request)
             return False
-        done = self._applied.get(question.owner)
-        if done is not None and done >= (question.epoch, question.seq):
-            context.send(back, m.Applied(context.me.id, question.owner, *done))
+        done = self._applied.get(request.owner)
+        if done is not None and done >= (request.epoch, request.seq):
+            context.send(address, m.Applied(context.me.id, request.owner, *done))
         return True
 
     def forget_owner(self, id: str) -> None:

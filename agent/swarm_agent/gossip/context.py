@@ -50,7 +50,7 @@ class GossipContext:
         self._tick: Timer | None = None
         self._last_tick = now - 1.0
         self._last_regular = now - 1.0
-        self._show_header = False
+        self._send_header = False
         self._seq = rng.getrandbits(32)
         self.latest = m.NEVER  # the highest incarnation or epoch that is accepted
 
@@ -83,7 +83,7 @@ class GossipContext:
             body += self.queue.fill(peer.id, left, self.limit)
         self._emit(to, body)
 
-    def tell(self, peer: Peer, *messages: m.Message) -> None:
+    def send_to(self, peer: Peer, *messages: m.Message) -> None:
         self.send(peer.address, *messages, peer=peer if peer.live else None)
 
     def room(self) -> int:
@@ -138,14 +138,14 @@ class GossipContext:
         self.update_own_digest()
         self.spread(self.me.alive())
 
-    def announce_anew(self, least: int = 0) -> None:
+    def bump_incarnation(self, least: int = 0) -> None:
         """Broadcast this node's Alive with a new incarnation above `least`, after a change or to refute."""
         self.me.incarnation = self.me.info = max(self.me.incarnation, least) + 1
         self.announce()
 
-    def show_header(self) -> None:
+    def send_header(self) -> None:
         """Send our header to some peers, even if no fact fits in a packet."""
-        self._show_header = True
+        self._send_header = True
         self.flush_soon()
 
     def _gossip(self) -> None:
@@ -156,10 +156,10 @@ class GossipContext:
         limit = self.limit
         for peer in self.members.pick(self.config.gossip_nodes):
             facts = self.queue.fill(peer.id, self.room(), limit, fresh_only)
-            if facts or self._show_header:
+            if facts or self._send_header:
                 self.counters["facts_sent"] += len(facts)
                 self._emit(peer.address, facts)
-        self._show_header = False
+        self._send_header = False
         self._last_tick = now
         if not fresh_only:
             self._last_regular = now

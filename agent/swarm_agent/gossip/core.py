@@ -83,7 +83,7 @@ class GossipCore:
         context.timers.wake(now)
         self.prober.start()
         self.sync.start()
-        context.timers.after(context.config.seed_interval, self._call_seed)
+        context.timers.after(context.config.seed_interval, self._contact_seed)
         context.timers.after(HOUSEKEEPING, self._housekeeping)
         self.context.announce()
 
@@ -131,7 +131,7 @@ class GossipCore:
         except m.Malformed:
             counters["refused_malformed"] += 1
             return
-        peer = self.membership.heard(header, address)
+        peer = self.membership.on_header(header, address)
         for message in messages:
             handler = self._handlers.get(type(message))
             if handler is not None:
@@ -150,7 +150,7 @@ class GossipCore:
     def _after_header(self, header: m.Header, peer: Peer) -> None:
         """Compare the header with our state. This runs after the messages, which may have removed the difference."""
         if header.epoch >= peer.epoch:
-            self.rows.heard_version(header.sender, header.epoch, header.sequence)
+            self.rows.note_version(header.sender, header.epoch, header.sequence)
             self.rows.correct(peer, header.epoch)
         if peer.live:
             self.sync.note_digest(peer, header.digest)
@@ -161,9 +161,9 @@ class GossipCore:
         else:
             self.context.counters["pings_misaddressed"] += 1
 
-    def _on_ask(self, question: m.AskApplied, sender: str, address: Address) -> None:
-        if self.rows.acks.on_ask(question, sender, address):
-            self.rows.heard_version(question.owner, question.epoch, question.seq)
+    def _on_ask(self, request: m.AskApplied, sender: str, address: Address) -> None:
+        if self.rows.acks.on_ask(request, sender, address):
+            self.rows.note_version(request.owner, request.epoch, request.seq)
 
     # -- streams
 
@@ -181,9 +181,9 @@ class GossipCore:
         for message in messages:
             if isinstance(message, m.Sync):
                 answer += self.sync.answer(message)
-        peer = self.membership.heard(header, None)
+        peer = self.membership.on_header(header, None)
         if peer is not None and header.epoch >= peer.epoch:
-            self.rows.heard_version(header.sender, header.epoch, header.sequence)
+            self.rows.note_version(header.sender, header.epoch, header.sequence)
         return self.context.stream_payload(answer) if answer else b""
 
     def stream_reply(self, now: float, request: OpenExchange, payload: bytes) -> bytes:
@@ -201,8 +201,8 @@ class GossipCore:
             if isinstance(message, m.Want):
                 final += self.sync.closing(message)
                 more = message.more
-        self._stream_over(request, True, more)
-        self.membership.heard(header, None)
+        self._stream_ended(request, True, more)
+        self.membership.on_header(header, None)
         return self.context.stream_payload(final) if final else b""
 
     def stream_connected(self, now: float, request: OpenExchange) -> None:
@@ -210,7 +210,7 @@ class GossipCore:
         self._wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
-            peer.accepted = self.context.timers.now
+            peer.last_accepted = self.context.timers.now
             self.membership.extend_suspicion(peer)
 
     def stream_refused(self, now: float, request: OpenExchange) -> None:
@@ -218,15 +218,15 @@ class GossipCore:
         self._wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
-            peer.away = self.context.timers.now
+            peer.last_refused = self.context.timers.now
             self.membership.extend_suspicion(peer)
 
     def stream_failed(self, now: float, request: OpenExchange) -> None:
         self._wake(now)
         self.context.counters["streams_failed"] += 1
-        self._stream_over(request, False, False)
+        self._stream_ended(request, False, False)
 
-    def _stream_over(self, request: OpenExchange, ok: bool, more: bool) -> None:
+    def _stream_ended(self, request: OpenExchange, ok: bool, more: bool) -> None:
         if request.kind is StreamKind.SYNC:
             self.sync.ended(request, ok, more)
         elif request.kind is StreamKind.PULL:
@@ -280,14 +280,14 @@ class GossipCore:
             gauges[f"members_{state.name.lower()}"] = sum(peer.state == state for peer in context.members)
         return {**context.counters, **gauges}
 
-    def _call_seed(self) -> None:
+    def _contact_seed(self) -> None:
         context = self.context
         if context.leaving:
             return
         absent = [seed for seed in self.seeds if seed != context.me.address and context.members.at(seed) is None]
         if absent:
             self.sync.begin(context.rng.choice(absent))
-        context.timers.after(context.config.seed_interval, self._call_seed)
+        context.timers.after(context.config.seed_interval, self._contact_seed)
 
     def _housekeeping(self) -> None:
         context = self.context

@@ -107,7 +107,7 @@ class GossipNode:
         self._server = await asyncio.start_server(self.streams.handle, sock=listener, start_serving=False)
         me = self.core.context.me
         me.port = me.port or self._socket.getsockname()[1]
-        self._tell_time()
+        self._update_wall_clock()
         await self._server.start_serving()
         asyncio.get_running_loop().add_reader(self._socket, self._readable)
         self.core.start(time.monotonic())
@@ -263,13 +263,13 @@ class GossipNode:
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._tell_time()
+        self._update_wall_clock()
         self._drain()
         self.core.tick(time.monotonic())
         self._ticked.set()
         self._pump()
 
-    def _tell_time(self) -> None:
+    def _update_wall_clock(self) -> None:
         self.core.set_wall_clock(int(time.time() * 1000))
 
     def _pump(self) -> None:

@@ -79,7 +79,7 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
         state=peer.state.name.lower(),
         incarnation=peer.incarnation,
         since=round(now - peer.since, 1),
-        heard=round(now - peer.heard, 1) if peer.heard >= 0 else None,
+        heard=round(now - peer.last_contact, 1) if peer.last_contact >= 0 else None,
         verdict_in=round(max(0.0, suspicion.deadline - now), 1) if suspicion is not None else None,
         accusers=sorted(suspicion.accusers) if suspicion is not None else [],
         flaps=round(peer.flapping(now, context.config.flap_memory), 1),
@@ -97,39 +97,39 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
     context = core.context
     if id == context.me.id:
         health = f"health score {context.awareness.score}" + (" (well)" if not context.awareness.score else "")
-        said = [f"{id} is this node: {health}; it has refuted {context.counters['refutations']} accusations."]
+        lines = [f"{id} is this node: {health}; it has refuted {context.counters['refutations']} accusations."]
         if late := sorted(core.rows.acks.missing(core.rows.own.watermark)):
-            said.append(f"Not all of its rows are applied yet by {', '.join(late)}.")
-        return said
+            lines.append(f"Not all of its rows are applied yet by {', '.join(late)}.")
+        return lines
     peer = context.members.get(id)
     if peer is None:
         return []
     now, member = context.timers.now, _member(core, peer)
     heard = member.heard
-    spoke = "never spoke to this node directly" if heard is None else f"last spoke to this node {heard:.1f} s ago"
-    said = [f"{id} at {member.address} is {member.state} for {now - peer.since:.1f} s; it {spoke}."]
+    contact = "never spoke to this node directly" if heard is None else f"last spoke to this node {heard:.1f} s ago"
+    lines = [f"{id} at {member.address} is {member.state} for {now - peer.since:.1f} s; it {contact}."]
     if peer.suspicion is not None:
         by = ", ".join(member.accusers) or "others, by hearsay"
-        said.append(f"Accused by {by}; declared dead in {member.verdict_in:.1f} s unless it speaks.")
-        if peer.accepted > peer.suspicion.start - 1:
-            said.append("Its host accepts connections, but its agent does not respond.")
-        if peer.away > peer.suspicion.start - 1:
-            said.append("Its host refuses connections, so it has power, but its agent does not run.")
+        lines.append(f"Accused by {by}; declared dead in {member.verdict_in:.1f} s unless it speaks.")
+        if peer.last_accepted > peer.suspicion.start - 1:
+            lines.append("Its host accepts connections, but its agent does not respond.")
+        if peer.last_refused > peer.suspicion.start - 1:
+            lines.append("Its host refuses connections, so it has power, but its agent does not run.")
     elif peer.state is State.DEAD:
-        said.append("This node keeps pinging it. It rejoins when it responds.")
+        lines.append("This node keeps pinging it. It rejoins when it responds.")
     elif peer.state is State.LEFT:
-        said.append("It announced that it left: its agent left the cluster or stopped permanently.")
+        lines.append("It announced that it left: its agent left the cluster or stopped permanently.")
     if peer.stall:
-        said.append(f"It stopped for up to {member.stall:.1f} s lately, so it is given more time.")
+        lines.append(f"It stopped for up to {member.stall:.1f} s lately, so it is given more time.")
     if member.flaps:
-        said.append(f"It was accused wrongly lately, so it is given {1 + member.flaps:.1f} times the usual time.")
+        lines.append(f"It was accused wrongly lately, so it is given {1 + member.flaps:.1f} times the usual time.")
     if core.rows.log(id) is not None:
         hidden = "" if peer.live else ", hidden until it returns"
-        said.append(f"{member.rows} rows of it are here, {member.version} of {member.newest} changes{hidden}.")
+        lines.append(f"{member.rows} rows of it are here, {member.version} of {member.newest} changes{hidden}.")
     behind = core.rows.own.watermark - member.acked
     if peer.live and behind > 0:
-        said.append(f"It has not acknowledged the last {behind} changes of this node's rows.")
-    return said
+        lines.append(f"It has not acknowledged the last {behind} changes of this node's rows.")
+    return lines
 
 
 def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
@@ -163,15 +163,15 @@ def explain_row(core: GossipCore, table: str, key: str, owner: str) -> str:
     if entry is None:
         hint = "it may be in those not yet here" if log.behind else "it was never published, or withdrawn long ago"
         return f"{name} is missing: this node has {version}; {hint}."
-    place = f"change {entry.sequence} of process {entry.epoch}"
+    change = f"change {entry.sequence} of process {entry.epoch}"
     if entry.value is None:
-        return f"{name} is missing: {owner} withdrew it with {place}."
+        return f"{name} is missing: {owner} withdrew it with {change}."
     if log is not core.rows.own and (peer is None or not peer.live):
         hidden = f"{owner} is {state or 'not a known member'}"
-        return f"{name} is hidden: {hidden}; it is here as {place} and shows when {owner} returns."
+        return f"{name} is hidden: {hidden}; it is here as {change} and shows when {owner} returns."
     stale = " It is of an earlier process, kept until the new one has published all." if entry.epoch < log.epoch else ""
     behind = " This node waits for newer changes." if log.behind else ""
-    return f"{name} is visible: {place}; this node has {version}.{stale}{behind}"
+    return f"{name} is visible: {change}; this node has {version}.{stale}{behind}"
 
 
 def keys_like(core: GossipCore, table: str, prefix: str) -> list[str]:

@@ -39,11 +39,11 @@ class Peer:
     info: int = field(init=False)
     state: State = State.ALIVE
     suspicion: Suspicion | None = None
-    heard: float = -1e9  # when we last received a message directly from it
-    accepted: float = -1e9  # when its host last accepted a TCP connection from us
-    away: float = -1e9  # when its host last refused one
-    told: float = -1e9  # when we last corrected it
-    place: int = -1  # index in the list of live members, or -1
+    last_contact: float = -1e9  # when we last received a message directly from it
+    last_accepted: float = -1e9  # when its host last accepted a TCP connection from us
+    last_refused: float = -1e9  # when its host last refused one
+    last_corrected: float = -1e9  # when we last corrected it
+    index: int = -1  # position in the list of live members, or -1
     flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0
 
@@ -156,9 +156,9 @@ class MemberList:
         peer.state = state
         if old != state:
             peer.since = now
-        if state.live and peer.place < 0:
+        if state.live and peer.index < 0:
             self._enlist(peer)
-        elif not state.live and peer.place >= 0:
+        elif not state.live and peer.index >= 0:
             self._delist(peer)
         return old
 
@@ -179,21 +179,21 @@ class MemberList:
                 self._order = list(self._live)
                 self._due = set(self._order)
                 self._next = 0
-            order, place = self._order, self._next
+            order, index = self._order, self._next
             if not order:
                 return None
-            chosen = place + int(self._rng.random() * (len(order) - place))
-            order[place], order[chosen] = order[chosen], order[place]
+            chosen = index + int(self._rng.random() * (len(order) - index))
+            order[index], order[chosen] = order[chosen], order[index]
             self._next += 1
-            self._due.discard(order[place])
-            peer = self._peers.get(order[place])
-            if peer is not None and peer.place >= 0:
+            self._due.discard(order[index])
+            peer = self._peers.get(order[index])
+            if peer is not None and peer.index >= 0:
                 return peer
         return None
 
     def _enlist(self, peer: Peer) -> None:
         self._gone.pop(peer.id, None)
-        peer.place = len(self._live)
+        peer.index = len(self._live)
         self._live.append(peer.id)
         if peer.id not in self._due:  # else it died and came back before its turn
             self._due.add(peer.id)
@@ -201,8 +201,8 @@ class MemberList:
 
     def _delist(self, peer: Peer) -> None:
         self._gone[peer.id] = None
-        place, peer.place = peer.place, -1
+        index, peer.index = peer.index, -1
         last = self._live.pop()
         if last != peer.id:
-            self._live[place] = last
-            self._peers[last].place = place
+            self._live[index] = last
+            self._peers[last].index = index

@@ -29,7 +29,7 @@ from .sync import AntiEntropy
 from .timers import Timer
 from .types import Address, MemberChanged, Notice, State
 
-TELL_GAP = 0.1  # seconds between corrections of one peer
+CORRECTION_GAP = 0.1  # seconds between corrections of one peer
 
 
 class MembershipRules:
@@ -53,7 +53,7 @@ class MembershipRules:
             peer = self._new_peer(fact)
             context.members.add(peer)
             context.spread(fact)
-            self._rows.process(peer.id, peer.epoch)
+            self._rows.on_new_epoch(peer.id, peer.epoch)
             self._changed(peer, None)
         elif fact.incarnation > peer.incarnation:
             old = peer.state
@@ -102,7 +102,7 @@ class MembershipRules:
         low *= (1 + context.awareness.score / 2) * (1 + peer.flapping(now, context.config.flap_memory))
         wanted = context.config.confirmations if size - 2 >= context.config.confirmations else 0
         high = low * context.config.suspicion_max_mult
-        low = max(low, self._patience(peer))
+        low = max(low, self._min_suspicion(peer))
         peer.suspicion = Suspicion(now, low, max(low, high), wanted, {by} if by else set())
         old = context.members.set_state(peer, State.SUSPECT, now)
         context.counters["suspicions"] += 1
@@ -129,7 +129,7 @@ class MembershipRules:
             self._mark_gone(peer, incarnation, State.LEFT, by)
         elif not peer.live:
             peer.incarnation = incarnation
-        elif hearsay or context.timers.now - peer.heard < context.config.contradiction:
+        elif hearsay or context.timers.now - peer.last_contact < context.config.contradiction:
             context.counters["deaths_doubted"] += not hearsay
             self.suspect(id, incarnation, "" if hearsay else by, sender)
         else:
@@ -137,14 +137,18 @@ class MembershipRules:
 
     def merge(self, messages: list[m.Message], sender: str) -> None:
         """Apply the facts and rows that a peer sent over a stream."""
-        ends = {fact.id: fact for fact in messages if isinstance(fact, m.Dead)}
+        deaths = {fact.id: fact for fact in messages if isinstance(fact, m.Dead)}
         for message in messages:
             if isinstance(message, m.Alive):
-                end = ends.get(message.id)
-                if end is None or end.incarnation < message.incarnation or self.context.member(message.id) is not None:
+                death = deaths.get(message.id)
+                if (
+                    death is None
+                    or death.incarnation < message.incarnation
+                    or self.context.member(message.id) is not None
+                ):
                     self.alive(message)
                 else:
-                    self._learn_dead(message, end)
+                    self._learn_dead(message, death)
             elif isinstance(message, m.Suspect):
                 self.suspect(message.id, message.incarnation, "", sender)
             elif isinstance(message, m.Dead):
@@ -152,11 +156,11 @@ class MembershipRules:
             elif isinstance(message, m.Delta):
                 self._rows.on_delta(message)
 
-    def _learn_dead(self, fact: m.Alive, end: m.Dead) -> None:
+    def _learn_dead(self, fact: m.Alive, death: m.Dead) -> None:
         """Record a previously unknown member that is dead or has left. Do not broadcast it."""
         peer = self._new_peer(fact)
-        peer.incarnation = end.incarnation
-        peer.state = State.LEFT if end.by == end.id else State.DEAD
+        peer.incarnation = death.incarnation
+        peer.state = State.LEFT if death.by == death.id else State.DEAD
         self.context.members.add(peer)
         self.context.effects.append(MemberChanged(peer.public(), None))
 
@@ -183,7 +187,7 @@ class MembershipRules:
             return
         if incarnation >= self.context.me.incarnation:
             self._refute(incarnation)
-        elif self.context.timers.now - self._announced > TELL_GAP:
+        elif self.context.timers.now - self._announced > CORRECTION_GAP:
             self._announced = self.context.timers.now
             self.context.spread(self.context.me.alive())
 
@@ -192,11 +196,11 @@ class MembershipRules:
         context.awareness.add(1)
         context.counters["refutations"] += 1
         self._announced = context.timers.now
-        context.announce_anew(incarnation)
+        context.bump_incarnation(incarnation)
 
     def set_meta(self, meta: bytes) -> None:
         self.context.me.meta = meta
-        self.context.announce_anew()
+        self.context.bump_incarnation()
 
     def stalled(self, seconds: float) -> None:
         """Announce a pause of this process, so that peers wait that long next time."""
@@ -212,7 +216,7 @@ class MembershipRules:
     def _set_stall(self, tenths: int) -> None:
         if not self.context.leaving:
             self.context.me.stall = tenths
-            self.context.announce_anew()
+            self.context.bump_incarnation()
 
     def leave(self) -> None:
         context = self.context
@@ -220,7 +224,7 @@ class MembershipRules:
         context.queue.cancel_group(context.me.id)
         context.spread(m.Dead(context.me.id, context.me.incarnation, context.me.id))
 
-    def heard(self, header: m.Header, address: Address | None) -> Peer | None:
+    def on_header(self, header: m.Header, address: Address | None) -> Peer | None:
         """Record a packet's sender. If its header disagrees with our state, correct it or request its Alive."""
         context = self.context
         now = context.timers.now
@@ -229,8 +233,8 @@ class MembershipRules:
             if address is not None and not context.leaving:
                 context.send(address, m.Who())
             return None
-        peer.heard = now
-        if now - peer.told < TELL_GAP or context.leaving:
+        peer.last_contact = now
+        if now - peer.last_corrected < CORRECTION_GAP or context.leaving:
             return peer
         reply: m.Message
         if (header.incarnation, header.epoch) > (peer.info, peer.epoch) and header.incarnation >= peer.incarnation:
@@ -241,7 +245,7 @@ class MembershipRules:
             reply = peer.fact()
         else:
             return peer
-        peer.told = now
+        peer.last_corrected = now
         context.send(address or peer.address, reply)
         return peer
 
@@ -258,21 +262,21 @@ class MembershipRules:
             deadline = max(context.timers.now, deadline - context.awareness.scale(context.config.probe_timeout))
         suspicion.timer = context.timers.at(deadline, self._on_timeout, peer, suspicion)
 
-    def _patience(self, peer: Peer) -> float:
+    def _min_suspicion(self, peer: Peer) -> float:
         """Minimum suspicion of this member, in seconds, given its known pauses and restarts."""
         context = self.context
         low = allowance(peer.stall / 10)
-        lately = context.timers.now - context.awareness.scale(context.config.probe_interval)
-        if peer.accepted >= lately:
+        recently = context.timers.now - context.awareness.scale(context.config.probe_interval)
+        if peer.last_accepted >= recently:
             low = max(low, context.config.suspicion_unresponsive)
-        if peer.away >= lately:
+        if peer.last_refused >= recently:
             lasted = context.timers.now - peer.suspicion.start if peer.suspicion is not None else 0.0
             low = max(low, min(lasted + context.config.suspicion_unresponsive, context.config.suspicion_away))
         return low
 
     def extend_suspicion(self, peer: Peer) -> None:
         """Extend a running suspicion if the member's minimum has grown."""
-        low, suspicion = self._patience(peer), peer.suspicion
+        low, suspicion = self._min_suspicion(peer), peer.suspicion
         if suspicion is not None and low > suspicion.low:
             suspicion.low = low
             suspicion.high = max(suspicion.high, low)
@@ -284,13 +288,13 @@ class MembershipRules:
         context = self.context
         if peer.suspicion is not suspicion:
             return
-        if peer.heard > suspicion.start:
+        if peer.last_contact > suspicion.start:
             self._renew(peer, suspicion)
         elif suspicion.asked:
             self._mark_gone(peer, peer.incarnation, State.DEAD, context.me.id)
         else:
             suspicion.asked = True
-            self.prober.call(peer, True)
+            self.prober.ping_accused(peer, stream=True)
             wait = max(suspicion.deadline - context.timers.now, context.awareness.scale(context.config.probe_timeout))
             suspicion.timer = context.timers.after(wait, self._on_timeout, peer, suspicion)
 
@@ -301,7 +305,7 @@ class MembershipRules:
         suspicion.start = context.timers.now
         suspicion.asked = False
         suspicion.accusers &= {context.me.id}
-        context.tell(peer, peer.fact())
+        context.send_to(peer, peer.fact())
         self._schedule(peer, suspicion)
 
     def _note_flap(self, peer: Peer) -> None:
@@ -326,7 +330,7 @@ class MembershipRules:
         context.spread(m.Dead(peer.id, incarnation, by))
         if state == State.DEAD:
             context.counters["deaths"] += 1
-            context.tell(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
+            context.send_to(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
         self._changed(peer, old)
 
     def _take_info(self, peer: Peer, fact: m.Alive) -> bool:
@@ -336,7 +340,7 @@ class MembershipRules:
         peer.info = peer.incarnation = fact.incarnation
         if fact.epoch > peer.epoch:
             peer.epoch = fact.epoch
-            self._rows.process(peer.id, peer.epoch)
+            self._rows.on_new_epoch(peer.id, peer.epoch)
         return before != (peer.host, peer.port, peer.meta, peer.epoch)
 
     def _changed(self, peer: Peer, old: State | None) -> None:

@@ -79,7 +79,7 @@ class Prober:
             recent = 0.0
         for _ in range(min(others, MAX_SKIPS)):
             target = context.members.next_target()
-            if target is None or target.state != State.ALIVE or context.timers.now - target.heard >= recent:
+            if target is None or target.state != State.ALIVE or context.timers.now - target.last_contact >= recent:
                 return target
         return None
 
@@ -95,7 +95,7 @@ class Prober:
         messages: list[m.Message] = [m.Ping(seq, target.id)]
         if target.state != State.ALIVE:
             messages.append(target.fact())  # the accused member receives the accusation with the ping
-        self.context.tell(target, *messages)
+        self.context.send_to(target, *messages)
 
     def _indirect(self, seq: int) -> None:
         context = self.context
@@ -103,10 +103,10 @@ class Prober:
         round = self._rounds[seq]
         target = round.target
         context.counters["probes_indirect"] += 1
-        helpers = context.members.pick(config.indirect_checks, {target.id})
-        round.relays = len(helpers)
-        for helper in helpers:
-            context.tell(helper, m.PingReq(seq, target.id, target.host, target.port))
+        relays = context.members.pick(config.indirect_checks, {target.id})
+        round.relays = len(relays)
+        for relay in relays:
+            context.send_to(relay, m.PingReq(seq, target.id, target.host, target.port))
         context.open_stream(StreamKind.PING, target.address, target.id, [m.Ping(seq, target.id)])
         rest = context.awareness.scale(config.probe_interval - config.probe_timeout)
         round.timer = context.timers.after(rest, self._end, seq)
@@ -125,9 +125,9 @@ class Prober:
         self._reconnect_at = context.timers.now + context.config.reconnect_interval
         dead = [peer for peer in context.members.gone() if peer.state == State.DEAD]
         if dead:
-            self.call(context.rng.choice(dead), False)
+            self.ping_accused(context.rng.choice(dead), stream=False)
 
-    def call(self, peer: Peer, stream: bool) -> None:
+    def ping_accused(self, peer: Peer, *, stream: bool) -> None:
         """Ping a suspect or dead member directly. The reply needs no round: any packet counts as a sign of life."""
         context = self.context
         seq = context.next_seq()
@@ -154,19 +154,19 @@ class Prober:
         if round is not None and round.nacks < round.relays:
             round.nacks += 1
 
-    def relay(self, request: m.PingReq, asker: Address) -> None:
+    def relay(self, request: m.PingReq, requester: Address) -> None:
         context = self.context
         if len(self._relays) >= context.config.relays_limit:
             context.counters["relays_refused"] += 1
             return
         seq = context.next_seq()
-        self._relays[seq] = asker, request.seq
+        self._relays[seq] = requester, request.seq
         context.send((request.host, request.port), m.Ping(seq, request.target))
-        context.timers.after(context.config.probe_timeout * 0.8, self._silent, seq)
+        context.timers.after(context.config.probe_timeout * 0.8, self._send_nack, seq)
 
-    def _silent(self, seq: int) -> None:
+    def _send_nack(self, seq: int) -> None:
         """Send a nack to the requester. A late ack is still relayed for a while."""
         if seq in self._relays:
-            asker, asked = self._relays[seq]
-            self.context.send(asker, m.Nack(asked))
+            requester, their_seq = self._relays[seq]
+            self.context.send(requester, m.Nack(their_seq))
             self.context.timers.after(self.context.config.probe_interval * 2, self._relays.pop, seq, None)

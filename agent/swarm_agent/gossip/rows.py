@@ -78,7 +78,7 @@ class Rows:
         self.own.trim(context.config.tombstone_limit)
         context.update_own_digest()
         if not context.broadcast(("row", self.own.owner, record.seq), "", Rank.OWN, record):
-            context.show_header()
+            context.send_header()
         if (table, key) != BASELINE:
             context.effects.append(RowsChanged())
         return self.own.version
@@ -97,7 +97,7 @@ class Rows:
         context.me.epoch = epoch
         self.own.restamp(epoch)
         self.acks.reset()
-        context.announce_anew(epoch)
+        context.bump_incarnation(epoch)
 
     def rows(self, table: str) -> list[Row]:
         """Visible rows of all owners, by owner and key."""
@@ -124,7 +124,7 @@ class Rows:
         if log is not None and (log.entries or log.watermark):
             self.context.effects.append(RowsChanged())
 
-    def process(self, id: str, epoch: int) -> None:
+    def on_new_epoch(self, id: str, epoch: int) -> None:
         """Record that the member runs a new process with this epoch."""
         self.acks.forget_peer(id)
         log = self._logs.get(id)
@@ -239,19 +239,19 @@ class Rows:
             if isinstance(message, m.Pull):
                 self._pulling.discard(message.owner)
 
-    def heard_version(self, owner: str, epoch: int, sequence: int) -> None:
+    def note_version(self, owner: str, epoch: int, sequence: int) -> None:
         """Record a version of the owner's rows from a reliable source. Start a repair if we are behind."""
         if owner == self.own.owner:
             self.bump_epoch_if_behind(epoch, sequence)
         elif sequence and (log := self._log(owner)) is not None:
-            log.heard = max(log.heard, RowVersion(epoch, sequence))
+            log.highest = max(log.highest, RowVersion(epoch, sequence))
             self._repair(log)
 
     def correct(self, owner: Peer, epoch: int) -> None:
         """Notify the owner if we hold its rows under a later epoch than it reports. Those rows are forged."""
         log = self._logs.get(owner.id)
         if log is not None and log.epoch > epoch:
-            self.context.tell(owner, m.Pull(owner.id, log.epoch, log.watermark))
+            self.context.send_to(owner, m.Pull(owner.id, log.epoch, log.watermark))
 
     def _repair(self, log: RowLog) -> None:
         if log.behind and log.owner not in self._repairs:
@@ -268,9 +268,9 @@ class Rows:
             repair.reached, repair.tries = log.version, 0
         if not log.behind or repair.tries >= (GIVE_UP_DEAD if holder is None else GIVE_UP):
             if holder is None:
-                log.heard = log.version  # no member can supply the missing changes
+                log.highest = log.version  # no member can supply the missing changes
             elif log.behind:
-                log.doubt()
+                log.invalidate()
                 context.timers.after(context.config.takeover_grace, self._end_grace, log, log.epoch)
             del self._repairs[owner]
             return
@@ -278,7 +278,7 @@ class Rows:
             holder = next(iter(context.members.pick(1, {owner})), None)
         if holder is not None:
             context.counters["pulls"] += 1
-            context.tell(holder, m.Pull(owner, log.epoch, log.watermark))
+            context.send_to(holder, m.Pull(owner, log.epoch, log.watermark))
         repair.tries += 1
         repair.pause = min(repair.pause * 2, context.config.repair_max)
         context.timers.after(repair.pause, self._ask, owner, repair)

@@ -75,7 +75,7 @@ class StreamServer:
         self._count = count
         self.guests: dict[bytes, Guest] = {}  # by the first HELLO_SIZE bytes
         self._open: set[asyncio.Task[None]] = set()
-        self._strangers: dict[asyncio.Task[None], str] = {}  # source address of each, oldest first
+        self._unauthenticated: dict[asyncio.Task[None], str] = {}  # source address of each, oldest first
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one connection. This is the callback for asyncio.start_server."""
@@ -84,9 +84,9 @@ class StreamServer:
         source = str((writer.get_extra_info("peername") or ("",))[0])
         self._make_room(source)
         self._open.add(task)
-        self._strangers[task] = source
+        self._unauthenticated[task] = source
         try:
-            await self._converse(reader, writer, lambda: self._proven(task))
+            await self._serve_connection(reader, writer, lambda: self._authenticated(task))
         except Refused as refused:
             self._count(f"streams_refused_{refused}")
         except Malformed:
@@ -97,43 +97,43 @@ class StreamServer:
             pass  # close(): asyncio's protocol would report a cancelled handler as a failure
         finally:
             self._open.discard(task)
-            self._strangers.pop(task, None)
+            self._unauthenticated.pop(task, None)
             writer.close()
 
-    def _proven(self, task: asyncio.Task[None]) -> None:
-        self._strangers.pop(task, None)
+    def _authenticated(self, task: asyncio.Task[None]) -> None:
+        self._unauthenticated.pop(task, None)
 
     def _make_room(self, source: str) -> None:
         """Close the oldest unauthenticated connection if there are too many."""
-        same = [task for task, other in self._strangers.items() if other == source]
-        crowd = same if len(same) >= MAX_OF_SOURCE else list(self._strangers)
-        if len(same) >= MAX_OF_SOURCE or len(crowd) >= MAX_UNAUTHENTICATED:
+        same = [task for task, other in self._unauthenticated.items() if other == source]
+        candidates = same if len(same) >= MAX_OF_SOURCE else list(self._unauthenticated)
+        if len(same) >= MAX_OF_SOURCE or len(candidates) >= MAX_UNAUTHENTICATED:
             self._count("streams_too_many")
-            del self._strangers[crowd[0]]
-            crowd[0].cancel()
+            del self._unauthenticated[candidates[0]]
+            candidates[0].cancel()
 
-    async def _converse(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, proven: Callable[[], None]
+    async def _serve_connection(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authenticated: Callable[[], None]
     ) -> None:
         sealer = StreamSealer(self._label, self._ring, False, os.urandom(HELLO_SIZE - 1))
-        patience = PROOF_TIMEOUT
-        async with asyncio.timeout(patience):
+        timeout = PROOF_TIMEOUT
+        async with asyncio.timeout(timeout):
             hello = await reader.readexactly(HELLO_SIZE)
         if hello in self.guests:
-            await self.guests[hello](writer, proven)
+            await self.guests[hello](writer, authenticated)
             return
         sealer.greet(hello)
         writer.write(sealer.hello)
         while True:
-            async with asyncio.timeout(patience):
+            async with asyncio.timeout(timeout):
                 try:
                     message = await _message(reader, sealer)
                 except asyncio.IncompleteReadError as error:
                     if not error.partial:
                         return
                     raise
-            proven()
-            patience = IDLE_TIMEOUT
+            authenticated()
+            timeout = IDLE_TIMEOUT
             answer = self._serve(message)
             if answer:
                 writer.write(sealer.seal(answer))

@@ -78,22 +78,22 @@ class AntiEntropy:
         self.context.open_stream(StreamKind.SYNC, to, peer, [self.context.me.alive(), m.Sync(tuple(self._entries()))])
 
     def answer(self, sync: m.Sync) -> list[m.Message]:
-        """The reply to a Sync: news for the sender, then what we want from it."""
+        """The reply to a Sync: updates for the sender, then what we want from it."""
         theirs = {entry.id: entry for entry in sync.entries}
-        news, more = self._news(theirs, [self.context.me, *self.context.members])
+        updates, more = self._updates(theirs, [self.context.me, *self.context.members])
         wants = tuple(entry for entry in self._entries() if self._ahead(theirs.get(entry.id), entry))
         unknown = tuple(
             m.SyncEntry(entry.id, 0, 0, 0, 0, 0)
             for entry in sync.entries
             if self.context.member(entry.id) is None and entry.state != State.LEFT
         )
-        return [*news, m.Want(wants + unknown, more)]
+        return [*updates, m.Want(wants + unknown, more)]
 
     def closing(self, want: m.Want) -> list[m.Message]:
         """The last message of an exchange: the facts and rows that the peer asked for."""
         asked = {entry.id: entry for entry in want.entries}
-        news, _ = self._news(asked, [member for id in asked if (member := self.context.member(id)) is not None])
-        return news
+        updates, _ = self._updates(asked, [member for id in asked if (member := self.context.member(id)) is not None])
+        return updates
 
     def ended(self, request: OpenExchange, ok: bool, more: bool) -> None:
         self._running = max(0, self._running - 1)
@@ -119,7 +119,7 @@ class AntiEntropy:
             or (theirs.epoch, theirs.seq) > (ours.epoch, ours.seq)
         )
 
-    def _news(self, theirs: dict[str, m.SyncEntry], members: Iterable[Peer]) -> tuple[list[m.Message], bool]:
+    def _updates(self, theirs: dict[str, m.SyncEntry], members: Iterable[Peer]) -> tuple[list[m.Message], bool]:
         """The facts and rows that a node with these entries lacks, and whether the size limit left rows out."""
         if (ours := theirs.get(self.context.me.id)) is not None:
             self.rows.bump_epoch_if_behind(ours.epoch, ours.seq)  # the peer may hold forged rows in our name

@@ -43,7 +43,7 @@ class RowEntry:
 
 
 class RowLog:
-    """Rows of one owner. `heard`: highest version known to exist."""
+    """Rows of one owner. `highest`: highest version known to exist."""
 
     def __init__(self, owner: str, epoch: int = 0) -> None:
         self.owner = owner
@@ -52,7 +52,7 @@ class RowLog:
         self.ahead: set[int] = set()
         self.entries: dict[Key, RowEntry] = {}
         self.floor = 0
-        self.heard = RowVersion(epoch, 0)
+        self.highest = RowVersion(epoch, 0)
 
     @property
     def version(self) -> RowVersion:
@@ -65,12 +65,12 @@ class RowLog:
 
     @property
     def behind(self) -> bool:
-        return self.heard > self.version
+        return self.highest > self.version
 
     @property
     def newest(self) -> int:
         """Sequence of the newest change known to exist, whether received or not."""
-        return self.heard.sequence if self.behind else self.watermark
+        return self.highest.sequence if self.behind else self.watermark
 
     def rows(self, table: str) -> Iterator[Row]:
         """Visible rows of that table, in key order."""
@@ -83,7 +83,7 @@ class RowLog:
         old = self.entries.get((table, key))
         self.watermark += 1
         self.entries[table, key] = RowEntry(self.epoch, self.watermark, value)
-        self.heard = self.version
+        self.highest = self.version
         return Record(self.owner, self.epoch, self.watermark, table, key, value), old.sequence if old else 0
 
     def restamp(self, epoch: int) -> None:
@@ -91,7 +91,7 @@ class RowLog:
         self.epoch = epoch
         for entry in self.entries.values():
             entry.epoch = epoch
-        self.heard = self.version
+        self.highest = self.version
 
     def switch(self, epoch: int) -> bool:
         """Switch to a new process of the owner. Return True if rows of the previous one are now stale."""
@@ -101,23 +101,23 @@ class RowLog:
         self.watermark = 0
         self.ahead.clear()
         self.floor = 0
-        self.heard = max(self.heard, RowVersion(epoch, 0))
+        self.highest = max(self.highest, RowVersion(epoch, 0))
         return bool(self.entries)
 
-    def doubt(self) -> None:
+    def invalidate(self) -> None:
         """Fetch all rows again, because the owner lacks changes that a peer reported. The current rows become stale."""
         for entry in self.entries.values():
             entry.epoch = min(entry.epoch, self.epoch - 1)
         self.watermark = self.floor = 0
         self.ahead.clear()
-        self.heard = self.version
+        self.highest = self.version
 
     def merge_record(self, record: Record) -> bool:
         """Merge a change and return whether it was new. The caller must switch epochs first."""
         if record.epoch != self.epoch:
             return False
         sequence = record.seq
-        self.heard = max(self.heard, RowVersion(record.epoch, sequence))
+        self.highest = max(self.highest, RowVersion(record.epoch, sequence))
         if sequence <= self.watermark or sequence in self.ahead:
             return False
         if len(self.ahead) >= MAX_AHEAD:
@@ -132,12 +132,12 @@ class RowLog:
         """Merge a delta and return whether anything was new. Its rows count even if it starts after the watermark."""
         if delta.epoch != self.epoch:
             return False
-        news = False
+        changed = False
         before = self.version
         top = max((row.seq for row in delta.rows), default=0)
-        self.heard = max(self.heard, RowVersion(delta.epoch, max(delta.upto, top)))
+        self.highest = max(self.highest, RowVersion(delta.epoch, max(delta.upto, top)))
         for row in delta.rows:
-            news |= self._merge((row.table, row.key), row.seq, row.value)
+            changed |= self._merge((row.table, row.key), row.seq, row.value)
             if row.seq > self.watermark:
                 self.ahead.add(row.seq)
         upto = self.watermark
@@ -150,7 +150,7 @@ class RowLog:
                         del self.entries[key]
                 self.floor = max(self.floor, upto)  # withdrawals up to here are unknown to us
         self._advance(upto)
-        return news or self.version != before
+        return changed or self.version != before
 
     def delta_since(self, epoch: int, have: int) -> Delta:
         """The delta that brings a replica from that version to ours."""
@@ -176,13 +176,13 @@ class RowLog:
 
     def trim(self, limit: int) -> None:
         """Drop the oldest half of the tombstones when there are more than `limit`."""
-        graves = [
+        tombstones = [
             (e.sequence, key)
             for key, e in self.entries.items()
             if e.value is None and e.epoch == self.epoch and e.sequence <= self.watermark
         ]
-        if len(graves) > limit:
-            for sequence, key in sorted(graves)[: len(graves) // 2 + 1]:
+        if len(tombstones) > limit:
+            for sequence, key in sorted(tombstones)[: len(tombstones) // 2 + 1]:
                 del self.entries[key]
                 self.floor = max(self.floor, sequence)
 

@@ -185,7 +185,7 @@ def test_a_packet_is_acted_upon_once() -> None:
 
 def picture(core: GossipCore) -> tuple[object, ...]:
     members = [(member.id, member.state, member.incarnation) for member in core.members()]
-    logs = [(log.owner, log.version, log.heard, sorted(log.entries)) for log in core.rows.logs()]
+    logs = [(log.owner, log.version, log.highest, sorted(log.entries)) for log in core.rows.logs()]
     return members, logs, core.context.digest.value, core.context.queue.lengths()
 
 

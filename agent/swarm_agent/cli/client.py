@@ -58,3 +58,11 @@ class Agent:
     def json(self, path: str, body: object = None) -> Any:
         """Send a GET, or a POST if there is a body, and decode the JSON response."""
         return json.loads(self.call("GET" if body is None else "POST", path, body))
+
+    def set_label(self, name: str, value: str) -> None:
+        """Set a cluster label, or remove it if the value is empty. Other settings stay unchanged."""
+        swarm = self.json("/swarm")
+        spec = swarm["Spec"]
+        labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key != name}
+        spec["Labels"] = {**labels, name: value} if value else labels
+        self.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)

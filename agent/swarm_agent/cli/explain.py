@@ -49,10 +49,10 @@ def show(answer: dict[str, Any], console: Console) -> None:
     console.print("\n".join(lines), soft_wrap=True)
     if answer["Story"]:
         console.print()
-        console.print(story(answer["Story"]))
+        console.print(history_table(answer["Story"]))
 
 
-def story(steps: list[dict[str, Any]]) -> Table:
+def history_table(steps: list[dict[str, Any]]) -> Table:
     """A table of tasks and why each was created, newest first."""
     table = Table(*(Column(name, no_wrap=True) for name in ("MADE", "TASK", "NODE", "STATE")), box=None, pad_edge=False)
     table.add_column("WHY", overflow="fold")

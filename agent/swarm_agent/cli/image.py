@@ -23,7 +23,6 @@ from rich.table import Table
 from swarm_agent.model.images import SHARING
 
 from .client import Agent, CommandError
-from .rebalance import set_label
 
 HELP = "show and distribute images"
 ID = 12  # characters of an image's id that are shown
@@ -43,7 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     if arguments.action == "sharing":
-        set_label(agent, SHARING, "off" if arguments.state == "off" else "")
+        agent.set_label(SHARING, "off" if arguments.state == "off" else "")
         console.print(f"image sharing is {arguments.state}")
     elif arguments.action == "push":
         push(agent, arguments.image, arguments.nodes, arguments.source, console)
@@ -79,20 +78,20 @@ def images(found: list[dict[str, Any]]) -> Table:
 def push(agent: Agent, image: str, nodes: list[str], source: str, console: Console) -> None:
     """Start the distribution and wait for all hosts to finish. Raises CommandError if any host fails."""
     request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
-    told: dict[str, str] = {}
+    reported: dict[str, str] = {}
     while True:
         outcome = agent.json("/swarm-agent/v1/images/push", request)["Outcome"]
-        for host, end in sorted(outcome.items()):
-            if end and host not in told:
-                told[host] = end
-                console.print(f"{host}: {'has it' if end == 'done' else end}", soft_wrap=True)
-        if len(told) == len(outcome):
+        for host, result in sorted(outcome.items()):
+            if result and host not in reported:
+                reported[host] = result
+                console.print(f"{host}: {'has it' if result == 'done' else result}", soft_wrap=True)
+        if len(reported) == len(outcome):
             break
         request["Start"] = False
         time.sleep(0.5)
-    failed = sorted(host for host, end in told.items() if end != "done")
+    failed = sorted(host for host, result in reported.items() if result != "done")
     if failed:
-        raise CommandError(f"{len(failed)} of {len(told)} hosts did not get {image}: {', '.join(failed)}")
+        raise CommandError(f"{len(failed)} of {len(reported)} hosts did not get {image}: {', '.join(failed)}")
 
 
 def short(image: str) -> str:

@@ -13,7 +13,7 @@ from rich.console import Console
 from . import dns, explain, image, members, mesh, rebalance, snapshot, status, top, ui, update
 from .client import Agent, CommandError
 
-# Each module has HELP, add_arguments(parser) and run(agent, arguments, console), which raises CommandError.
+# Each module has HELP and run(agent, arguments, console), which raises CommandError. add_arguments(parser) is optional.
 VERBS: dict[str, ModuleType] = {
     "status": status,
     "top": top,
@@ -40,7 +40,8 @@ def build_parser() -> argparse.ArgumentParser:
     for name, module in VERBS.items():
         verb = verbs.add_parser(name, help=module.HELP, description=module.__doc__)
         verb.formatter_class = argparse.RawDescriptionHelpFormatter
-        module.add_arguments(verb)
+        if hasattr(module, "add_arguments"):
+            module.add_arguments(verb)
     return parser
 
 

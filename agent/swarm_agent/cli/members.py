@@ -79,14 +79,14 @@ def summary(view: Mapping[str, Any], rates: Mapping[str, float]) -> str:
             f"rates: {rates['packets_sent']:.1f} packets/s out ({rates['bytes_sent']:.0f} B/s), "
             f"{rates['packets_received']:.1f} in ({rates['bytes_received']:.0f} B/s), {rates['probes']:.1f} probes/s"
         )
-    told = {
+    labels = {
         "suspicions": "suspicions",
         "deaths": "deaths declared",
         "deaths_averted": "averted",
         "refutations": "accusations refuted",
         "pauses": "stops of this process",
     }
-    lines.append("since start: " + ", ".join(f"{counters.get(name, 0)} {text}" for name, text in told.items()))
+    lines.append("since start: " + ", ".join(f"{counters.get(name, 0)} {text}" for name, text in labels.items()))
     refused = {name.removeprefix("refused_"): n for name, n in counters.items() if name.startswith("refused_") and n}
     if refused:
         lines.append("packets refused: " + ", ".join(f"{n} {name}" for name, n in sorted(refused.items())))
@@ -97,8 +97,8 @@ def members_table(members: list[dict[str, Any]], names: Mapping[str, str]) -> Ta
     """All members, this host first."""
     headings = ("ID", "NAME", "ADDRESS", "STATE", "INCARNATION", "HEARD", "ROWS", "VERSION", "ACKED", "NOTES")
     table = Table(*headings, box=None, pad_edge=False)
-    for place, member in enumerate(members):
-        heard = "this" if place == 0 else f"{member['Heard']:.1f} s" if member["Heard"] is not None else "never"
+    for index, member in enumerate(members):
+        heard = "this" if index == 0 else f"{member['Heard']:.1f} s" if member["Heard"] is not None else "never"
         table.add_row(
             member["Id"],
             names.get(member["Id"], ""),
@@ -116,16 +116,16 @@ def members_table(members: list[dict[str, Any]], names: Mapping[str, str]) -> Ta
 
 def notes(member: Mapping[str, Any]) -> str:
     """Describe anything unusual about a member."""
-    said = []
+    parts = []
     if member["VerdictIn"] is not None:
         by = ", ".join(accuser or "hearsay" for accuser in member["Accusers"]) or "hearsay"
-        said.append(f"accused by {by}, dead in {member['VerdictIn']:.1f} s")
+        parts.append(f"accused by {by}, dead in {member['VerdictIn']:.1f} s")
     if member["State"] in ("dead", "left"):
-        said.append(f"for {member['Since']:.0f} s")
+        parts.append(f"for {member['Since']:.0f} s")
     if member["Stall"]:
-        said.append(f"stopped up to {member['Stall']:.1f} s")
+        parts.append(f"stopped up to {member['Stall']:.1f} s")
     if member["Flaps"] >= 0.1:
-        said.append(f"wrongly accused lately ({member['Flaps']:.1f})")
+        parts.append(f"wrongly accused lately ({member['Flaps']:.1f})")
     if member["Version"] < member["Newest"]:
-        said.append(f"{member['Newest'] - member['Version']} changes missing here")
-    return "; ".join(said)
+        parts.append(f"{member['Newest'] - member['Version']} changes missing here")
+    return "; ".join(parts)

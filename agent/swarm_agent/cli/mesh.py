@@ -29,7 +29,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     """Print the report. Raises CommandError if nothing matches."""
     report = agent.json("/swarm-agent/v1/mesh")
-    shown = [item for item in report["frontends"] if fits(item, arguments.what)]
+    shown = [item for item in report["frontends"] if matches(item, arguments.what)]
     if arguments.what and not shown:
         raise CommandError(f"no published port, VIP or service {arguments.what} is balanced on this host")
     if arguments.json:
@@ -43,7 +43,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
         console.print(table(shown, report["balancer"]))
 
 
-def fits(frontend: dict[str, Any], what: str) -> bool:
+def matches(frontend: dict[str, Any], what: str) -> bool:
     """Whether `what` is the frontend's port or address, or a service behind it."""
     name = frontend["name"]
     names = (name, name.partition("/")[0], name.partition(" ")[0])
@@ -70,9 +70,9 @@ def table(frontends: list[dict[str, Any]], balancer: str) -> Table:
     for frontend in frontends:
         head = [frontend["name"], frontend["network"], frontend["programmed"]]
         for backend in frontend["backends"]:
-            place = "here" if backend["here"] else backend["host"] or backend["node_id"]
+            host = "here" if backend["here"] else backend["host"] or backend["node_id"]
             task = f"{backend['service']}.{backend['slot']}" if backend["slot"] else backend["service"]
-            cells = [*head, f"{task}  {backend['task_id'][:12]}", backend["address"], place, backend["state"]]
+            cells = [*head, f"{task}  {backend['task_id'][:12]}", backend["address"], host, backend["state"]]
             if balancer == "ipvs":
                 cells.append("" if backend["connections"] is None else str(backend["connections"]))
             found.add_row(*cells)

@@ -33,20 +33,11 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     if arguments.auto is not None:
         if arguments.service or arguments.dry_run:
             raise CommandError("--auto is a setting of the cluster; give neither a service nor --dry-run with it")
-        set_label(agent, REBALANCE, "auto" if arguments.auto == "on" else "")
+        agent.set_label(REBALANCE, "auto" if arguments.auto == "on" else "")
         console.print(f"automatic rebalancing is {arguments.auto}")
         return
     request = {"Service": arguments.service, "DryRun": arguments.dry_run}
     show(agent.json("/swarm-agent/v1/rebalance", request), arguments.dry_run, console)
-
-
-def set_label(agent: Agent, name: str, value: str) -> None:
-    """Set a cluster label, or remove it if the value is empty. Other settings stay unchanged."""
-    swarm = agent.json("/swarm")
-    spec = swarm["Spec"]
-    labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key != name}
-    spec["Labels"] = {**labels, name: value} if value else labels
-    agent.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
 
 
 def show(answer: dict[str, Any], dry_run: bool, console: Console) -> None:

@@ -63,9 +63,9 @@ def apply(state: State, change: State) -> None:
     state["summary"] = change.get("summary") or state["summary"]
 
 
-def screen(state: State, now: int, width: int, height: int, trouble: str = "") -> list[Text]:
-    """Render at most `height` lines. `now`: ns since the epoch; `trouble`: why the state may be stale."""
-    lines = [*head(state, trouble), *problems(state, width, max(3, height // 3)), Text()]
+def screen(state: State, now: int, width: int, height: int, error: str = "") -> list[Text]:
+    """Render at most `height` lines. `now`: ns since the epoch; `error`: why the state may be stale."""
+    lines = [*head(state, error), *problems(state, width, max(3, height // 3)), Text()]
     left = height - len(lines) - 1
     lines += [*hosts(state, width, max(left // 2, left - len(state["services"]) - 1)), Text()]
     lines += services(state, now, width, height - len(lines))
@@ -83,12 +83,12 @@ def plain(state: State, now: int) -> list[Text]:
     return [*lines, Text(), *services(state, now)]
 
 
-def head(state: State, trouble: str = "") -> list[Text]:
+def head(state: State, error: str = "") -> list[Text]:
     """The cluster's summary sentence, with its host, service and task counts."""
     summary = state["summary"]
     sizes = f"{len(state['nodes'])} hosts, {len(state['services'])} services, {len(present(state))} tasks"
     line = Text.assemble(("● ", STYLES.get(summary["state"], "")), (summary["text"], "bold"), (f"   {sizes}", "dim"))
-    return [line, Text(trouble, "red")] if trouble else [line]
+    return [line, Text(error, "red")] if error else [line]
 
 
 def problems(state: State, width: int = ALL, height: int = ALL) -> list[Text]:
@@ -132,8 +132,8 @@ def columns(state: State) -> list[HostColumn]:
     for node in sorted(state["nodes"].values(), key=lambda node: natural(node["name"])):
         notes = ("leader" if node["role"] == "leader" else "", node["state"], node["availability"])
         note = ", ".join(note for note in notes if note not in ("", "ready", "active"))
-        well = node["state"] == "ready" and node["availability"] == "active"
-        style = "green" if well else "red" if node["state"] == "down" else "yellow"
+        healthy = node["state"] == "ready" and node["availability"] == "active"
+        style = "green" if healthy else "red" if node["state"] == "down" else "yellow"
         found.append(HostColumn(node["name"], note, style, on.get(node["id"], [])))
     return found
 

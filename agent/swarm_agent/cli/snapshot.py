@@ -13,7 +13,6 @@ import argparse
 import base64
 import getpass
 import os
-from collections import Counter
 from pathlib import Path
 
 from rich.console import Console
@@ -93,7 +92,7 @@ def restore(agent: Agent, arguments: argparse.Namespace, console: Console) -> No
     console.print("Let other hosts join with the tokens of `docker swarm join-token`.")
 
 
-def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, Counter[str]]:
+def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:
     """Decrypt and decode a whole file. Returns its header and the object counts by kind. Raises CommandError."""
     try:
         with path.open("rb") as file:
@@ -104,10 +103,10 @@ def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, Counter[str]]:
         raise CommandError(f"{path}: {error.strerror}") from None
     except (ArchiveError, SnapshotError) as error:
         raise CommandError(f"{path}: {error}") from None
-    return head, Counter(store.counts())
+    return head, store.counts()
 
 
-def show(path: Path, head: ArchiveHead, counts: Counter[str], console: Console) -> None:
+def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console) -> None:
     """Print a summary of a valid snapshot."""
     table = Table(show_header=False, box=None, pad_edge=False)
     for name, value in (
@@ -125,10 +124,9 @@ def secret_of(arguments: argparse.Namespace, *, confirm: bool = False) -> bytes:
     """The secret from the key file, the environment or the terminal. Raises CommandError."""
     if arguments.key_file is not None:
         try:
-            content = bytes(arguments.key_file.read_bytes())
+            return bytes(arguments.key_file.read_bytes()).strip()
         except OSError as error:
             raise CommandError(f"{arguments.key_file}: {error.strerror}") from None
-        return content.strip()
     if VARIABLE in os.environ:
         return os.environ[VARIABLE].encode()
     try:

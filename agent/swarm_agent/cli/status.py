@@ -12,10 +12,6 @@ from .client import Agent
 HELP = "show this host's part, the nodes and the services"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """This command has no arguments."""
-
-
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     swarm = agent.json("/info")["Swarm"]
     console.print(f"this host: {swarm['LocalNodeState']}")
@@ -52,8 +48,8 @@ def services_table(agent: Agent) -> Table:
         counts = f"{status.get('RunningTasks', 0)}/{status.get('DesiredTasks', 0)}"
         image = spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "")
         update = service.get("UpdateStatus", {})
-        told = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
-        table.add_row(spec["Name"], mode, counts, image, told)
+        progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
+        table.add_row(spec["Name"], mode, counts, image, progress)
     return table
 
 

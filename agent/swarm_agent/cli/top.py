@@ -33,12 +33,8 @@ STATE = "/swarm-agent/v1/ui/state"
 STREAM = "/swarm-agent/v1/ui/stream"
 READ_TIMEOUT = 40.0  # idle seconds after which the agent counts as gone; it sends data at least every 15 s
 RETRY = 1.0  # seconds
-OLD = "The agent does not respond. This is the last known state."
+STALE = "The agent does not respond. This is the last known state."
 REDRAW = 10.0  # seconds between redraws that refresh the displayed ages
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """This command has no arguments."""
 
 
 def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
@@ -72,9 +68,9 @@ class Top:
         self._path = path
         self._console = console
         self._state = state
-        self._trouble = ""
+        self._error = ""
         self._changed = asyncio.Event()
-        self._over = False
+        self._quit = False
 
     async def show(self, fd: int | None) -> None:
         """Redraw on every change until q is pressed."""
@@ -85,9 +81,9 @@ class Top:
         following = asyncio.create_task(self._follow())
         try:
             with Live(console=self._console, screen=True, auto_refresh=False) as display:
-                while not self._over:
+                while not self._quit:
                     width, height = self._console.size
-                    lines = screen(self._state, time.time_ns(), width, height, self._trouble)
+                    lines = screen(self._state, time.time_ns(), width, height, self._error)
                     display.update(Text("\n").join(lines), refresh=True)
                     await is_set_within(self._changed, REDRAW)
                     self._changed.clear()
@@ -95,7 +91,7 @@ class Top:
             await end(following)
 
     def _key(self, fd: int) -> None:
-        self._over = os.read(fd, 100)[:1] in (b"q", b"Q", b"")
+        self._quit = os.read(fd, 100)[:1] in (b"q", b"Q", b"")
         self._changed.set()
 
     async def _follow(self) -> None:
@@ -112,19 +108,19 @@ class Top:
                             if name == b"event":
                                 event = value
                             elif name == b"data":
-                                self._heard(event, msgspec.json.decode(value))
-                    self._trouble = OLD
+                                self._on_event(event, msgspec.json.decode(value))
+                    self._error = STALE
                 except engine.EngineRefusal as error:
-                    self._trouble = str(error)
+                    self._error = str(error)
                 except engine.EngineGone:
-                    self._trouble = OLD
+                    self._error = STALE
                 self._changed.set()
                 await asyncio.sleep(RETRY)
 
-    def _heard(self, event: bytes, data: State) -> None:
+    def _on_event(self, event: bytes, data: State) -> None:
         if event == b"state":
             self._state = data
         else:
             apply(self._state, data)
-        self._trouble = ""
+        self._error = ""
         self._changed.set()

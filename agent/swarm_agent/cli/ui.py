@@ -61,7 +61,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
     swarm = agent.json("/info")["Swarm"]
     if not swarm.get("ControlAvailable") and not arguments.listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
-        raise CommandError(elsewhere(managers) if managers else "this host is in no cluster")
+        raise CommandError(worker_error(managers) if managers else "this host is in no cluster")
     from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
 
     say = partial(console.print, soft_wrap=True)
@@ -77,7 +77,7 @@ def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
         raise CommandError(f"cannot serve the page at {where}: {error}") from None
 
 
-def elsewhere(managers: list[str]) -> str:
+def worker_error(managers: list[str]) -> str:
     """The error message for a worker. Workers may not read the cluster's state, so the user needs SSH to a manager."""
     tunnel = f"ssh -t -L {PORT}:127.0.0.1:{PORT} {managers[0]} sudo swarmctl ui"
     others = f"\nOther managers: {', '.join(managers[1:])}" if managers[1:] else ""

@@ -141,11 +141,8 @@ class MembershipRules:
         for message in messages:
             if isinstance(message, m.Alive):
                 death = deaths.get(message.id)
-                if (
-                    death is None
-                    or death.incarnation < message.incarnation
-                    or self.context.member(message.id) is not None
-                ):
+                known = self.context.member(message.id) is not None
+                if known or death is None or death.incarnation < message.incarnation:
                     self.alive(message)
                 else:
                     self._learn_dead(message, death)

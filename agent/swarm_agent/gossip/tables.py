@@ -198,6 +198,7 @@ class RowLog:
         self.watermark = watermark
         while self.watermark + 1 in self.ahead:
             self.watermark += 1
+            self.ahead.discard(self.watermark)
         if self.ahead:
             self.ahead = {n for n in self.ahead if n > self.watermark}
         base = self.entries.get(BASELINE)

@@ -158,7 +158,7 @@ class ManagerRole:
 
     @property
     def cluster(self) -> Cluster | None:
-        return next(iter(self.store.view().all(Cluster)), None)
+        return self.store.view().cluster()
 
     def managers(self) -> list[ManagerPeer]:
         return [

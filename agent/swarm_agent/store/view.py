@@ -16,6 +16,8 @@ import weakref
 from collections.abc import Iterable
 from typing import Any, NamedTuple, cast
 
+from swarm_agent.model.objects import Cluster
+
 from .sharing import SharedParts, owners
 from .tables import KINDS, NAME, Kind, T, kind_of
 
@@ -142,6 +144,10 @@ class Reader:
         objects = self._tables.tables[kind].objects
         over = self.overlay.get(kind)
         return [obj for obj in {**objects, **over}.values() if obj is not None] if over else list(objects.values())
+
+    def cluster(self) -> Cluster | None:
+        """The cluster object; None until the first manager has stored it."""
+        return next(iter(self.all(Cluster)), None)
 
     def find(self, type_: type[T], **where: str) -> list[T]:
         """Objects found under a key of an index (see tables.py), e.g. `view.find(Task, service_id=s)`."""

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.extensions import PUBLISH_ADDRESSES, publish_addresses
-from swarm_agent.model.objects import Cluster, Service
+from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import EndpointSpec, PortConfig, ServiceSpec
 from swarm_agent.store.view import Reader
 
@@ -68,7 +68,7 @@ def needs_ingress(spec: EndpointSpec | None) -> bool:
 def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
     """Return an error message if the spec publishes a reserved port in ingress mode, else None. Such a port would cut
     the hosts off from each other or from their operators."""
-    cluster = next(iter(view.all(Cluster)), None)
+    cluster = view.cluster()
     vxlan = (cluster.data_path_port if cluster is not None else 0) or DEFAULT_DATA_PATH_PORT
     own = {("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", vxlan - 1), ("udp", vxlan), ("udp", vxlan + 1)}
     for port in filter(is_ingress, declared(spec)):

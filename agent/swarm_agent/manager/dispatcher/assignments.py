@@ -135,7 +135,7 @@ class Outbox:
         node = view.get(Node, self._node_id)
         if node is None:
             return []
-        cluster = next(iter(view.all(Cluster)), None) or Cluster()
+        cluster = view.cluster() or Cluster()
         if cluster.row_key != self._row_key:
             self._row_key, self._started = cluster.row_key, False  # resend all tasks, with signatures
         assignments = self._assignments(view)

@@ -81,7 +81,7 @@ class Dispatcher:
         self._leads = True
         self._unsubscribe = self._store.subscribe(self._changed)
         view = self._store.view()
-        self._nodes = Liveness(heartbeat_period(next(iter(view.all(Cluster)), None)))
+        self._nodes = Liveness(heartbeat_period(view.cluster()))
         for node in view.all(Node):
             self._expect(node)
         occupied = {task.node_id for task in view.all(Task) if task.node_id and occupies_node(task)}

@@ -37,7 +37,7 @@ class RowSigning(SingleLoop):
         self._since: float | None = None
 
     async def reconcile(self) -> None:
-        cluster = next(iter(self._store.view().all(Cluster)), None)
+        cluster = self._store.view().cluster()
         if cluster is None or cluster.rows_signed:
             self.every = None  # no more periodic checks
             return

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Cluster, Node, Service, Task, UpdateStatus
+from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
@@ -110,7 +110,7 @@ class ServicePlan(TaskPlan):
         super().__init__(reader, service.id, now=now, room=room)
         self.service = service
         self.mode = mode_of(service.spec)
-        self.cluster = next(iter(reader.all(Cluster)), None)
+        self.cluster = reader.cluster()
         self._rng = rng
         self._stored_service = service
         self._slots: dict[SlotKey, list[Task]] | None = None

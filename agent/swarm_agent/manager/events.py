@@ -15,6 +15,8 @@ from swarm_agent.model.objects import Config, Network, Node, Secret, Service
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 
+from .predicates import update_state
+
 KINDS: dict[type[Any], str] = {
     Service: "service",
     Node: "node",
@@ -49,7 +51,7 @@ def event_of(change: Change, now_ns: int) -> Event | None:
         "Action": action,
         "Actor": {"ID": change.id, "Attributes": attributes},
         "scope": "swarm",
-        "time": now_ns // 1_000_000_000,
+        "time": now_ns // times.SECOND,
         "timeNano": now_ns,
     }
 
@@ -64,7 +66,7 @@ def _compared(old: Any, new: Any) -> Iterator[tuple[str, str, str]]:
     if isinstance(old, Service):
         yield "replicas", _replicas(old), _replicas(new)
         yield "image", _image(old), _image(new)
-        yield "updatestate", _update_state(old), _update_state(new)
+        yield "updatestate", update_state(old), update_state(new)
     elif isinstance(old, Node):
         yield "availability", old.spec.availability, new.spec.availability
         yield "role", old.spec.role, new.spec.role
@@ -83,10 +85,6 @@ def _replicas(service: Service) -> str:
 def _image(service: Service) -> str:
     container = service.spec.task_template.container_spec
     return container.image if container is not None else ""
-
-
-def _update_state(service: Service) -> str:
-    return service.update_status.state if service.update_status is not None else ""
 
 
 class History:

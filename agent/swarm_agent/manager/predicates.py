@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from functools import cached_property
 
-from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 
@@ -39,6 +39,27 @@ class Mode(enum.StrEnum):
     def is_per_node(self) -> bool:
         """It has one task on each node."""
         return self in (Mode.GLOBAL, Mode.GLOBAL_JOB)
+
+
+class UpdateState(enum.StrEnum):
+    """The values of `UpdateStatus.state`."""
+
+    UPDATING = "updating"
+    PAUSED = "paused"
+    COMPLETED = "completed"
+    ROLLBACK_STARTED = "rollback_started"
+    ROLLBACK_PAUSED = "rollback_paused"
+    ROLLBACK_COMPLETED = "rollback_completed"
+
+
+ACTIVE = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
+PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+"""The states of a paused update, in the order of `ACTIVE`."""
+
+
+def update_state(service: Service) -> str:
+    """The state of the service's last update; empty if it has had none."""
+    return service.update_status.state if service.update_status is not None else ""
 
 
 def mode_of(spec: ServiceSpec) -> Mode:
@@ -98,3 +119,8 @@ def is_drained(node: Node | None) -> bool:
 def node_is_lost(node: Node | None) -> bool:
     """Down, or removed from the cluster. A node of unknown state (after a change of leader) is not lost."""
     return node is None or node.status.state == "down"
+
+
+def evicts_tasks(node: Node | None) -> bool:
+    """The node is lost or drained, so its tasks must leave."""
+    return node_is_lost(node) or is_drained(node)

@@ -8,8 +8,7 @@ from msgspec.structs import asdict
 
 from swarm_agent.manager.explain import ClusterFacts, state_of, why_made
 from swarm_agent.manager.orchestrator.tasks import age_order, is_dirty
-from swarm_agent.manager.orchestrator.update import ACTIVE
-from swarm_agent.manager.predicates import is_live, is_running, mode_of
+from swarm_agent.manager.predicates import ACTIVE, is_live, is_running, mode_of
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
 

@@ -8,10 +8,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from swarm_agent.manager.orchestrator.restart import PAUSED_STATES
 from swarm_agent.manager.orchestrator.tasks import Cause, age_order, ended_by_itself, iteration_of, replicas_of
-from swarm_agent.manager.orchestrator.update import ACTIVE
-from swarm_agent.manager.predicates import Mode, has_ended, is_live, is_running, mode_of, occupies_node
+from swarm_agent.manager.predicates import (
+    ACTIVE,
+    PAUSED_STATES,
+    Mode,
+    has_ended,
+    is_live,
+    is_running,
+    mode_of,
+    occupies_node,
+)
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339

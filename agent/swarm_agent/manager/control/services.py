@@ -11,7 +11,7 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
-from swarm_agent.manager.predicates import mode_of
+from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdateState, mode_of
 from swarm_agent.model import predefined
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
 from swarm_agent.model.extensions import CRON, publish_addresses
@@ -99,7 +99,7 @@ def update_service(
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
 
 
-_PAUSES = {"updating": "paused", "rollback_started": "rollback_paused"}
+_PAUSES: dict[str, str] = dict(zip(ACTIVE, PAUSED_STATES, strict=True))
 _CONTINUES = {paused: active for active, paused in _PAUSES.items()}
 
 
@@ -135,7 +135,9 @@ def _rolled_back(service: Service, now: str) -> Service:
         spec_version=service.previous_spec_version or Version(),
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
-        update_status=UpdateStatus(state="rollback_started", message="manually requested rollback", started_at=now),
+        update_status=UpdateStatus(
+            state=UpdateState.ROLLBACK_STARTED, message="manually requested rollback", started_at=now
+        ),
     )
 
 

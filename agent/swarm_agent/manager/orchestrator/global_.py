@@ -7,7 +7,7 @@ or update. Only a change of the service's constraints stops that task, as in Swa
 
 from __future__ import annotations
 
-from swarm_agent.manager.predicates import accepts_tasks, is_drained, is_live, is_paused, node_is_lost
+from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, is_live, is_paused
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 
@@ -55,7 +55,7 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
 
 
 def _may_stay(service: Service, task: Task, node: Node) -> bool:
-    if node_is_lost(node) or is_drained(node):
+    if evicts_tasks(node):
         return False
     if may_run_on(service, node):
         return True

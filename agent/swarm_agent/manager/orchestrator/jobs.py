@@ -12,7 +12,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
-from swarm_agent.manager.predicates import accepts_tasks, is_drained, node_is_lost
+from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ReplicatedJob
 from swarm_agent.model.states import TaskState
@@ -61,7 +61,7 @@ def plan_global_job(plan: ServicePlan) -> None:
         if node is None:
             for task in tasks:
                 plan.desire(task, TaskState.REMOVE)
-        elif node_is_lost(node) or is_drained(node):
+        elif evicts_tasks(node):
             for task in tasks:
                 if is_under_way(task):
                     plan.desire(task, TaskState.SHUTDOWN)

@@ -10,7 +10,7 @@ import logging
 import random
 from collections.abc import Callable, Sequence
 
-from swarm_agent.manager.predicates import Mode, has_ended, is_active, is_drained, is_running, mode_of, node_is_lost
+from swarm_agent.manager.predicates import Mode, evicts_tasks, has_ended, is_active, is_running, mode_of
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.times import rfc3339
@@ -108,10 +108,8 @@ class Orchestrator:
         tasks."""
         if old.desired_state is not new.desired_state:
             return True
-        if old.node_id != new.node_id:
-            node = self._store.view().get(Node, new.node_id)
-            if node_is_lost(node) or is_drained(node):
-                return True
+        if old.node_id != new.node_id and evicts_tasks(self._store.view().get(Node, new.node_id)):
+            return True
         if old.status.state is new.status.state:
             return False
         return has_ended(new) or (is_running(new) and (bool(new.update) or new.cause not in _FILLING))

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from swarm_agent.manager.predicates import Mode, is_live, is_running, mode_of
+from swarm_agent.manager.predicates import ACTIVE, Mode, is_live, is_running, mode_of, update_state
 from swarm_agent.manager.scheduler.core import SchedulerCore
 from swarm_agent.manager.scheduler.filters import Demand
 from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
@@ -28,7 +28,6 @@ from swarm_agent.model.specs import VolumeOptions
 from swarm_agent.store.view import creations
 
 from .tasks import Cause, created_ns, is_waiting, replicas_of
-from .update import ACTIVE
 
 MIN_IMBALANCE = 2
 """The smallest difference in task count that a move can reduce."""
@@ -61,8 +60,7 @@ def why_not(service: Service, tasks: Iterable[Task], *, named: bool) -> str:
             return f"its label {REBALANCE} is off"
         if service.spec.labels.get(REBALANCE) != "on" and _keeps_data(service):
             return "its tasks keep data on their nodes; name it, or label it swarm.rebalance=on"
-    status = service.update_status
-    if status is not None and status.state in ACTIVE:
+    if update_state(service) in ACTIVE:
         return "it is being updated"
     live = [task for task in tasks if is_live(task)]
     if len(live) != replicas_of(service) or not all(is_running(task) and not is_waiting(task) for task in live):

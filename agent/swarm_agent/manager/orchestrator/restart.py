@@ -16,13 +16,17 @@ import itertools
 from collections.abc import Iterable, Sequence
 
 from swarm_agent.manager.predicates import (
+    PAUSED_STATES,
     Mode,
+    UpdateState,
+    evicts_tasks,
     has_ended,
     is_drained,
     is_live,
     is_paused,
     is_running,
     node_is_lost,
+    update_state,
     was_assigned,
 )
 from swarm_agent.model.objects import Service, Task
@@ -33,12 +37,9 @@ from .defaults import STOP_TIMEOUT, Condition, Order, restart_policy, update_con
 from .service_plan import ServicePlan
 from .tasks import Cause, age_order, changed_ns, created_ns, is_waiting, restart_ns
 
-ROLLBACK_STARTED = "rollback_started"
-PAUSED_STATES = ("paused", "rollback_paused")
-
 
 def is_rolling_back(service: Service) -> bool:
-    return service.update_status is not None and service.update_status.state == ROLLBACK_STARTED
+    return update_state(service) == UpdateState.ROLLBACK_STARTED
 
 
 def should_restart(task: Task, history: Iterable[Task]) -> bool:
@@ -111,8 +112,7 @@ def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:
 
 
 def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
-    node = plan.node_of(task)
-    return bool(task.node_id) and (node_is_lost(node) or is_drained(node))
+    return bool(task.node_id) and evicts_tasks(plan.node_of(task))
 
 
 def lift(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
@@ -166,7 +166,7 @@ def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
     if not needed or not should_restart(task, tasks):
         return
     node = plan.node_of(task)
-    if plan.mode.is_per_node and (node_is_lost(node) or is_drained(node) or is_paused(node)):
+    if plan.mode.is_per_node and (evicts_tasks(node) or is_paused(node)):
         return  # the node gets no new task; a paused node gets one later
     delay = 0 if _is_misplaced(plan, task) else restart_policy(task.spec).delay
     _replacement(plan, task, Cause.RESTART, delay)
@@ -175,8 +175,7 @@ def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
 def _is_spare(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
     """Whether this is the new task of a paused start-first update. The old task still serves the slot, and the pause
     must stop retries of the new one."""
-    status = plan.service.update_status
-    if status is None or status.state not in PAUSED_STATES or plan.is_outdated(task):
+    if update_state(plan.service) not in PAUSED_STATES or plan.is_outdated(task):
         return False
     return any(
         other.id != task.id and is_live(other) and is_running(other) and not node_is_lost(plan.node_of(other))

@@ -28,24 +28,26 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import Mode, has_ended, is_live, is_running, was_assigned
+from swarm_agent.manager.predicates import (
+    ACTIVE,
+    PAUSED_STATES,
+    Mode,
+    UpdateState,
+    has_ended,
+    is_live,
+    is_running,
+    was_assigned,
+)
 from swarm_agent.model.extensions import place_within
 from swarm_agent.model.objects import Task, UpdateStatus, Version
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
 from .defaults import FailureAction, Order, Update, update_config
-from .restart import PAUSED_STATES, ROLLBACK_STARTED
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 
-UPDATING = "updating"
-COMPLETED = "completed"
-PAUSED = "paused"
-ROLLBACK_PAUSED = "rollback_paused"
-ROLLBACK_COMPLETED = "rollback_completed"
-ROLLING_BACK = (ROLLBACK_STARTED, ROLLBACK_COMPLETED)
-ACTIVE = (UPDATING, ROLLBACK_STARTED)
+ROLLING_BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED)
 Slots = Mapping[SlotKey, list[Task]]
 
 
@@ -94,11 +96,11 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if (status is None and not dirty) or (status is not None and status.state in PAUSED_STATES):
         return
     if status is None or not status.started_at:
-        status = status or UpdateStatus(state=UPDATING, message="update in progress")
+        status = status or UpdateStatus(state=UpdateState.UPDATING, message="update in progress")
         status = replace(status, started_at=plan.now_text)
         plan.change_service(update_status=status)
     update_id = status.started_at or ""
-    rollback = status.state == ROLLBACK_STARTED
+    rollback = status.state == UpdateState.ROLLBACK_STARTED
     config = update_config(plan.service, rollback=status.state in ROLLING_BACK)
     _remember(plan, update_id, memory)
 
@@ -126,7 +128,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
         return
     plan.change_service(
         update_status=UpdateStatus(
-            state=ROLLBACK_COMPLETED if rollback else COMPLETED,
+            state=UpdateState.ROLLBACK_COMPLETED if rollback else UpdateState.COMPLETED,
             started_at=status.started_at,
             completed_at=plan.now_text,
             message="rollback completed" if rollback else "update completed",
@@ -223,7 +225,7 @@ def _not_placed(task: Task, deadline: int) -> str:
 def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
     """Apply the failure action: roll back or pause. A failed rollback is always paused."""
     service = plan.service
-    rollback = status.state == ROLLBACK_STARTED
+    rollback = status.state == UpdateState.ROLLBACK_STARTED
     if config.failure_action is FailureAction.ROLLBACK and not rollback and service.previous_spec is not None:
         plan.change_service(
             spec=service.previous_spec,
@@ -232,14 +234,14 @@ def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) 
             previous_spec=None,
             previous_spec_version=None,
             update_status=UpdateStatus(
-                state=ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
+                state=UpdateState.ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
             ),
         )
         return
     word = "rollback" if rollback and config.failure_action is FailureAction.ROLLBACK else "update"
     plan.change_service(
         update_status=UpdateStatus(
-            state=ROLLBACK_PAUSED if rollback else PAUSED,
+            state=UpdateState.ROLLBACK_PAUSED if rollback else UpdateState.PAUSED,
             started_at=status.started_at,
             message=f"{word} paused {why}",
         )

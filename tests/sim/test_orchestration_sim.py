@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.manager.orchestrator import cron, defaults, reaper, rebalancer, replicated, restart, update
+from swarm_agent.manager.orchestrator import defaults, jobs, reaper, rebalancer, restart, services, update
+from swarm_agent.manager.orchestrator.jobs import what_is_due
 from swarm_agent.manager.orchestrator.tasks import iteration_of
 from swarm_agent.model.specs import (
     ContainerSpec,
@@ -360,6 +361,10 @@ def too_parallel(service: Any, *, rollback: bool = False) -> Any:
     return dataclasses.replace(config, parallelism=config.parallelism and config.parallelism + 1)
 
 
+def never_busy(*arguments: Any, busy: bool, **times: int) -> Any:
+    return what_is_due(*arguments, busy=False, **times)
+
+
 @pytest.mark.parametrize(
     ("where", "name", "bug", "scene"),
     [
@@ -369,10 +374,10 @@ def too_parallel(service: Any, *, rollback: bool = False) -> Any:
         (restart, "_still_stops", lambda *_: False, only_updates),
         (restart, "_stop_surplus", lambda *_: None, any_life),
         (rebalancer, "why_not", lambda *_, **__: "", only_moves),
-        (cron, "is_under_way", lambda _: False, only_schedules),
+        (jobs, "what_is_due", never_busy, only_schedules),
         (restart, "_others", lambda *_: [], any_life),
         (restart, "node_is_lost", lambda _: False, any_life),
-        (replicated, "victims", lambda slots, count: list(slots)[: count - 1], any_life),
+        (services, "victims", lambda slots, count: list(slots)[: count - 1], any_life),
         (reaper, "was_assigned", lambda _: False, any_life),
         (reaper, "history_limit", lambda *_: 6, any_life),
     ],

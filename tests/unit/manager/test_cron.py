@@ -1,4 +1,4 @@
-"""Jobs that run by a schedule (schedule.py), in virtual time. The simulated clock begins at 15:06:40 UTC."""
+"""Jobs that run by a schedule (jobs.py), in virtual time. The simulated clock begins at 15:06:40 UTC."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.manager.orchestrator.cron import what_is_due
+from swarm_agent.manager.orchestrator.jobs import what_is_due
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.objects import Service, Version
 from swarm_agent.model.specs import GlobalJob, ReplicatedJob, ServiceMode

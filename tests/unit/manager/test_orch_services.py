@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from typing import Any
 
 import pytest
 
-from swarm_agent.manager.orchestrator.replicated import victims
-from swarm_agent.manager.orchestrator.service_plan import TaskPlan
+from swarm_agent.manager.orchestrator.service_plan import ServicePlan
+from swarm_agent.manager.orchestrator.services import victims
 from swarm_agent.manager.orchestrator.tasks import is_dirty, new_task
 from swarm_agent.model.objects import Cluster, Endpoint, Service, Task, TaskStatus, Version
 from swarm_agent.model.specs import (
@@ -106,9 +107,9 @@ def test_a_plan_changes_a_tenth_of_a_large_service_and_at_most_a_thousand_tasks(
         made = [Task(id=f"t{number}", service_id="web", slot=number) for number in range(tasks)]
         for start in range(0, tasks, 1000):
             await store.update(lambda tx, start=start: [tx.create(task) for task in made[start : start + 1000]])
-        plan = TaskPlan(store.view(), "web", now=0)
+        plan = ServicePlan(store.view(), Service(id="web"), now=0, rng=random.Random(1))
         assert plan.room == room
-        assert TaskPlan(store.view(), "web", now=0, room=50).room == 50
+        assert ServicePlan(store.view(), Service(id="web"), now=0, rng=random.Random(1), room=50).room == 50
 
     run(main())
 

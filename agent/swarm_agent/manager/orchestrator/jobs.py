@@ -5,89 +5,126 @@ are removed. A failed task is replaced under the restart policy.
 
 replicated-job: slots 0..total-1, each to complete once, at most `max_concurrent` unfinished at a time.
 global-job: once on each node that is up, active and meets the constraints, also on those that join later.
+
+A job with the label `swarm.job.cron` runs on that schedule (moby #23880). Each due time starts the job's next
+iteration. Two labels decide the edge cases:
+
+    swarm.job.missed   a time passed while there was no leader: `run` the last one late (the default), or `skip` it
+    swarm.job.overlap  the previous run is still active: `skip` this time (the default), or `replace` the old run
+
+`Service.scheduled_to` records how far the schedule was processed, so a new leader finds the missed runs. A service
+update takes effect with the next run; a forced update runs at once.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks
-from swarm_agent.model.objects import Node, Task
+from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, has_ended, is_live
+from swarm_agent.model.cron import Schedule
+from swarm_agent.model.extensions import MISSED, OVERLAP, schedule
+from swarm_agent.model.objects import JobStatus, Node, Task, Version
 from swarm_agent.model.specs import ReplicatedJob
 from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 
-from .cron import follow_schedule, is_under_way
 from .reaper import reap_history
 from .restart import heal, should_restart
 from .service_plan import ServicePlan
 from .tasks import Cause, iteration_of, may_run_on
 
+ON_TIME = 60 * SECOND
+"""A run that is at most this late does not count as missed. This allows for a leader change."""
 
-def plan_replicated_job(plan: ServicePlan) -> None:
-    """Plan one reconciliation step for a replicated job."""
+
+def plan_job(plan: ServicePlan) -> None:
+    """Plan one reconciliation step for a job of either mode."""
+    released = _follow_schedule(plan)
+    present = iteration_of(plan.service)
+    plan.remove([it for it in plan.tasks.values() if it.job_iteration and it.job_iteration.index != present])
+    (_plan_global if plan.mode.is_per_node else _plan_replicated)(plan, released)
+    reap_history(plan)
+
+
+def _plan_replicated(plan: ServicePlan, released: bool) -> None:
     mode = plan.service.spec.mode.replicated_job or ReplicatedJob()
     concurrent = 1 if mode.max_concurrent is None else mode.max_concurrent
     total = concurrent if mode.total_completions is None else mode.total_completions
-    released = follow_schedule(plan)
-    _drop_old(plan)
-    for key, tasks in plan.slots().items():
-        if plan.full:
-            return
+    for key, tasks in plan.while_room(plan.slots().items()):
         if isinstance(key, int) and key >= total:
-            for task in tasks:
-                plan.desire(task, TaskState.REMOVE)
+            plan.remove(tasks)
         else:
             heal(plan, tasks)
     slots = plan.slots()
-    unfinished = sum(any(is_under_way(task) for task in tasks) for tasks in slots.values())
+    unfinished = sum(any(_is_under_way(task) for task in tasks) for tasks in slots.values())
     open_slots = (slot for slot in range(total) if _is_open(slots.get(slot, [])))
-    for slot in itertools.islice(open_slots, max(0, concurrent - unfinished) if released else 0):
-        if plan.full:
-            return
+    for slot in plan.while_room(itertools.islice(open_slots, max(0, concurrent - unfinished) if released else 0)):
         plan.create(Cause.JOB, slot=slot)
-    reap_history(plan)
 
 
-def plan_global_job(plan: ServicePlan) -> None:
-    """Plan one reconciliation step for a global job."""
-    released = follow_schedule(plan)
-    _drop_old(plan)
-    nodes: dict[str, Node] = {node.id: node for node in plan.reader.all(Node)}
-    for node_id, tasks in plan.slots().items():
-        if plan.full:
-            return
-        node = nodes.get(str(node_id))
+def _plan_global(plan: ServicePlan, released: bool) -> None:
+    for tasks in plan.while_room(plan.slots().values()):
+        node = plan.node_of(tasks[0])
         if node is None:
-            for task in tasks:
-                plan.desire(task, TaskState.REMOVE)
+            plan.remove(tasks)
         elif evicts_tasks(node):
-            for task in tasks:
-                if is_under_way(task):
-                    plan.desire(task, TaskState.SHUTDOWN)
+            for task in filter(_is_under_way, tasks):
+                plan.desire(task, TaskState.SHUTDOWN)
         else:
             heal(plan, tasks)
+    if not released:
+        return
     slots = plan.slots()
-    for node in nodes.values():
-        if released and accepts_tasks(node) and may_run_on(plan.service, node) and _is_open(slots.get(node.id, [])):
-            if plan.full:
-                return
-            plan.create(Cause.JOB, node_id=node.id)
-    reap_history(plan)
-
-
-def _drop_old(plan: ServicePlan) -> None:
-    """Mark the tasks of earlier iterations for removal."""
-    present = iteration_of(plan.service)
-    for task in list(plan.tasks.values()):
-        if task.job_iteration is not None and task.job_iteration.index != present:
-            if plan.full:
-                return
-            plan.desire(task, TaskState.REMOVE)
+    eligible = [node.id for node in plan.reader.all(Node) if accepts_tasks(node) and may_run_on(plan.service, node)]
+    for node_id in plan.while_room(node_id for node_id in eligible if _is_open(slots.get(node_id, []))):
+        plan.create(Cause.JOB, node_id=node_id)
 
 
 def _is_open(tasks: Sequence[Task]) -> bool:
     """Whether a slot needs a run: it has not completed, nothing is under way, and its policy allows another attempt."""
-    if any(is_under_way(task) or task.status.state is TaskState.COMPLETE for task in tasks):
+    if any(_is_under_way(task) or task.status.state is TaskState.COMPLETE for task in tasks):
         return False
     return not tasks or should_restart(tasks[-1], tasks)
+
+
+def _is_under_way(task: Task) -> bool:
+    """Whether a job's task is live and has not ended."""
+    return is_live(task) and not has_ended(task)
+
+
+def what_is_due(
+    cron: Schedule, labels: Mapping[str, str], *, since: int, now: int, busy: bool
+) -> tuple[int, bool] | None:
+    """The last due time, and whether it starts a run; None when nothing was due after `since`. All times are in ns.
+    `busy`: a run is under way."""
+    at = cron.last_before(since, now)
+    if at is None:
+        return None
+    is_missed = now - at > ON_TIME and labels.get(MISSED) == "skip"
+    overlaps = busy and labels.get(OVERLAP) != "replace"
+    return at, not is_missed and not overlaps
+
+
+def _follow_schedule(plan: ServicePlan) -> bool:
+    """Start the run that is due, if any. Returns True if tasks of the current iteration may be created, which is always
+    so for a job without a schedule."""
+    service = plan.service
+    cron = schedule(service.spec.labels)
+    if cron is None:
+        return True
+    present = iteration_of(service)
+    busy = service.released == present and any(_is_under_way(task) for task in plan.tasks.values())
+    followed_to = parse_rfc3339(service.scheduled_to or service.created_at)
+    due = what_is_due(cron, service.spec.labels, since=followed_to, now=plan.now, busy=busy)
+    if due is not None:
+        at, starts = due
+        plan.change_service(scheduled_to=rfc3339(at))
+        if starts:
+            present += 1
+            job = JobStatus(job_iteration=Version(index=present), last_execution=plan.now_text)
+            plan.change_service(released=present, job_status=job)
+    following = cron.next_after(plan.now)
+    if following is not None:
+        plan.wake_at(following)
+    return plan.service.released == present

@@ -20,11 +20,10 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
 from .constraint_enforcer import concerns, plan_enforcement
-from .global_ import plan_global
-from .jobs import plan_global_job, plan_replicated_job
-from .reaper import reap_removed, remove_all
-from .replicated import plan_replicated
-from .service_plan import MAX_PLAN_CHANGES, ServicePlan, TaskPlan
+from .jobs import plan_job
+from .reaper import reap_removed
+from .service_plan import MAX_PLAN_CHANGES, ServicePlan
+from .services import plan_global, plan_replicated
 from .tasks import Cause
 from .update import UpdateMemory
 
@@ -48,10 +47,8 @@ def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
             plan_replicated(plan, memory)
         case Mode.GLOBAL:
             plan_global(plan, memory)
-        case Mode.REPLICATED_JOB:
-            plan_replicated_job(plan)
-        case Mode.GLOBAL_JOB:
-            plan_global_job(plan)
+        case Mode.REPLICATED_JOB | Mode.GLOBAL_JOB:
+            plan_job(plan)
 
 
 class Orchestrator:
@@ -135,22 +132,21 @@ class Orchestrator:
     async def _plan_service(self, service_id: str) -> None:
         room = used = self._room.get(service_id, MAX_PLAN_CHANGES)
 
-        def run(tx: Tx) -> TaskPlan:
+        def run(tx: Tx) -> tuple[ServicePlan, bool]:
             nonlocal used
             service = tx.get(Service, service_id)
+            plan = ServicePlan(tx, service or Service(id=service_id), now=self._clock(), rng=self._rng, room=room)
             if service is None:
-                plan = TaskPlan(tx, service_id, now=self._clock(), room=room)
-                remove_all(plan)
+                plan.remove(list(plan.tasks.values()))
+                reap_removed(plan)
             else:
-                memory = self._memory.setdefault(service_id, UpdateMemory(since=self._started))
-                plan = ServicePlan(tx, service, now=self._clock(), rng=self._rng, room=room)
-                plan_service(plan, memory)
+                plan_service(plan, self._memory.setdefault(service_id, UpdateMemory(since=self._started)))
             used = plan.room
             plan.write(tx)
-            return plan
+            return plan, service is None
 
         try:
-            plan = await self._store.update(run)
+            plan, removed = await self._store.update(run)
         except TooLarge:
             if used == 1:
                 raise
@@ -158,10 +154,9 @@ class Orchestrator:
             self._room[service_id] = used // 2
             self._services.mark(service_id)
             return
-        if isinstance(plan, ServicePlan):
-            if plan.new_status is not None:
-                log.info("service %s (%s): %s", plan.service.spec.name, service_id, plan.new_status.message)
-        elif not plan.tasks:
+        if plan.new_status is not None:
+            log.info("service %s (%s): %s", plan.service.spec.name, service_id, plan.new_status.message)
+        if removed and not plan.tasks:
             self._forget(service_id)
             return
         if plan.more:

@@ -14,27 +14,14 @@ from swarm_agent.model.objects import Task
 from swarm_agent.model.states import TaskState
 
 from .defaults import history_limit
-from .service_plan import ServicePlan, TaskPlan
+from .service_plan import ServicePlan
 
 
-def remove_all(plan: TaskPlan) -> None:
-    for task in list(plan.tasks.values()):
-        if plan.full:
-            return
-        plan.desire(task, TaskState.REMOVE)
-    reap_removed(plan)
-
-
-def reap_removed(plan: TaskPlan) -> None:
+def reap_removed(plan: ServicePlan) -> None:
     """Delete tasks that are to be removed and have stopped."""
-    for task in list(plan.tasks.values()):
-        if task.desired_state is not TaskState.REMOVE:
-            continue
-        # A node that left the cluster will never report on it.
-        if has_ended(task) or not was_assigned(task) or plan.node_of(task) is None:
-            if plan.full:
-                return
-            plan.delete(task)
+    removed = [task for task in plan.tasks.values() if task.desired_state is TaskState.REMOVE]
+    # A node that left the cluster will never report on its tasks.
+    plan.delete(task for task in removed if has_ended(task) or not was_assigned(task) or plan.node_of(task) is None)
 
 
 def reap_history(plan: ServicePlan) -> None:
@@ -50,10 +37,9 @@ def reap_history(plan: ServicePlan) -> None:
             continue
         others = tasks if any(is_live(task) for task in tasks) else tasks[:-1]
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]
-        for task in old[: len(tasks) - limit]:
-            if plan.full:
-                return
-            plan.delete(task)
+        plan.delete(old[: len(tasks) - limit])
+        if plan.more:
+            return
 
 
 def _may_go(task: Task) -> bool:

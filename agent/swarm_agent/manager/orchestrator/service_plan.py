@@ -11,8 +11,8 @@ of their tasks.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Iterable, Iterator
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -35,85 +35,34 @@ MAX_PLAN_CHANGES = 1000
 MAX_BATCHES = 10
 """A plan may change up to 1/MAX_BATCHES of a large service's tasks."""
 
-
-class TaskPlan:
-    """The tasks of one service, which may have been removed. `now` is in ns; `room` limits the number of changes."""
-
-    def __init__(self, reader: Reader, service_id: str, *, now: int, room: int = MAX_PLAN_CHANGES) -> None:
-        self.reader = reader
-        self.now = now
-        self.now_text = rfc3339(now)
-        self.more = False
-        self.wake: int | None = None
-        self.tasks: dict[str, Task] = {task.id: task for task in reader.find(Task, service_id=service_id)}
-        self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
-        self._stored_tasks = dict(self.tasks)
-        self._touched: dict[str, None] = {}
-
-    def node_of(self, task: Task) -> Node | None:
-        """The task's node; None when the task has none, or the node is gone."""
-        return self.reader.get(Node, task.node_id)
-
-    @property
-    def full(self) -> bool:
-        """Whether the plan has no room left. If so, reading this property also sets `more`."""
-        if len(self._touched) < self.room:
-            return False
-        self.more = True
-        return True
-
-    def change(self, task: Task, **fields: Any) -> Task:
-        changed = replace(self.tasks[task.id], **fields)
-        self._touch(task.id)
-        self.tasks[task.id] = changed
-        return changed
-
-    def desire(self, task: Task, state: TaskState) -> Task:
-        """Advance a task's desired state. An earlier state is ignored, because desired states only advance."""
-        task = self.tasks[task.id]
-        return self.change(task, desired_state=state) if state.rank > task.desired_state.rank else task
-
-    def delete(self, task: Task) -> None:
-        self._touch(task.id)
-        del self.tasks[task.id]
-
-    def wake_at(self, when: int) -> None:
-        """Plan again at this time (ns) even if nothing else happens."""
-        if self.wake is None or when < self.wake:
-            self.wake = when
-
-    def is_due(self, when: int) -> bool:
-        """Whether this time (ns) has come. If not, schedule another plan for that time."""
-        if self.now < when:
-            self.wake_at(when)
-        return self.now >= when
-
-    def write(self, tx: Tx) -> None:
-        """Write the plan to the transaction that it was read from."""
-        for id_ in self._touched:
-            task, is_stored = self.tasks.get(id_), id_ in self._stored_tasks
-            if task is not None:
-                (tx.update if is_stored else tx.create)(task)
-            elif is_stored:
-                tx.delete(Task, id_)
-
-    def _touch(self, task_id: str) -> None:
-        self._touched[task_id] = None
+T = TypeVar("T")
 
 
-class ServicePlan(TaskPlan):
-    """A service with its tasks."""
+class ServicePlan:
+    """A service with its tasks. `now` is in ns; `room` limits the number of changes."""
 
     def __init__(
         self, reader: Reader, service: Service, *, now: int, rng: random.Random, room: int = MAX_PLAN_CHANGES
     ) -> None:
-        super().__init__(reader, service.id, now=now, room=room)
+        self.reader = reader
         self.service = service
         self.mode = mode_of(service.spec)
         self.cluster = reader.cluster()
+        self.now = now
+        self.now_text = rfc3339(now)
+        self.more = False
+        self.wake: int | None = None
+        self.tasks: dict[str, Task] = {task.id: task for task in reader.find(Task, service_id=service.id)}
+        self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
         self._rng = rng
         self._stored_service = service
+        self._stored_tasks = dict(self.tasks)
+        self._touched: dict[str, None] = {}
         self._slots: dict[SlotKey, list[Task]] | None = None
+
+    def node_of(self, task: Task) -> Node | None:
+        """The task's node; None when the task has none, or the node is gone."""
+        return self.reader.get(Node, task.node_id)
 
     def slots(self) -> dict[SlotKey, list[Task]]:
         """The tasks of each slot, oldest first, except those with desired state REMOVE. The caller must not modify the
@@ -148,24 +97,66 @@ class ServicePlan(TaskPlan):
         status = self.service.update_status
         return status if status is not self._stored_service.update_status else None
 
+    def while_room(self, items: Iterable[T]) -> Iterator[T]:
+        """Yield items until the plan is full. Sets `more` if some are left over."""
+        for item in items:
+            if len(self._touched) >= self.room:
+                self.more = True
+                return
+            yield item
+
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = replace(task, cause=cause.value, **fields)
+        task = self.tasks[task.id] = replace(task, cause=cause.value, **fields)
         self._touch(task.id)
-        self.tasks[task.id] = task
         return task
 
-    def change_service(self, **fields: Any) -> Service:
+    def change(self, task: Task, **fields: Any) -> None:
+        self.tasks[task.id] = replace(self.tasks[task.id], **fields)
+        self._touch(task.id)
+
+    def desire(self, task: Task, state: TaskState) -> None:
+        """Advance a task's desired state. An earlier state is ignored, because desired states only advance."""
+        if state.rank > self.tasks[task.id].desired_state.rank:
+            self.change(task, desired_state=state)
+
+    def remove(self, tasks: Iterable[Task]) -> None:
+        """Mark tasks for removal while there is room. The reaper deletes them when they have stopped."""
+        for task in self.while_room(tasks):
+            self.desire(task, TaskState.REMOVE)
+
+    def delete(self, tasks: Iterable[Task]) -> None:
+        """Delete tasks from the store while there is room."""
+        for task in self.while_room(tasks):
+            del self.tasks[task.id]
+            self._touch(task.id)
+
+    def change_service(self, **fields: Any) -> None:
         self.service = replace(self.service, **fields)
-        return self.service
+
+    def is_due(self, when: int) -> bool:
+        """Whether this time (ns) has come. If not, schedule another plan for that time."""
+        if self.now < when:
+            self.wake_at(when)
+        return self.now >= when
+
+    def wake_at(self, when: int) -> None:
+        """Plan again at this time (ns) even if nothing else happens."""
+        if self.wake is None or when < self.wake:
+            self.wake = when
 
     def write(self, tx: Tx) -> None:
         """Write the plan to the transaction that it was read from."""
-        super().write(tx)
+        for id_ in self._touched:
+            task, is_stored = self.tasks.get(id_), id_ in self._stored_tasks
+            if task is not None:
+                (tx.update if is_stored else tx.create)(task)
+            elif is_stored:
+                tx.delete(Task, id_)
         if self.service is not self._stored_service:
             tx.update(self.service)
 
     def _touch(self, task_id: str) -> None:
-        super()._touch(task_id)
+        self._touched[task_id] = None
         self._slots = None

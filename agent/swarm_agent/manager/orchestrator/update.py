@@ -112,9 +112,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     others = slots.keys() - made.keys() - set(dirty)
     busy += sum(any(_comes_up(task) for task in slots[key]) for key in others)
     parallelism = config.parallelism or max(len(made) + len(waiting), 1)
-    for key in waiting[: max(0, parallelism - busy)]:
-        if plan.full:
-            return
+    for key in plan.while_room(waiting[: max(0, parallelism - busy)]):
         _start(plan, slots[key], update_id, config.order)
     if waiting or busy or status.state not in ACTIVE:
         return

@@ -1,0 +1,103 @@
+"""Replicated and global services: keeps each slot at one live task.
+
+A replicated service has the slots 1..N. Scaling up fills the lowest free slots. Scaling down removes slots from the
+nodes with the most tasks of the service: non-running ones first, then the highest numbers. All tasks of a removed slot
+get desired state REMOVE.
+
+For a global service, each node that is up, not drained, and meets the constraints is a slot. Its task is shut down when
+that is no longer so, and removed when the node leaves the cluster. A paused node keeps its task even if its labels
+change, but gets no new task or update. Only a change of the service's constraints stops that task, as in SwarmKit.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections import Counter
+
+from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, is_live, is_paused, is_running
+from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.states import TaskState
+
+from .reaper import reap_history
+from .restart import heal, is_rolling_back, updatable
+from .service_plan import ServicePlan
+from .tasks import Cause, SlotKey, constraints_of, may_run_on, replicas_of
+from .update import UpdateMemory, judge_update, plan_update
+
+
+def plan_replicated(plan: ServicePlan, memory: UpdateMemory) -> None:
+    """Plan one reconciliation step for a replicated service."""
+    judge_update(plan, lambda: _filled_slots(plan), memory)
+    _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
+    if plan.more:
+        return
+    for tasks in plan.while_room(plan.slots().values()):
+        heal(plan, tasks)
+    if not plan.more:
+        plan_update(plan, _filled_slots(plan), memory)
+        reap_history(plan)
+
+
+def _filled_slots(plan: ServicePlan) -> dict[SlotKey, list[Task]]:
+    rolling_back = is_rolling_back(plan.service)
+    found = {key: updatable(tasks, rolling_back=rolling_back) for key, tasks in plan.slots().items()}
+    return {key: tasks for key, tasks in found.items() if tasks}
+
+
+def _scale(plan: ServicePlan, wanted: int) -> None:
+    slots = dict(plan.slots())
+    filled = _filled_slots(plan)
+    gone = set(victims(filled, len(filled) - wanted)) if len(filled) > wanted else set()
+    free = (number for number in itertools.count(1) if number not in filled)
+    for number in plan.while_room(itertools.islice(free, max(0, wanted - len(filled)))):
+        plan.create(Cause.SCALE, slot=number)
+        slots.pop(number, None)  # the new task inherits the slot's history
+    plan.remove(task for key, tasks in slots.items() if key not in filled or key in gone for task in tasks)
+
+
+def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
+    """The slots to remove, in order: first those with several tasks or an unassigned task, then those on the busiest
+    nodes. On each node, running tasks and low slot numbers stay longest."""
+    order = sorted(slots, key=lambda key: (not any(is_running(task) for task in slots[key]), key))
+    per_node: Counter[str] = Counter()
+    rank: dict[SlotKey, float] = {}
+    for key in order:
+        node_id = slots[key][0].node_id if len(slots[key]) == 1 else ""
+        per_node[node_id] += 1
+        rank[key] = per_node[node_id] if node_id else float("inf")
+    order.sort(key=rank.__getitem__)
+    return order[len(order) - count :][::-1]
+
+
+def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
+    """Plan one reconciliation step for a global service."""
+    nodes: dict[SlotKey, Node] = {node.id: node for node in plan.reader.all(Node)}
+    slots = plan.slots()
+    ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
+    judge_update(plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory)
+    service = plan.service  # a rollback may just have changed it
+    for node_id, tasks in plan.while_room(slots.items()):
+        node = nodes.get(node_id)
+        if node is None:
+            plan.remove(tasks)
+        elif leaving := [task for task in tasks if is_live(task) and not _may_stay(service, task, node)]:
+            for task in leaving:
+                plan.desire(task, TaskState.SHUTDOWN)
+        else:
+            heal(plan, tasks)
+    eligible = [node.id for node in nodes.values() if accepts_tasks(node) and may_run_on(service, node)]
+    filled = _filled_slots(plan)
+    for node_id in plan.while_room(node_id for node_id in eligible if node_id not in filled):
+        plan.create(Cause.NODE, node_id=node_id)
+    if not plan.more:
+        plan_update(plan, {node_id: filled[node_id] for node_id in eligible if node_id in filled}, memory)
+        reap_history(plan)
+
+
+def _may_stay(service: Service, task: Task, node: Node) -> bool:
+    if evicts_tasks(node):
+        return False
+    if may_run_on(service, node):
+        return True
+    # If the task has the service's current constraints, then the node changed, not the service.
+    return is_paused(node) and constraints_of(task.spec) == constraints_of(service.spec.task_template)

@@ -19,7 +19,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.view import Reader
 
-from .tasks import age_order
+from .tasks import age_order, constraints_of
 
 MESSAGE = "task rejected by constraint enforcer"
 ERROR = "assigned node no longer meets constraints"
@@ -36,7 +36,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
     for task in sorted(reader.find(Task, node_id=node_id), key=age_order):
         if not is_live(task) or not occupies_node(task):
             continue
-        if _suits(reader, task, node) and _has_room(counted, task):
+        if _meets_constraints(reader, task, node) and _has_room(counted, task):
             counted.add(task)
             continue
         status = replace(task.status, timestamp=now, state=TaskState.REJECTED, message=MESSAGE, err=ERROR)
@@ -44,26 +44,23 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
     return rejected
 
 
-def concerns(old: Node | None, new: Node) -> bool:
+def affects_placement(old: Node | None, new: Node) -> bool:
     """Whether a node's change may have made tasks unfit for it."""
-    return old is None or _judged_by(old) != _judged_by(new)
+    return old is None or _placement_inputs(old) != _placement_inputs(new)
 
 
-def _judged_by(node: Node) -> tuple[object, ...]:
+def _placement_inputs(node: Node) -> tuple[object, ...]:
     description = node.description
     labels = description.engine.labels
     return node.spec, description.resources, description.platform, description.hostname, labels, node.status.addr
 
 
-def _suits(reader: Reader, task: Task, node: Node) -> bool:
+def _meets_constraints(reader: Reader, task: Task, node: Node) -> bool:
     spec = task.spec
     service = reader.get(Service, task.service_id) if task.service_id else None
     if service is not None and (task.spec_version == service.spec_version or _is_settled(service)):
         spec = service.spec.task_template
-    placement = spec.placement
-    if placement is None or not placement.constraints:
-        return True
-    return constraints.node_satisfies(placement.constraints, node)
+    return constraints.node_satisfies(constraints_of(spec), node)
 
 
 def _is_settled(service: Service) -> bool:

@@ -19,7 +19,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
-from .constraint_enforcer import concerns, plan_enforcement
+from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job
 from .reaper import reap_removed
 from .service_plan import MAX_PLAN_CHANGES, ServicePlan
@@ -112,7 +112,7 @@ class Orchestrator:
         return has_ended(new) or (is_running(new) and (bool(new.update) or new.cause not in _FILLING))
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
-        if new is not None and concerns(old, new):
+        if new is not None and affects_placement(old, new):
             self._nodes.mark(node_id)
             if is_active(new):
                 # Enforce first, so that an unfit task is rejected with a reason instead of starting an update.

@@ -90,7 +90,7 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
             if not (plan.mode.is_job and task.status.state is TaskState.COMPLETE):
                 _replace_ended(plan, task, tasks)
         elif task.node_id and node_is_lost(plan.node_of(task)):
-            _replace_lost(plan, task, tasks)
+            _evict(plan, task, tasks, Cause.NODE_LOST)
         elif task.node_id and is_drained(plan.node_of(task)):
             _leave_drained(plan, task, tasks)
         elif task.cause == Cause.REBALANCE and not was_assigned(task):
@@ -98,15 +98,13 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
     _stop_surplus(plan, tasks)
     for task in plan.current(tasks):
         if is_live(task) and is_waiting(task) and not has_ended(task):
-            lift(plan, task, tasks)
+            _start_when_due(plan, task, tasks)
 
 
 def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:
     """The common case: only the newest task is live, it should be running, and its node is not lost or drained."""
     last = tasks[-1]
-    if has_ended(last) or is_waiting(last) or not is_live(last):
-        return False
-    if _is_misplaced(plan, last):
+    if has_ended(last) or is_waiting(last) or not is_live(last) or _is_misplaced(plan, last):
         return False
     return len(tasks) == 1 or not any(is_live(task) for task in tasks[:-1])
 
@@ -115,12 +113,13 @@ def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
     return bool(task.node_id) and evicts_tasks(plan.node_of(task))
 
 
-def lift(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
+def _start_when_due(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
     """Start a waiting replacement if its delay is over and its predecessors have stopped."""
     if not plan.is_due(restart_ns(task)):
         return
-    before = [other for other in plan.current(tasks) if other.id != task.id]
-    if any(_still_stops(plan, other) for other in before) and not plan.is_due(created_ns(task) + STOP_TIMEOUT):
+    if any(_still_stops(plan, other) for other in plan.current(tasks)) and not plan.is_due(
+        created_ns(task) + STOP_TIMEOUT
+    ):
         return
     plan.desire(task, TaskState.COMPLETE if plan.mode.is_job else TaskState.RUNNING)
 
@@ -132,26 +131,23 @@ def _still_stops(plan: ServicePlan, task: Task) -> bool:
     return not node_is_lost(plan.node_of(task))
 
 
-def _others(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
-    """The slot's other live tasks that can replace this one: they have the current spec, and their node is not lost or
-    drained."""
-    live = [other for other in plan.current(tasks) if other.id != task.id and is_live(other) and not has_ended(other)]
-    return [other for other in live if not _is_misplaced(plan, other) and not plan.is_outdated(other)]
+def _siblings(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
+    """The slot's other live tasks."""
+    return [other for other in plan.current(tasks) if other.id != task.id and is_live(other)]
+
+
+def _successors(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
+    """The siblings that can replace this task: they have the current spec, and their node is not lost or drained."""
+    alive = [other for other in _siblings(plan, task, tasks) if not has_ended(other)]
+    return [other for other in alive if not _is_misplaced(plan, other) and not plan.is_outdated(other)]
 
 
 def _is_covered(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
     """Whether another task replaces this one, or will. A replacement that failed during preparation counts, because it
     is itself replaced after its delay."""
-    if _others(plan, task, tasks):
-        return True
-    return any(
-        other.id != task.id
-        and is_live(other)
-        and is_waiting(other)
-        and bool(other.restart_after)
-        and has_ended(other)
-        and not plan.is_outdated(other)
-        for other in plan.current(tasks)
+    return bool(_successors(plan, task, tasks)) or any(
+        is_waiting(other) and other.restart_after and has_ended(other) and not plan.is_outdated(other)
+        for other in _siblings(plan, task, tasks)
     )
 
 
@@ -177,51 +173,36 @@ def _is_spare(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
     must stop retries of the new one."""
     if update_state(plan.service) not in PAUSED_STATES or plan.is_outdated(task):
         return False
-    return any(
-        other.id != task.id and is_live(other) and is_running(other) and not node_is_lost(plan.node_of(other))
-        for other in plan.current(tasks)
-    )
+    return any(is_running(other) and not node_is_lost(plan.node_of(other)) for other in _siblings(plan, task, tasks))
 
 
-def _replace_lost(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
-    needed = not _is_covered(plan, task, tasks)
+def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> None:
+    """Stop a task on a lost or drained node, and replace it without delay unless its slot is that node."""
     plan.desire(task, TaskState.SHUTDOWN)
-    if needed and not plan.mode.is_per_node and should_restart(task, tasks):
-        _replacement(plan, task, Cause.NODE_LOST, 0)
+    if not plan.mode.is_per_node and not _is_covered(plan, task, tasks) and should_restart(task, tasks):
+        _replacement(plan, task, cause, 0)
 
 
 def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
-    if plan.mode.is_per_node:
-        plan.desire(task, TaskState.SHUTDOWN)
-        return
-    others = _others(plan, task, tasks)
-    gently = (
+    start_first = (
         plan.mode is Mode.REPLICATED
-        and is_running(task)
-        and not is_waiting(task)
+        and _serves(plan, task)
         and update_config(plan.service).order is Order.START_FIRST
         and should_restart(task, tasks)
     )
-    if not gently:
-        plan.desire(task, TaskState.SHUTDOWN)
-        if not _is_covered(plan, task, tasks) and should_restart(task, tasks):
-            _replacement(plan, task, Cause.DRAIN, 0)
-        return
-    if not others:
-        # `_replace_ended` handles a replacement that just ended, with the usual delay.
-        if not any(is_live(other) and other.id != task.id for other in plan.current(tasks)):
-            plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
-        return
-    # `_stop_surplus` stops the old task once a replacement runs. An unschedulable one must not block the drain.
-    if any(was_assigned(other) for other in others):
-        return
-    if plan.is_due(max(created_ns(other) for other in others) + STOP_TIMEOUT):
-        plan.desire(task, TaskState.SHUTDOWN)
+    if not start_first:
+        _evict(plan, task, tasks, Cause.DRAIN)
+    elif successors := _successors(plan, task, tasks):
+        # `_stop_surplus` stops the old task once a replacement runs. An unschedulable one must not block the drain.
+        if not any(map(was_assigned, successors)) and plan.is_due(max(map(created_ns, successors)) + STOP_TIMEOUT):
+            plan.desire(task, TaskState.SHUTDOWN)
+    elif not _siblings(plan, task, tasks):  # `_replace_ended` handles one that just ended, with the usual delay
+        plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
 
 
 def _give_up_move(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
     """Cancel a start-first rebalancing move whose new task finds no node in time. The old task stays."""
-    is_served = any(_serves(plan, other) for other in _others(plan, task, tasks))
+    is_served = any(_serves(plan, other) for other in _successors(plan, task, tasks))
     if is_served and plan.is_due(created_ns(task) + STOP_TIMEOUT):
         plan.desire(task, TaskState.SHUTDOWN)
 

@@ -22,12 +22,12 @@ from .reaper import reap_history
 from .restart import heal, is_rolling_back, updatable
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, constraints_of, may_run_on, replicas_of
-from .update import UpdateMemory, judge_update, plan_update
+from .update import UpdateMemory, check_update_failures, plan_update
 
 
 def plan_replicated(plan: ServicePlan, memory: UpdateMemory) -> None:
     """Plan one reconciliation step for a replicated service."""
-    judge_update(plan, lambda: _filled_slots(plan), memory)
+    check_update_failures(plan, lambda: _filled_slots(plan), memory)
     _scale(plan, replicas_of(plan.service))  # a rollback may just have changed it
     if plan.more:
         return
@@ -74,7 +74,7 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
     nodes: dict[SlotKey, Node] = {node.id: node for node in plan.reader.all(Node)}
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
-    judge_update(plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory)
+    check_update_failures(plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory)
     service = plan.service  # a rollback may just have changed it
     for node_id, tasks in plan.while_room(slots.items()):
         node = nodes.get(node_id)

@@ -36,6 +36,7 @@ from swarm_agent.manager.predicates import (
     has_ended,
     is_live,
     is_running,
+    update_state,
     was_assigned,
 )
 from swarm_agent.model.extensions import place_within
@@ -62,7 +63,7 @@ class UpdateMemory:
     failed: dict[str, str] = field(default_factory=dict)
 
 
-def judge_update(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
+def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMemory) -> None:
     """Pause the update or roll it back if too many of its tasks failed. Call this before replacing failed tasks,
     because a rollback changes the spec of their replacements."""
     service = plan.service
@@ -78,14 +79,14 @@ def judge_update(plan: ServicePlan, slots: Callable[[], Slots], memory: UpdateMe
             continue
         if _failed(task, config, memory):
             memory.failed[task.id] = f"due to failure or early termination of task {task.id}"
-        elif (deadline := _placed_until(plan, task)) is not None and plan.is_due(deadline):
+        elif (deadline := _placement_deadline(plan, task)) is not None and plan.is_due(deadline):
             memory.failed[task.id] = _not_placed(task, deadline)
     if not memory.failed:
         return
     begun = _made_by(plan, status.started_at)
     waiting = [key for key, tasks in slots().items() if key not in begun and any(map(plan.is_outdated, tasks))]
     if len(memory.failed) > config.max_failure_ratio * (len(begun) + len(waiting)):
-        _give_up(plan, status, config, next(reversed(memory.failed.values())))
+        _pause_or_roll_back(plan, status, config, next(reversed(memory.failed.values())))
 
 
 def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
@@ -93,7 +94,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     (see `restart.updatable`)."""
     status = plan.service.update_status
     dirty = [key for key, tasks in slots.items() if any(plan.is_outdated(task) for task in tasks)]
-    if (status is None and not dirty) or (status is not None and status.state in PAUSED_STATES):
+    if (status is None and not dirty) or update_state(plan.service) in PAUSED_STATES:
         return
     if status is None or not status.started_at:
         status = status or UpdateStatus(state=UpdateState.UPDATING, message="update in progress")
@@ -107,10 +108,10 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     made = _made_by(plan, update_id)
     waiting = [key for key in dirty if key not in made]
     waiting.sort(key=lambda key: (any(is_live(task) and is_running(task) for task in slots[key]), key))
-    busy, last = _under_way(plan, made, config, memory)
+    busy, last = _progress(plan, made, config, memory)
     # Slots that are still starting a task from a cancelled update count as busy, even if that task is up to date.
     others = slots.keys() - made.keys() - set(dirty)
-    busy += sum(any(_comes_up(task) for task in slots[key]) for key in others)
+    busy += sum(any(_is_starting(task) for task in slots[key]) for key in others)
     parallelism = config.parallelism or max(len(made) + len(waiting), 1)
     for key in plan.while_room(waiting[: max(0, parallelism - busy)]):
         _start(plan, slots[key], update_id, config.order)
@@ -122,31 +123,21 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     else:
         # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
         done = parse_rfc3339(update_id) + config.watch if rollback else plan.now
-    if not plan.is_due(done):
-        return
-    plan.change_service(
-        update_status=UpdateStatus(
-            state=UpdateState.ROLLBACK_COMPLETED if rollback else UpdateState.COMPLETED,
-            started_at=status.started_at,
-            completed_at=plan.now_text,
-            message="rollback completed" if rollback else "update completed",
-        )
-    )
+    if plan.is_due(done):
+        state = UpdateState.ROLLBACK_COMPLETED if rollback else UpdateState.COMPLETED
+        message = "rollback completed" if rollback else "update completed"
+        plan.change_service(update_status=replace(status, state=state, completed_at=plan.now_text, message=message))
 
 
-def _under_way(
-    plan: ServicePlan, made: Mapping[SlotKey, Task], config: Update, memory: UpdateMemory
-) -> tuple[int, int]:
+def _progress(plan: ServicePlan, made: Mapping[SlotKey, Task], config: Update, memory: UpdateMemory) -> tuple[int, int]:
     """Return the number of busy slots with a task from this update, and the time from which the final monitor period
     counts."""
     busy, last = 0, 0
     for task in made.values():
         since = _idle_since(plan, task, memory)
-        if since is None:
-            busy += 1
-            continue
-        last = max(last, since + config.delay)
-        if not plan.is_due(since + config.delay):
+        if since is not None:
+            last = max(last, since + config.delay)
+        if since is None or not plan.is_due(since + config.delay):
             busy += 1
     return busy, last
 
@@ -162,7 +153,7 @@ def _remember(plan: ServicePlan, update_id: str, memory: UpdateMemory) -> None:
             memory.running[task.id] = min(changed_ns(task), plan.now)
 
 
-def _comes_up(task: Task) -> bool:
+def _is_starting(task: Task) -> bool:
     return bool(task.update) and is_live(task) and not has_ended(task) and not is_running(task)
 
 
@@ -170,7 +161,7 @@ def _made_by(plan: ServicePlan, update_id: str) -> dict[SlotKey, Task]:
     """The newest task that this update made in each slot."""
     found: dict[SlotKey, Task] = {}
     for task in plan.tasks.values():
-        if task.update != update_id or not update_id or task.desired_state is TaskState.REMOVE:
+        if task.update != update_id or task.desired_state is TaskState.REMOVE:
             continue
         key = slot_of(task, plan.mode)
         if key not in found or found[key].created_at < task.created_at:
@@ -183,7 +174,7 @@ def _idle_since(plan: ServicePlan, task: Task, memory: UpdateMemory) -> int | No
     slot."""
     if ended_by_itself(task):
         return min(changed_ns(task), plan.now)
-    deadline = _placed_until(plan, task)
+    deadline = _placement_deadline(plan, task)
     if deadline is not None:
         # With failure action "continue", an unschedulable task does not block others. It starts when there is room.
         return deadline if plan.is_due(deadline) else None
@@ -207,12 +198,12 @@ def _failed(task: Task, config: Update, memory: UpdateMemory) -> bool:
     return ended - created_ns(task) <= config.monitor
 
 
-def _placed_until(plan: ServicePlan, task: Task) -> int | None:
+def _placement_deadline(plan: ServicePlan, task: Task) -> int | None:
     """The deadline (ns) for a new task to find a node; None if it has a node, is not live, or has no deadline."""
     if was_assigned(task) or not is_live(task):
         return None
-    patience = place_within(plan.service.spec.labels)
-    return created_ns(task) + patience if patience else None
+    limit = place_within(plan.service.spec.labels)
+    return created_ns(task) + limit if limit else None
 
 
 def _not_placed(task: Task, deadline: int) -> str:
@@ -220,7 +211,7 @@ def _not_placed(task: Task, deadline: int) -> str:
     return f"because task {task.id} found no node within {seconds} s: {task.status.err or task.status.message}"
 
 
-def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
+def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
     """Apply the failure action: roll back or pause. A failed rollback is always paused."""
     service = plan.service
     rollback = status.state == UpdateState.ROLLBACK_STARTED
@@ -237,13 +228,9 @@ def _give_up(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) 
         )
         return
     word = "rollback" if rollback and config.failure_action is FailureAction.ROLLBACK else "update"
-    plan.change_service(
-        update_status=UpdateStatus(
-            state=UpdateState.ROLLBACK_PAUSED if rollback else UpdateState.PAUSED,
-            started_at=status.started_at,
-            message=f"{word} paused {why}",
-        )
-    )
+    state = UpdateState.ROLLBACK_PAUSED if rollback else UpdateState.PAUSED
+    paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}")
+    plan.change_service(update_status=paused)
 
 
 def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: Order) -> None:

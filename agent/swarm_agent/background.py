@@ -23,8 +23,8 @@ def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None], name:
     return task
 
 
-async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
-    """Wait for an event; return False on timeout.
+async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
+    """Wait for an event; return False on timeout. None waits without limit.
 
     (Not asyncio.wait_for: in Python 3.11 it can swallow a cancellation, bpo-37658.)
     """

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import services as control
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.explain import ClusterFacts, explain
-from swarm_agent.manager.orchestrator.rebalance import look_ahead
+from swarm_agent.manager.orchestrator.rebalance import simulate_moves
 from swarm_agent.manager.orchestrator.tasks import age_order
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, NotFound
@@ -73,7 +73,7 @@ async def rebalance(context: Context) -> Response:
     services = [find(view, Service, wanted.service)] if wanted.service else view.all(Service)
     nodes, tasks = view.all(Node), view.all(Task)
     moves, left = await asyncio.to_thread(
-        look_ahead, nodes, tasks, services, named=bool(wanted.service), now=time.time_ns()
+        simulate_moves, nodes, tasks, services, explicit=bool(wanted.service), now=time.time_ns()
     )
     names = {service.id: service.spec.name for service in services}
     hosts = {node.id: node.description.hostname or node.id for node in nodes}

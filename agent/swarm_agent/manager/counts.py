@@ -29,13 +29,9 @@ class Counts:
 
     def _changed(self, changes: list[Change]) -> None:
         for kind, old, new in changes:
-            counter: dict[str, int]
-            if kind is Task:
-                counter = self.tasks
-            elif kind is Node:
-                counter = self.nodes
-            else:
+            if kind is not Task and kind is not Node:
                 continue
+            counter = self.tasks if kind is Task else self.nodes
             before = old.status.state if old is not None else None
             after = new.status.state if new is not None else None
             if before is after:

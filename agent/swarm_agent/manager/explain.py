@@ -10,16 +10,6 @@ import itertools
 from collections import Counter
 from collections.abc import Sequence
 
-from swarm_agent.manager.predicates import (
-    has_ended,
-    is_drained,
-    is_live,
-    is_paused,
-    is_running,
-    mode_of,
-    node_is_lost,
-    was_assigned,
-)
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.extensions import CRON, schedule
 from swarm_agent.model.objects import Node, Service, Task
@@ -30,6 +20,7 @@ from swarm_agent.store.view import Reader, creations
 from .orchestrator.defaults import restart_policy
 from .orchestrator.restart import should_restart
 from .orchestrator.tasks import Cause, SlotKey, age_order, is_waiting, iteration_of, restart_ns, slot_of
+from .predicates import has_ended, is_drained, is_live, is_paused, is_running, mode_of, node_is_lost, was_assigned
 from .scheduler.core import SchedulerCore
 from .scheduler.objections import objections
 
@@ -118,7 +109,7 @@ def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
     state, where = task.status.state, f" on node {facts.host(task.node_id)}" if task.node_id else ""
     error = f": {task.status.err}" if task.status.err else ""
     if has_ended(task):
-        asked = "" if is_live(task) else "; it is not wanted any more" if not error else ""
+        asked = "" if is_live(task) or error else "; it is not wanted any more"
         return f"it ended as {state}{where}{error}{asked}"
     if not is_live(task):
         return f"it is being stopped{where} (state {state}){error}"
@@ -141,7 +132,7 @@ def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
     """Describe why a task was created, including what happened to its predecessor."""
     index = next((number for number, one in enumerate(history) if one.id == task.id), 0)
     before = history[index - 1] if index else None
-    node = facts.host(before.node_id) if before is not None and before.node_id else ""
+    node = facts.host(before.node_id) if before is not None else ""
     match task.cause:
         case Cause.SCALE:
             return "the service wants this slot filled"
@@ -165,13 +156,19 @@ def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
     return task.cause or "of an unrecorded reason"
 
 
+def _newest_steps(facts: ClusterFacts, tasks: list[tuple[Task, list[Task]]]) -> list[HistoryStep]:
+    """The history steps of the newest tasks. Each task comes with the history of its slot."""
+    newest = sorted(tasks, key=lambda pair: age_order(pair[0]), reverse=True)[:MAX_HISTORY]
+    return [_step(facts, task, history) for task, history in newest]
+
+
 def _step(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> HistoryStep:
     return HistoryStep(
         task_id=task.id,
         service_id=task.service_id,
         name=task.name,
         node_id=task.node_id,
-        hostname=facts.host(task.node_id) if task.node_id else "",
+        hostname=facts.host(task.node_id),
         created_at=task.created_at,
         desired_state=task.desired_state.value,
         state=task.status.state.value,
@@ -206,14 +203,13 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         sentences.append(f"{count} {'tasks' if count > 1 else 'task'}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)
     replaced = [(it, history) for history in slots.values() for it in history if it.cause not in ("", Cause.SCALE)]
-    replaced.sort(key=lambda one: age_order(one[0]), reverse=True)
     return Explanation(
         kind="service",
         id=service.id,
         name=service.spec.name,
         facts=sentences,
         nodes=_verdicts(facts, sample) if sample is not None else [],
-        story=[_step(facts, task, history) for task, history in replaced[:MAX_HISTORY]],
+        story=_newest_steps(facts, replaced),
     )
 
 
@@ -265,20 +261,14 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
         sentences.append(f"nodes have {loads[0]} to {loads[-1]} tasks, {loads[len(loads) // 2]} in the middle")
-    story: list[tuple[Task, list[Task]]] = []
+    moved: list[tuple[Task, list[Task]]] = []
     for service_id in {task.service_id for task in here}:
         for history in facts.of_service(service_id).values():
             for before, task in itertools.pairwise(history):
                 if node.id in (before.node_id, task.node_id) and before.node_id != task.node_id:
-                    story.append((task, history))
-    story.sort(key=lambda one: age_order(one[0]), reverse=True)
-    return Explanation(
-        kind="node",
-        id=node.id,
-        name=node.description.hostname,
-        facts=sentences,
-        story=[_step(facts, task, history) for task, history in story[:MAX_HISTORY]],
-    )
+                    moved.append((task, history))
+    steps = _newest_steps(facts, moved)
+    return Explanation(kind="node", id=node.id, name=node.description.hostname, facts=sentences, story=steps)
 
 
 def explain(facts: ClusterFacts, obj: Service | Task | Node, now: int) -> Explanation:

@@ -7,20 +7,15 @@ ten hosts take barely longer than one, and each sends the image about once. A ne
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
 
 from swarm_agent.images.lookup import ImageInfo
 
 OFFERED = 5
 """Maximum number of sources in one answer."""
 
-
-@dataclass(slots=True)
-class Line:
-    """The hosts that have or are receiving one image, in arrival order. `sources` maps a node id to the node that it
-    copies from, or to "" if it has the image."""
-
-    sources: dict[str, str] = field(default_factory=dict)
+Line = dict[str, str]
+"""The hosts that have or are receiving one image, in arrival order. It maps a node id to the node that it copies from,
+or to "" if it has the image."""
 
 
 class ImageSources:
@@ -31,34 +26,31 @@ class ImageSources:
 
     def has(self, image: str, node_id: str) -> None:
         """Record that the node has the image."""
-        self._lines.setdefault(image, Line()).sources[node_id] = ""
+        self._lines.setdefault(image, {})[node_id] = ""
 
     def known(self, image: str, alive: Collection[str]) -> bool:
         """Whether a live node has the image."""
-        line = self._lines.get(image)
-        return line is not None and any(not source for node_id, source in line.sources.items() if node_id in alive)
+        return any(not source for node_id, source in self._lines.get(image, {}).items() if node_id in alive)
 
     def lacks(self, image: str, node_id: str) -> None:
         """Remove a node that has given up on getting the image."""
-        if image in self._lines:
-            self._lines[image].sources.pop(node_id, None)
+        self._lines.get(image, {}).pop(node_id, None)
 
     def lost(self, image: str, node_id: str) -> None:
         """Record that the node's engine does not have the image. A transfer in progress stays listed."""
-        if image in self._lines and self._lines[image].sources.get(node_id) == "":
-            del self._lines[image].sources[node_id]
+        if self._lines.get(image, {}).get(node_id) == "":
+            del self._lines[image][node_id]
 
     def choose(self, image: str, node_id: str, alive: Collection[str], failed: Collection[str]) -> list[str]:
         """The nodes to get the image from, the best first. Those that `failed` come last.
 
         Only nodes that joined the line earlier are chosen. So no two wait for each other.
         """
-        line = self._lines.setdefault(image, Line()).sources
-        if line.get(node_id) == "":
-            del line[node_id]  # it had the image and lost it
+        self.lost(image, node_id)  # it would not ask otherwise
+        line = self._lines.setdefault(image, {})
         order = list(line)
         before = order[: order.index(node_id)] if node_id in line else order
-        busy = [source for other in self._lines.values() for source in other.sources.values()]
+        busy = [source for other in self._lines.values() for source in other.values()]
         own = line.get(node_id)
 
         def rank(candidate: str) -> tuple[bool, int, bool, int]:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.manager.orchestrator.rebalance import look_ahead
+from swarm_agent.manager.orchestrator.rebalance import simulate_moves
 from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
 from swarm_agent.model.objects import (
     Cluster,
@@ -86,9 +86,9 @@ def running(service: Service, *nodes: str) -> list[Task]:
 
 
 def moves(
-    nodes: list[Node], services: list[Service], tasks: list[Task], *, named: bool = False
+    nodes: list[Node], services: list[Service], tasks: list[Task], *, explicit: bool = False
 ) -> tuple[list[tuple[str, str]], dict[str, str]]:
-    found, left = look_ahead(nodes, tasks, services, named=named, now=NOW)
+    found, left = simulate_moves(nodes, tasks, services, explicit=explicit, now=NOW)
     return [(move.source, move.target) for move in found], left
 
 
@@ -132,7 +132,7 @@ def test_preferences_are_evened_out_part_by_part() -> None:
     spread = Placement(preferences=[PlacementPreference(spread=SpreadOver(spread_descriptor="node.labels.zone"))])
     web = a_service("web", 4, placement=spread)
     nodes = [a_node("a", labels={"zone": "1"}), a_node("b", labels={"zone": "1"}), a_node("c", labels={"zone": "2"})]
-    found, _ = look_ahead(nodes, running(web, *"aabb"), [web], named=False, now=NOW)
+    found, _ = simulate_moves(nodes, running(web, *"aabb"), [web], explicit=False, now=NOW)
     assert [move.target for move in found] == ["c", "c"]
     assert {move.source for move in found} == {"a", "b"}
     assert found[0].reason == "node.labels.zone=1 has 4 tasks of the service, node.labels.zone=2 has 0"
@@ -164,7 +164,7 @@ def test_a_service_that_keeps_data_is_moved_when_it_is_named_or_says_so() -> Non
     container = ContainerSpec(image="x", mounts=[Mount(type="bind", source="/srv", target="/d")])
     for labels, named in ((None, True), ({"swarm.rebalance": "on"}, False)):
         web = a_service("web", 4, labels=labels, container=container)
-        assert len(moves([a_node("a"), a_node("b")], [web], running(web, *"aaaa"), named=named)[0]) == 2
+        assert len(moves([a_node("a"), a_node("b")], [web], running(web, *"aaaa"), explicit=named)[0]) == 2
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -190,7 +190,7 @@ def test_moving_ends_makes_things_even_and_breaks_no_rule(seed: int) -> None:
         service = a_service(f"s{number}", len(places), placement=placement)
         services.append(service)
         tasks += running(service, *places)
-    found, left = look_ahead(nodes, tasks, services, named=False, now=NOW)
+    found, left = simulate_moves(nodes, tasks, services, explicit=False, now=NOW)
     assert not left
     where = {(task.service_id, task.slot): task.node_id for task in tasks}
     for move in found:
@@ -219,8 +219,8 @@ def test_moving_ends_makes_things_even_and_breaks_no_rule(seed: int) -> None:
             assert not open_parts or max(parts.values()) - min(open_parts) < 2, parts
         elif fit:
             assert max(counts[node] for node in fit) - min(counts[node] for node in fit) < 2, counts
-    again, _ = look_ahead(nodes, [replace(task, node_id=where[(task.service_id, task.slot)]) for task in tasks],
-                          services, named=False, now=NOW)  # fmt: skip
+    again, _ = simulate_moves(nodes, [replace(task, node_id=where[(task.service_id, task.slot)]) for task in tasks],
+                          services, explicit=False, now=NOW)  # fmt: skip
     assert again == [], "what is even is moved again"
 
 

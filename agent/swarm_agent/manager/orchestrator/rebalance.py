@@ -35,8 +35,8 @@ MIN_IMBALANCE = 2
 _SOURCES = 16
 """Maximum number of preference groups to try a move from. Each try costs one node search."""
 
-MOST_MOVES = 1000
-"""`look_ahead` stops after this many moves."""
+MAX_MOVES = 1000
+"""`simulate_moves` stops after this many moves."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,11 +51,11 @@ class Move:
     reason: str
 
 
-def why_not(service: Service, tasks: Iterable[Task], *, named: bool) -> str:
-    """Why the service cannot be rebalanced now; empty if it can. `named`: the user asked for this service by name."""
+def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
+    """Why the service cannot be rebalanced now; empty if it can. `explicit`: the user named this service."""
     if mode_of(service.spec) is not Mode.REPLICATED:
         return "only replicated services are moved"
-    if not named:
+    if not explicit:
         if not may_rebalance(service.spec.labels):
             return f"its label {REBALANCE} is off"
         if service.spec.labels.get(REBALANCE) != "on" and _keeps_data(service):
@@ -147,8 +147,8 @@ def _name(info: NodeInfo) -> str:
     return info.node.description.hostname or info.id if info.node is not None else info.id
 
 
-def look_ahead(
-    nodes: Sequence[Node], tasks: Sequence[Task], services: Sequence[Service], *, named: bool, now: int
+def simulate_moves(
+    nodes: Sequence[Node], tasks: Sequence[Task], services: Sequence[Service], *, explicit: bool, now: int
 ) -> tuple[list[Move], dict[str, str]]:
     """Simulate rebalancing, assuming that nothing else changes. Returns the moves in order, and the reason for each
     skipped service. Uses its own node set, so it can run in a thread."""
@@ -158,24 +158,24 @@ def look_ahead(
     for task in tasks:
         if task.service_id in of_service:
             of_service[task.service_id].append(task)
-    left = {it.id: reason for it in services if (reason := why_not(it, of_service[it.id], named=named))}
-    movable = [service for service in services if service.id not in left]
-    standing = {it.id: {task.slot: task for task in of_service[it.id] if is_live(task)} for it in movable}
+    skipped = {it.id: reason for it in services if (reason := why_not(it, of_service[it.id], explicit=explicit))}
+    movable = [service for service in services if service.id not in skipped]
+    live = {it.id: {task.slot: task for task in of_service[it.id] if is_live(task)} for it in movable}
     moves: list[Move] = []
-    going = True
-    while going and len(moves) < MOST_MOVES:
-        going = False  # stop after a pass without a move: one service's move may enable another's
+    progress = True
+    while progress and len(moves) < MAX_MOVES:
+        progress = False  # stop after a pass without a move: one service's move may enable another's
         for service in movable:
-            slots = standing[service.id]
+            slots = live[service.id]
             move = find_move(core.nodes, service, slots.values(), now=now)
             if move is None:
                 continue
-            going = True
+            progress = True
             moves.append(move)
             core.nodes.release(slots[move.slot])
             slots[move.slot] = msgspec.structs.replace(slots[move.slot], node_id=move.target)
             core.nodes.charge(slots[move.slot])
-    return moves, left
+    return moves, skipped
 
 
 def moved_since(tasks: Iterable[Task], since: int) -> set[int]:

@@ -60,13 +60,13 @@ class Rebalancer(SingleLoop):
         self._clock = clock
         self._rng = rng
         self._active = True  # the last pass found a request or the auto label
-        self._calm_from = clock() + STABLE_PERIOD
-        self._next_look = 0
-        self._under_way = ""  # id of the task that the last automatic move created
+        self._stable_from = clock() + STABLE_PERIOD
+        self._next_scan = 0
+        self._replacement_id = ""  # id of the task that the last automatic move created
 
     def _changed(self, changes: list[Change]) -> None:
         if any(it.kind is Node and accepts_tasks(it.old) != accepts_tasks(it.new) for it in changes):
-            self._calm_from = self._clock() + STABLE_PERIOD
+            self._stable_from = self._clock() + STABLE_PERIOD
         if self._active or any(change.kind in (Cluster, Service) for change in changes):
             super()._changed(changes)
 
@@ -74,11 +74,11 @@ class Rebalancer(SingleLoop):
         await asyncio.sleep(DEBOUNCE)
         self.every = None
         view = self._store.view()
-        asked = [service for service in view.all(Service) if service.rebalance]
+        requested = [service for service in view.all(Service) if service.rebalance]
         auto = any(cluster.spec.labels.get(REBALANCE) == "auto" for cluster in view.all(Cluster))
-        self._active = auto or bool(asked)
-        if asked:
-            await self._run_requested(view, asked)
+        self._active = auto or bool(requested)
+        if requested:
+            await self._run_requested(view, requested)
         elif auto:
             await self._run_automatic(view)
 
@@ -92,83 +92,72 @@ class Rebalancer(SingleLoop):
 
     async def _run_requested(self, view: View, services: list[Service]) -> None:
         """Run one step of the requested rebalancing."""
-        even, moving, ready = [], False, []
+        balanced, moving, ready = [], False, []
         for service in services:
             tasks = view.find(Task, service_id=service.id)
             if mode_of(service.spec) is not Mode.REPLICATED:
-                even.append(service.id)
-            elif not why_not(service, tasks, named=True):
+                balanced.append(service.id)
+            elif not why_not(service, tasks, explicit=True):
                 ready.append((service, tasks))
             else:  # its next change triggers another pass
                 moving |= any(it.cause == Cause.REBALANCE and is_live(it) and not is_running(it) for it in tasks)
-        picture = await self._load_node_set(view) if ready else NodeSet()
+        nodes = await self._load_node_set(view) if ready else NodeSet()
         for service, tasks in ready:
             moved = moved_since(tasks, parse_rfc3339(service.rebalance))
-            move = find_move(picture, service, tasks, now=self._clock(), moved=moved)
+            move = find_move(nodes, service, tasks, now=self._clock(), moved=moved)
             if move is None:
-                even.append(service.id)
+                balanced.append(service.id)
             else:
                 await self._move(move)
                 moving = True
         # Clear requests only when nothing is moving: one service's move may enable another's.
-        if even and not moving:
-            await self._store.update(lambda tx: _forget_requests(tx, even))
-            log.info("balanced services: %s", ", ".join(even))
+        if balanced and not moving:
+            await self._store.update(lambda tx: _forget_requests(tx, balanced))
+            log.info("balanced services: %s", ", ".join(balanced))
 
     async def _run_automatic(self, view: View) -> None:
         now = self._clock()
-        due = max(self._calm_from, self._next_look)
+        due = max(self._stable_from, self._next_scan)
         if now < due:
             self.every = (due - now) / SECOND
             return
-        self._next_look = now + PERIOD
-        task = view.get(Task, self._under_way)
+        self._next_scan = now + PERIOD
+        task = view.get(Task, self._replacement_id)
         if task is not None and is_live(task) and not is_running(task) and not has_ended(task):
             return  # its change wakes us
-        picture = await self._load_node_set(view)
+        nodes = await self._load_node_set(view)
         for service in view.all(Service):
             tasks = view.find(Task, service_id=service.id)
-            if why_not(service, tasks, named=False):
+            if why_not(service, tasks, explicit=False):
                 continue
-            move = find_move(picture, service, tasks, now=now, moved=moved_since(tasks, now - COOLDOWN))
+            move = find_move(nodes, service, tasks, now=now, moved=moved_since(tasks, now - COOLDOWN))
             if move is not None:
-                self._under_way = await self._move(move)
+                self._replacement_id = await self._move(move)
                 break
             await asyncio.sleep(0)
-        self._next_look = max(self._next_look, now + 10 * (self._clock() - now))
+        self._next_scan = max(self._next_scan, now + 10 * (self._clock() - now))
 
     async def _move(self, move: Move) -> str:
         """Start the move and return the new task's id; empty if the move is no longer valid."""
-
-        def run(tx: Tx) -> str:
-            service = tx.get(Service, move.service_id)
-            if service is None:
-                return ""
-            plan = ServicePlan(tx, service, now=self._clock(), rng=self._rng)
-            made = _plan_move(plan, move)
-            plan.write(tx)
-            return made
-
-        made = await self._store.update(run)
+        made = await self._store.update(lambda tx: self._write_move(tx, move))
         if made:
             log.info("service %s: moving slot %d: %s", move.service_id, move.slot, move.reason)
         return made
 
-
-def _plan_move(plan: ServicePlan, move: Move) -> str:
-    """Replace the task and return the new task's id; empty if the move is no longer valid."""
-    task = plan.tasks.get(move.task_id)
-    if task is None or not is_live(task) or task.node_id != move.source:
-        return ""
-    if why_not(plan.service, plan.tasks.values(), named=True):
-        return ""
-    start_first = update_config(plan.service).order is Order.START_FIRST
-    if not start_first:
-        plan.desire(task, TaskState.SHUTDOWN)
-    made = plan.create(
-        Cause.REBALANCE, slot=task.slot, desired_state=TaskState.RUNNING if start_first else TaskState.READY
-    )
-    return made.id
+    def _write_move(self, tx: Tx, move: Move) -> str:
+        service, task = tx.get(Service, move.service_id), tx.get(Task, move.task_id)
+        if service is None or task is None or not is_live(task) or task.node_id != move.source:
+            return ""
+        plan = ServicePlan(tx, service, now=self._clock(), rng=self._rng)
+        if why_not(service, plan.tasks.values(), explicit=True):
+            return ""
+        start_first = update_config(service).order is Order.START_FIRST
+        if not start_first:
+            plan.desire(task, TaskState.SHUTDOWN)
+        state = TaskState.RUNNING if start_first else TaskState.READY
+        made = plan.create(Cause.REBALANCE, slot=task.slot, desired_state=state)
+        plan.write(tx)
+        return made.id
 
 
 def _forget_requests(tx: Tx, service_ids: list[str]) -> None:

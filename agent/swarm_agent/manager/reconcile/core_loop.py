@@ -68,7 +68,7 @@ class CoreLoop(SingleLoop):
         self._core: PlanningCore | None = None
         self._changes: list[Change] = []
         # Ids and versions of objects that the core cannot process. A new version is tried again.
-        self._aside: set[tuple[str, int]] = set()
+        self._ignored: set[tuple[str, int]] = set()
 
     @abstractmethod
     def still_right(self, tx: Tx, obj: Any) -> bool:
@@ -93,7 +93,7 @@ class CoreLoop(SingleLoop):
 
     async def _load(self) -> PlanningCore:
         """Build a core from the store."""
-        await self._settle_past()
+        await self._barrier()
         self._changes.clear()
         view, core = self._store.view(), self.CORE()
         for kind in self.KINDS:
@@ -103,7 +103,7 @@ class CoreLoop(SingleLoop):
                 await asyncio.sleep(0)
         return core
 
-    async def _settle_past(self) -> None:
+    async def _barrier(self) -> None:
         """Wait until all earlier writes have been applied or can no longer take effect. A failed write, or one from an
         earlier run of this loop, may still reach the log. Planning without it could allocate an address twice."""
         await self._store.update(lambda _: None)  # runs after all earlier writes are applied
@@ -124,14 +124,14 @@ class CoreLoop(SingleLoop):
         self._apply(core, changes)
 
     def _apply(self, core: PlanningCore, changes: Iterable[Change]) -> None:
-        changes = [it for it in changes if it.new is None or (it.id, it.new.version.index) not in self._aside]
+        changes = [it for it in changes if it.new is None or (it.id, it.new.version.index) not in self._ignored]
         try:
             core.apply(changes, self._clock())
         except Exception:
-            self._set_aside([change.new for change in changes if change.new is not None])
+            self._ignore_unprocessable([change.new for change in changes if change.new is not None])
             raise
 
-    def _set_aside(self, objects: Iterable[Any]) -> None:
+    def _ignore_unprocessable(self, objects: Iterable[Any]) -> None:
         """Ignore from now on each object that also makes an empty core fail. One bad object must not block all the
         others."""
         for obj in objects:
@@ -139,7 +139,7 @@ class CoreLoop(SingleLoop):
                 self.CORE().apply(creations([obj]), self._clock())
             except Exception as error:
                 log.error("the %s ignores %s %s, which it cannot process: %r", self.NAME, obj.KIND, obj.id, error)
-                self._aside.add((obj.id, obj.version.index))
+                self._ignored.add((obj.id, obj.version.index))
 
     async def _store_all(self, core: PlanningCore, decisions: Sequence[Any]) -> None:
         refused: dict[str, Any] = {}
@@ -158,7 +158,7 @@ class CoreLoop(SingleLoop):
         except ClusterError as error:
             log.warning("%s: cannot store %d decisions; retrying: %s", self.NAME, len(decisions), error)
             await asyncio.sleep(RETRY)
-            await self._settle_past()
+            await self._barrier()
             refused = {obj.id: obj for obj in decisions}
         # Apply pending changes first, because `settle` reads the current store.
         self._apply_new(core)

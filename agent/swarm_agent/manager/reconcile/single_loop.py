@@ -8,12 +8,12 @@ previous one, so it picks up any missed, interrupted or refused work. All contro
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from typing import Any, ClassVar
 
+from swarm_agent.background import end, is_set_within
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
@@ -47,10 +47,8 @@ class BackgroundLoop(ABC):
 
     async def stop(self) -> None:
         """Stop the loop. A write in progress may still take effect."""
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
-            self._task = None
+        await end(self._task)
+        self._task = None
 
     async def _run(self) -> None:
         while True:
@@ -64,10 +62,7 @@ class BackgroundLoop(ABC):
             except Exception:
                 log.exception("%s failed; retrying", self.NAME)
                 pause = self._retry
-            # Not wait_for: in Python 3.11 it can swallow a cancellation (bpo-37658), and the loop would never stop.
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    await self._wake.wait()
+            await is_set_within(self._wake, pause)
 
 
 class RepeatedCall(BackgroundLoop):

@@ -162,9 +162,9 @@ def test_who_is_left_alone(change: dict[str, Any], word: str) -> None:
 
 def test_a_service_that_keeps_data_is_moved_when_it_is_named_or_says_so() -> None:
     container = ContainerSpec(image="x", mounts=[Mount(type="bind", source="/srv", target="/d")])
-    for labels, named in ((None, True), ({"swarm.rebalance": "on"}, False)):
+    for labels, explicit in ((None, True), ({"swarm.rebalance": "on"}, False)):
         web = a_service("web", 4, labels=labels, container=container)
-        assert len(moves([a_node("a"), a_node("b")], [web], running(web, *"aaaa"), explicit=named)[0]) == 2
+        assert len(moves([a_node("a"), a_node("b")], [web], running(web, *"aaaa"), explicit=explicit)[0]) == 2
 
 
 @pytest.mark.parametrize("seed", range(60))

@@ -57,7 +57,7 @@ class SchedulerCore:
         """Preassigned tasks that their node cannot take."""
         self._ended: dict[str, Task] = {}
         """Tasks that were stopped before they had a node."""
-        self._room = False
+        self._retry_due = False
 
     # --- input -------------------------------------------------------------------------------------------------------
 
@@ -68,7 +68,7 @@ class SchedulerCore:
                 self._change_task(change, now)
             elif change.kind is Node and (old is None or new is None or _differ(old, new)):
                 self.nodes.set_node(change.id, new)
-                self._room = True
+                self._retry_due = True
 
     def _change_task(self, change: Change, now: int) -> None:
         task: Task | None = change.new
@@ -92,7 +92,7 @@ class SchedulerCore:
                 if before.node_id != task.node_id:
                     self.nodes.release(before)
                 if is_live(before) and not is_live(task):
-                    self._room = True  # one replica less on its node
+                    self._retry_due = True  # one replica less on its node
             self._tasks[task.id] = task
             if task.node_id:
                 self.nodes.charge(task)
@@ -100,11 +100,11 @@ class SchedulerCore:
             self._forget(task.id)
             self._ended[task.id] = task
         elif state is TaskState.PENDING and is_live(task):
-            self._want(task)
+            self._enqueue(task)
         else:
             self._forget(task.id)
 
-    def _want(self, task: Task) -> None:
+    def _enqueue(self, task: Task) -> None:
         before = self._tasks.get(task.id)
         if before is not None and occupies_node(before):
             self._forget(task.id)  # it was charged for a decision that the store refused
@@ -126,7 +126,7 @@ class SchedulerCore:
         self._unqueue(task)
         if occupies_node(task):
             self.nodes.release(task)
-            self._room = True
+            self._retry_due = True
 
     def _unqueue(self, task: Task) -> None:
         self._preassigned.pop(task.id, None)
@@ -142,8 +142,8 @@ class SchedulerCore:
     def plan(self, limit: int, now: int) -> list[Task]:
         """Return new versions of up to about `limit` tasks. Returns fewer, or none, if nothing more can be decided
         now."""
-        if self._room:
-            self._room = False
+        if self._retry_due:
+            self._retry_due = False
             self._retry()
         stamp = rfc3339(now)
         decisions: list[Task] = []
@@ -163,7 +163,7 @@ class SchedulerCore:
 
     @property
     def busy(self) -> bool:
-        return bool(self._room or self._ended or self._preassigned or self._queued)
+        return bool(self._retry_due or self._ended or self._preassigned or self._queued)
 
     def settle(self, refused: Iterable[Task], get: Callable[[type[Task], str], Task | None]) -> None:
         for task in refused:
@@ -211,7 +211,7 @@ class SchedulerCore:
             _report(task, reason, stamp, decisions)
         if not group:
             del self._queued[key]
-        return len(batch) + search.looked_at // SEARCH
+        return len(batch) + search.checked // SEARCH
 
     def _why_none(self, demand: Demand) -> str:
         nodes = (info for info in self.nodes.nodes.values() if info.node is not None)

@@ -22,7 +22,7 @@ from swarm_agent.model.specs import Mount, Placement, Platform, Resources
 from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports
 
-MAX_QUESTIONS = 256
+MAX_REQUIREMENT_SETS = 256
 """Maximum number of distinct requirement sets in the verdict cache."""
 
 
@@ -69,18 +69,18 @@ class Demand:
 
         container, log = task.spec.container_spec, task.spec.log_driver
         networks = [attachment.network for attachment in task.networks_attachments]
-        asked = tuple(placement.constraints)
-        self._constraints = constraints.parsed(asked)
+        expressions = tuple(placement.constraints)
+        self._constraints = constraints.parsed(expressions)
         self._platforms = tuple(placement.platforms)
         self._volumes = frozenset(map(_volume_plugin, container.mounts if container else ())) - {""}
         # The agent implements overlays itself, so the engine needs no plugin for them.
         self._networks = frozenset(network.driver_state.name for network in networks) - {"", "overlay"}
         self._log_driver = log.name if log is not None and log.name != "none" else ""
         self._encrypted = any(is_encrypted(network) for network in networks)
-        question = asked, self._platforms, self._volumes, self._networks, self._log_driver, self._encrypted
-        if len(known) >= MAX_QUESTIONS:
+        cache_key = expressions, self._platforms, self._volumes, self._networks, self._log_driver, self._encrypted
+        if len(known) >= MAX_REQUIREMENT_SETS:
             known.clear()
-        self.verdicts = known.setdefault(question, {})
+        self.verdicts = known.setdefault(cache_key, {})
 
     def refuses(self, info: NodeInfo) -> Filter | None:
         """The first filter that rejects this node, or None if the node can take another task of the group."""
@@ -89,7 +89,7 @@ class Demand:
         if self._reserves and not self._has_room(info):
             return Filter.RESOURCES
         if info not in self.verdicts:
-            self.verdicts[info] = self._judge(info.node)
+            self.verdicts[info] = self._check_node(info.node)
         if self.verdicts[info] is not None:
             return self.verdicts[info]
         if self._ports and any(port in info.ports for port in self._ports):
@@ -105,7 +105,7 @@ class Demand:
             return False
         return not self.generic or generic_resources.has_enough(info.free_generic(), self.generic)
 
-    def _judge(self, node: Node) -> Filter | None:
+    def _check_node(self, node: Node) -> Filter | None:
         """Run the filters that depend only on the node object."""
         if not self._finds_plugins(node.description.engine.plugins):
             return Filter.PLUGINS

@@ -7,7 +7,7 @@ resources are never stored: they are the node's offer minus what its tasks hold.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from swarm_agent.model.specs import DiscreteGenericResource, GenericResource, NamedGenericResource
 
@@ -15,40 +15,40 @@ Free = dict[str, int | list[str]]
 """The free resources of each kind: a number, or names in the order in which the node offers them."""
 
 
+def _values(resources: Iterable[GenericResource]) -> Iterator[tuple[str, int | str]]:
+    """The kind of each resource, with its name or its number."""
+    for resource in resources:
+        spec = resource.named_resource_spec or resource.discrete_resource_spec
+        if spec is not None:
+            yield spec.kind, spec.value
+
+
 def free(offered: Iterable[GenericResource], held: Iterable[GenericResource]) -> Free:
     """Subtract `held` from a node's offer. Resources that the node no longer offers are ignored."""
     left: Free = {}
-    for resource in offered:
-        if resource.named_resource_spec is not None:
-            names = left.setdefault(resource.named_resource_spec.kind, [])
-            if isinstance(names, list):
-                names.append(resource.named_resource_spec.value)
-        elif resource.discrete_resource_spec is not None:
-            left[resource.discrete_resource_spec.kind] = resource.discrete_resource_spec.value
-    for resource in held:
-        if resource.named_resource_spec is not None:
-            known = left.get(resource.named_resource_spec.kind)
-            if isinstance(known, list) and resource.named_resource_spec.value in known:
-                known.remove(resource.named_resource_spec.value)
-        elif resource.discrete_resource_spec is not None:
-            count = left.get(resource.discrete_resource_spec.kind)
-            if isinstance(count, int):
-                left[resource.discrete_resource_spec.kind] = count - resource.discrete_resource_spec.value
+    for kind, value in _values(offered):
+        if isinstance(value, int):
+            left[kind] = value
+        elif isinstance(names := left.setdefault(kind, []), list):
+            names.append(value)
+    for kind, value in _values(held):
+        available = left.get(kind)
+        if isinstance(available, int) and isinstance(value, int):
+            left[kind] = available - value
+        elif isinstance(available, list) and isinstance(value, str) and value in available:
+            available.remove(value)
     return left
 
 
 def has(left: Free, held: Iterable[GenericResource]) -> bool:
     """Whether `left` covers all that a task holds: every named resource, and enough of each discrete one."""
-    for resource in held:
-        if resource.named_resource_spec is not None:
-            known = left.get(resource.named_resource_spec.kind)
-            if not isinstance(known, list) or resource.named_resource_spec.value not in known:
-                return False
-        elif resource.discrete_resource_spec is not None:
-            count = left.get(resource.discrete_resource_spec.kind)
-            if not isinstance(count, int) or count < resource.discrete_resource_spec.value:
-                return False
-    return True
+    return all(_covers(left.get(kind), value) for kind, value in _values(held))
+
+
+def _covers(available: int | list[str] | None, value: int | str) -> bool:
+    if isinstance(value, str):
+        return isinstance(available, list) and value in available
+    return isinstance(available, int) and available >= value
 
 
 def wanted(reservations: Iterable[GenericResource]) -> dict[str, int] | None:
@@ -62,15 +62,14 @@ def wanted(reservations: Iterable[GenericResource]) -> dict[str, int] | None:
     return demand
 
 
+def count(available: int | list[str]) -> int:
+    """How many of one kind are free."""
+    return available if isinstance(available, int) else len(available)
+
+
 def has_enough(left: Free, demand: dict[str, int]) -> bool:
     """Whether the free resources cover the demand. False if the node lacks a requested kind."""
-    for kind, value in demand.items():
-        available = left.get(kind)
-        if available is None:
-            return False
-        if value > (available if isinstance(available, int) else len(available)):
-            return False
-    return True
+    return all(kind in left and value <= count(left[kind]) for kind, value in demand.items())
 
 
 def claim(left: Free, demand: dict[str, int]) -> list[GenericResource]:

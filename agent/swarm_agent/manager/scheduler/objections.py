@@ -58,8 +58,7 @@ def _no_room(task: Task, info: NodeInfo) -> Iterator[str]:
         return
     free = info.free_generic()
     for kind, count in wanted.items():
-        left = free.get(kind, 0)
-        left = left if isinstance(left, int) else len(left)
+        left = generic_resources.count(free.get(kind, 0))
         if count > left or kind not in free:
             yield f"{count} of {kind} are to be reserved, {left} are free"
 

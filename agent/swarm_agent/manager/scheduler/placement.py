@@ -15,6 +15,7 @@ import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
+from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import PlacementPreference
 
@@ -28,15 +29,13 @@ Entry = tuple[int, int, int, int, NodeInfo]
 """Heap entry, smaller is better: failure penalty, tasks of the service, total tasks, `turn`, node. `turn` is unique, so
 nodes are never compared."""
 
-_NODE_LABEL, _ENGINE_LABEL = "node.labels.", "engine.labels."
-
 
 def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
     """The labels to spread over, in order. As in Swarm, only node labels and engine labels count."""
     found = []
     for preference in preferences:
         text = preference.spread.spread_descriptor if preference.spread is not None else ""
-        for prefix in (_NODE_LABEL, _ENGINE_LABEL):
+        for prefix in (NODE_LABEL, ENGINE_LABEL):
             if text.lower().startswith(prefix) and len(text) > len(prefix):
                 found.append(prefix + text[len(prefix) :])
     return tuple(found)
@@ -46,9 +45,9 @@ def part_of(node: Node, labels: Iterable[str]) -> Part:
     """The node's values of the labels (see `descriptors`)."""
     found = []
     for label in labels:
-        of_node = label.startswith(_NODE_LABEL)
+        of_node = label.startswith(NODE_LABEL)
         values = node.spec.labels if of_node else node.description.engine.labels
-        found.append(values.get(label.removeprefix(_NODE_LABEL if of_node else _ENGINE_LABEL), ""))
+        found.append(values.get(label.removeprefix(NODE_LABEL if of_node else ENGINE_LABEL), ""))
     return tuple(found)
 
 
@@ -69,7 +68,7 @@ class Search:
         self._now = now
         self._tasks: Counter[Part] = Counter()
         """Tasks of the service in each part, on each level."""
-        self.looked_at = 0
+        self.checked = 0
         """Number of nodes checked: the cost of the search."""
         parts = self._split(nodes, descriptors(demand.preferences))
         self._rest = {part: itertools.filterfalse(demand.verdicts.get, infos) for part, infos in parts.items()}
@@ -108,14 +107,14 @@ class Search:
                 part = info.parts[labels] = part_of(info.node, labels)
             self._count(part, info.by_service.get(self._demand.key[0], 0))
             found.setdefault(part, []).append(info)
-        self.looked_at = len(nodes.by_load)
+        self.checked = len(nodes.by_load)
         return found
 
     def _offer(self, part: Part) -> None:
         """Find the part's best node. If there is one, push the part onto the heap of parts."""
         heap = self._nodes[part]
         for info in self._rest[part]:
-            self.looked_at += 1
+            self.checked += 1
             if self._demand.refuses(info) is None:
                 entry = self._entry(info)
                 heapq.heappush(heap, entry)

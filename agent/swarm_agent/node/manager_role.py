@@ -106,12 +106,14 @@ class ManagerRole:
         relocked: Callable[[], None] = lambda: None,
         keys_settled: Callable[[Sequence[bytes], Container[str]], bool] = lambda keys, nodes: False,
         api: ApiHandler | None = None,
+        gossip_port: int = 7946,
     ) -> None:
         self._folder = folder
         self._state = state
         self.node_id, self.cluster_id = state.node_id, state.cluster_id
         self._certificates = certificates
         self._liveness = liveness
+        self._gossip_port = gossip_port
         self._on_fatal = on_fatal
         self._relocked = relocked
         self._keys_settled = keys_settled
@@ -281,7 +283,9 @@ class ManagerRole:
 
     async def _start_leading(self, raft: RaftNode) -> None:
         loops = (RoleManager(self.store, raft), GossipKeys(self.store, self._all_hold))
-        leader = Leader(self.store, liveness=self._liveness, rng=random.SystemRandom(), more=loops)
+        leader = Leader(
+            self.store, liveness=self._liveness, rng=random.SystemRandom(), gossip_port=self._gossip_port, more=loops
+        )
         await leader.start()
         self._leader = leader
         log.info("this manager leads (raft member %d)", self._state.raft_id)

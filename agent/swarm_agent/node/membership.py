@@ -68,6 +68,7 @@ class Membership:
         lock: bytes | None = None,
     ) -> None:
         self.state = state
+        self.gossip_port = settings.gossip_port
         self._folder = folder
         self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
         self.session = SessionClient(self, random.SystemRandom())

@@ -69,6 +69,7 @@ class OwnRole:
             relocked=self._want_renewal,
             keys_settled=self._member.data_plane.all_hold,
             api=self._api,
+            gossip_port=self._member.gossip_port,
         )
 
     # --- the manager role --------------------------------------------------------------------------------------------

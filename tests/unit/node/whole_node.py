@@ -26,10 +26,10 @@ class Hosts:
         self._path = path
         self._running = {}
 
-    async def make(self, name="h1"):
+    async def make(self, name="h1", **options):
         folder = Path(self._path / name)
         engine = NoEngine(str(folder / "no.sock"))
-        settings = Settings(run_dir=folder / "run", state_dir=folder / "state")
+        settings = Settings(run_dir=folder / "run", state_dir=folder / "state", **options)
         node = ClusterNode(settings, engine, api=lambda role: None, on_fatal=lambda error: pytest.fail(str(error)))
         self._running[name] = node, engine
         await node.start()

@@ -41,7 +41,7 @@ class Mode(enum.StrEnum):
         return self in (Mode.GLOBAL, Mode.GLOBAL_JOB)
 
 
-class UpdateState(enum.StrEnum):
+class UpdatePhase(enum.StrEnum):
     """The values of `UpdateStatus.state`."""
 
     UPDATING = "updating"
@@ -52,8 +52,8 @@ class UpdateState(enum.StrEnum):
     ROLLBACK_COMPLETED = "rollback_completed"
 
 
-ACTIVE = (UpdateState.UPDATING, UpdateState.ROLLBACK_STARTED)
-PAUSED_STATES = (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
+ACTIVE = (UpdatePhase.UPDATING, UpdatePhase.ROLLBACK_STARTED)
+PAUSED_STATES = (UpdatePhase.PAUSED, UpdatePhase.ROLLBACK_PAUSED)
 """The states of a paused update, in the order of `ACTIVE`."""
 
 

@@ -11,7 +11,7 @@ import random
 from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
-from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdateState, mode_of
+from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of
 from swarm_agent.model import predefined
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
 from swarm_agent.model.extensions import CRON, publish_addresses
@@ -136,7 +136,7 @@ def _rolled_back(service: Service, now: str) -> Service:
         previous_spec=service.spec,
         previous_spec_version=service.spec_version,
         update_status=UpdateStatus(
-            state=UpdateState.ROLLBACK_STARTED, message="manually requested rollback", started_at=now
+            state=UpdatePhase.ROLLBACK_STARTED, message="manually requested rollback", started_at=now
         ),
     )
 

@@ -18,7 +18,7 @@ from collections.abc import Iterable, Sequence
 from swarm_agent.manager.predicates import (
     PAUSED_STATES,
     Mode,
-    UpdateState,
+    UpdatePhase,
     evicts_tasks,
     has_ended,
     is_drained,
@@ -39,7 +39,7 @@ from .tasks import Cause, age_order, changed_ns, created_ns, is_waiting, restart
 
 
 def is_rolling_back(service: Service) -> bool:
-    return update_state(service) == UpdateState.ROLLBACK_STARTED
+    return update_state(service) == UpdatePhase.ROLLBACK_STARTED
 
 
 def should_restart(task: Task, history: Iterable[Task]) -> bool:

@@ -32,7 +32,7 @@ from swarm_agent.manager.predicates import (
     ACTIVE,
     PAUSED_STATES,
     Mode,
-    UpdateState,
+    UpdatePhase,
     has_ended,
     is_live,
     is_running,
@@ -48,7 +48,7 @@ from .defaults import FailureAction, Order, Update, update_config
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 
-ROLLING_BACK = (UpdateState.ROLLBACK_STARTED, UpdateState.ROLLBACK_COMPLETED)
+ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
 Slots = Mapping[SlotKey, list[Task]]
 
 
@@ -97,11 +97,11 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if (status is None and not dirty) or update_state(plan.service) in PAUSED_STATES:
         return
     if status is None or not status.started_at:
-        status = status or UpdateStatus(state=UpdateState.UPDATING, message="update in progress")
+        status = status or UpdateStatus(state=UpdatePhase.UPDATING, message="update in progress")
         status = replace(status, started_at=plan.now_text)
         plan.change_service(update_status=status)
     update_id = status.started_at or ""
-    rollback = status.state == UpdateState.ROLLBACK_STARTED
+    rollback = status.state == UpdatePhase.ROLLBACK_STARTED
     config = update_config(plan.service, rollback=status.state in ROLLING_BACK)
     _remember(plan, update_id, memory)
 
@@ -124,7 +124,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
         # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
         done = parse_rfc3339(update_id) + config.watch if rollback else plan.now
     if plan.is_due(done):
-        state = UpdateState.ROLLBACK_COMPLETED if rollback else UpdateState.COMPLETED
+        state = UpdatePhase.ROLLBACK_COMPLETED if rollback else UpdatePhase.COMPLETED
         message = "rollback completed" if rollback else "update completed"
         plan.change_service(update_status=replace(status, state=state, completed_at=plan.now_text, message=message))
 
@@ -214,7 +214,7 @@ def _not_placed(task: Task, deadline: int) -> str:
 def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
     """Apply the failure action: roll back or pause. A failed rollback is always paused."""
     service = plan.service
-    rollback = status.state == UpdateState.ROLLBACK_STARTED
+    rollback = status.state == UpdatePhase.ROLLBACK_STARTED
     if config.failure_action is FailureAction.ROLLBACK and not rollback and service.previous_spec is not None:
         plan.change_service(
             spec=service.previous_spec,
@@ -223,12 +223,12 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: Update,
             previous_spec=None,
             previous_spec_version=None,
             update_status=UpdateStatus(
-                state=UpdateState.ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
+                state=UpdatePhase.ROLLBACK_STARTED, started_at=plan.now_text, message=f"update rolled back {why}"
             ),
         )
         return
     word = "rollback" if rollback and config.failure_action is FailureAction.ROLLBACK else "update"
-    state = UpdateState.ROLLBACK_PAUSED if rollback else UpdateState.PAUSED
+    state = UpdatePhase.ROLLBACK_PAUSED if rollback else UpdatePhase.PAUSED
     paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}")
     plan.change_service(update_status=paused)
 

@@ -11,7 +11,6 @@ Workers of the old cluster find the restored manager when it has the address of 
 from __future__ import annotations
 
 import asyncio
-import datetime
 import socket
 from collections.abc import AsyncGenerator, Iterable, Iterator
 from pathlib import Path
@@ -128,8 +127,8 @@ async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> Ne
     cluster = saved.view.all(Cluster)[0]
     state = first_manager(where, identity_for(saved.view, hostname, fresh), cluster.id)
     key = await asyncio.to_thread(authority.new_key)
-    identity, now = Identity(state.node_id, "manager", cluster.id), datetime.datetime.now(datetime.UTC)
-    cert = await sign(cluster, authority.new_signing_request(key), identity, now, tls.root_only_context)
+    identity = Identity(state.node_id, "manager", cluster.id)
+    cert = await sign(cluster, authority.new_signing_request(key), identity, tls.root_only_context)
     return NewCluster(
         state,
         NodeCertificate(cluster.trust_bundle, cert, key),

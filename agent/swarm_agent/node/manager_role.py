@@ -13,6 +13,7 @@ import secrets
 import ssl
 from collections.abc import Callable, Container, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from typing import TypeVar
 
 from swarm_agent.background import end
@@ -88,45 +89,31 @@ def leave_warning(reachable: int, unreachable: int) -> str:
     )
 
 
+@dataclass(eq=False, repr=False)
 class ManagerRole:
-    """One manager's parts. `start` returns when the store can be read on this node.
+    """One manager's parts. `start` returns when the store can be read on this node."""
 
-    `liveness(node)`: whether gossip considers a node alive. `keys_settled(keys, nodes)`: whether all live nodes among
-    these hold exactly these gossip keys. `relocked()` is called when a new unlock key encrypts this node's keys.
-    """
+    folder: StateFolder
+    state: SavedState
+    certificates: CertificateHolder
+    api: ApiHandler
+    on_fatal: Callable[[BaseException], None]
+    liveness: Callable[[str], bool | None]  # whether gossip considers a node alive
+    keys_settled: Callable[[Sequence[bytes], Container[str]], bool]  # see DataPlane.all_hold
+    relocked: Callable[[], None]  # called when a new unlock key encrypts this node's keys
+    gossip_port: int = 7946
 
-    def __init__(
-        self,
-        folder: StateFolder,
-        state: SavedState,
-        certificates: CertificateHolder,
-        *,
-        liveness: Callable[[str], bool | None],
-        on_fatal: Callable[[BaseException], None],
-        relocked: Callable[[], None] = lambda: None,
-        keys_settled: Callable[[Sequence[bytes], Container[str]], bool] = lambda keys, nodes: False,
-        api: ApiHandler | None = None,
-        gossip_port: int = 7946,
-    ) -> None:
-        self._folder = folder
-        self._state = state
-        self.node_id, self.cluster_id = state.node_id, state.cluster_id
-        self._certificates = certificates
-        self._liveness = liveness
-        self._gossip_port = gossip_port
-        self._on_fatal = on_fatal
-        self._relocked = relocked
-        self._keys_settled = keys_settled
+    def __post_init__(self) -> None:
+        self.node_id, self.cluster_id = self.state.node_id, self.state.cluster_id
         self.store = Store()
         self.history = History(self.store)
         self.counts = Counts(self.store, lambda: self.is_leader)
         self.transport = PeerTransport(
-            state.raft_id, state.advertise_addr, self._address_of, certificates.client_context
+            self.state.raft_id, self.state.advertise_addr, self._address_of, self.certificates.client_context
         )
         self._raft: RaftNode | None = None
         self._leader: Leader | None = None
         self._leadership = asyncio.Event()  # set when this manager may have to start or stop leading
-        self.api = api
         self._server = ManagementServer(self)
         self.streams, self.images = self._server.streams, self._server.images
         self._started = AsyncExitStack()  # `stop` unwinds this in reverse order
@@ -150,8 +137,8 @@ class ManagerRole:
         """host:port of the leader's management plane, empty when unknown."""
         if self._raft is None or not self._raft.leader_id:
             return ""
-        if self._raft.leader_id == self._state.raft_id:
-            return self._state.advertise_addr  # the log may still have the address from before a move
+        if self._raft.leader_id == self.state.raft_id:
+            return self.state.advertise_addr  # the log may still have the address from before a move
         return self.transport.address_of(self._raft.leader_id)
 
     def _address_of(self, member_id: int) -> str:
@@ -175,21 +162,21 @@ class ManagerRole:
         `bootstrap`: become the only member of the cluster stored on disk, or of a new cluster.
         """
         gc.set_threshold(*GC_THRESHOLDS)
-        keys = (await asyncio.to_thread(self._certificates.keys.raft_keys)).raw
+        keys = (await asyncio.to_thread(self.certificates.keys.raft_keys)).raw
         self._started.push_async_callback(self.transport.stop)
         self._raft = raft = await RaftNode.start(
-            OsFiles(self._folder.raft),
-            self._state.raft_id,
+            OsFiles(self.folder.raft),
+            self.state.raft_id,
             keys,
             self.store,
             self.transport,
             rng=random.Random(secrets.randbits(64)),
-            bootstrap=self._state.advertise_addr if bootstrap else None,
+            bootstrap=self.state.advertise_addr if bootstrap else None,
             force_new_cluster=bootstrap,
-            fatal=self._on_fatal,
+            fatal=self.on_fatal,
         )
         self.store.proposer = raft
-        locks = Autolock(self.store, raft, self._certificates, relocked=self._relocked)
+        locks = Autolock(self.store, raft, self.certificates, relocked=self.relocked)
         for stop in (raft.stop, self._server.stop, locks.stop):
             self._started.push_async_callback(stop)
         self.store.subscribe(self._store_changed)
@@ -200,7 +187,7 @@ class ManagerRole:
         self._started.push_async_callback(self._retire, raft, following)
         raft.on_membership(lambda members: self.transport.keep({member.id for member in members.members}))
         await locks.start()
-        await self._server.start(self._state.listen, self._state.listen_port, self._certificates.server_context())
+        await self._server.start(self.state.listen, self.state.listen_port, self.certificates.server_context())
 
     async def stop(self) -> None:
         """Stop all parts in reverse dependency order. A leader first transfers leadership."""
@@ -208,7 +195,7 @@ class ManagerRole:
 
     def external_context(self, root: str) -> ssl.SSLContext:
         """The TLS context for connections to an external CA with that root."""
-        return tls.external_context(self._certificates.present, root)
+        return tls.external_context(self.certificates.present, root)
 
     async def reaches_external(self, root: str, urls: Sequence[str]) -> bool:
         """Whether one of these external CAs is reachable and has a certificate issued by that root."""
@@ -222,13 +209,12 @@ class ManagerRole:
     @property
     def is_member(self) -> bool:
         """True when this node is a member in its own raft log, so that it need not join again."""
-        return self.raft.membership.get(self._state.raft_id) is not None
+        return self.raft.membership.get(self.state.raft_id) is not None
 
     @property
     def has_moved(self) -> bool:
         """True while raft's membership has an outdated address for this manager."""
-        member = self.raft.membership.get(self._state.raft_id)
-        return member is not None and member.address != self._state.advertise_addr
+        return self.is_member and self._address_of(self.state.raft_id) != self.state.advertise_addr
 
     def is_raft_member(self, node_id: str) -> bool:
         """Whether raft counts the node among its members."""
@@ -250,11 +236,11 @@ class ManagerRole:
 
     async def wait_until_removed(self, timeout: float) -> None:
         """Return when this node has been removed from raft. Raises TimeoutError."""
-        await _told(self.raft.on_membership, lambda members: members.get(self._state.raft_id) is None, timeout)
+        await _wait_for(self.raft.on_membership, lambda members: members.get(self.state.raft_id) is None, timeout)
 
     async def wait_until_leader(self, timeout: float) -> None:
         """Return when this member leads its raft group; the only member does at once. Raises TimeoutError."""
-        await _told(self.raft.on_leadership, bool, timeout)
+        await _wait_for(self.raft.on_leadership, bool, timeout)
 
     # --- leading -----------------------------------------------------------------------------------------------------
 
@@ -284,14 +270,14 @@ class ManagerRole:
     async def _start_leading(self, raft: RaftNode) -> None:
         loops = (RoleManager(self.store, raft), GossipKeys(self.store, self._all_hold))
         leader = Leader(
-            self.store, liveness=self._liveness, rng=random.SystemRandom(), gossip_port=self._gossip_port, more=loops
+            self.store, liveness=self.liveness, rng=random.SystemRandom(), gossip_port=self.gossip_port, more=loops
         )
         await leader.start()
         self._leader = leader
-        log.info("this manager leads (raft member %d)", self._state.raft_id)
+        log.info("this manager leads (raft member %d)", self.state.raft_id)
 
     def _all_hold(self, keys: Sequence[bytes]) -> bool:
-        return self._keys_settled(keys, {node.id for node in self.store.view().all(Node)})
+        return self.keys_settled(keys, {node.id for node in self.store.view().all(Node)})
 
     async def _stop_leading(self) -> None:
         leader, self._leader = self._leader, None
@@ -311,14 +297,14 @@ class ManagerRole:
         await self._stop_leading()
 
 
-async def _told(
+async def _wait_for(
     subscribe: Callable[[Callable[[T], None]], Callable[[], None]], wanted: Callable[[T], bool], timeout: float
 ) -> None:
     """Wait until the subscription delivers a value that satisfies `wanted`. Raises TimeoutError."""
-    heard = asyncio.Event()
-    unsubscribe = subscribe(lambda told: heard.set() if wanted(told) else None)
+    arrived = asyncio.Event()
+    unsubscribe = subscribe(lambda value: arrived.set() if wanted(value) else None)
     try:
         async with asyncio.timeout(timeout):
-            await heard.wait()
+            await arrived.wait()
     finally:
         unsubscribe()

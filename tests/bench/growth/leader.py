@@ -49,7 +49,16 @@ async def found(folder: Path) -> ManagerRole:
         sys.exit(f"the manager cannot go on: {error}")
 
     holder = CertificateHolder(new.certificate, NodeKeys(home))
-    role = ManagerRole(home, new.state, holder, liveness=lambda _: None, on_fatal=fatal)
+    role = ManagerRole(
+        home,
+        new.state,
+        holder,
+        api=None,
+        on_fatal=fatal,
+        liveness=lambda _: None,
+        keys_settled=lambda keys, nodes: False,
+        relocked=lambda: None,
+    )
     await role.start(bootstrap=True)
     await role.wait_until_leader(20)
     await role.store.update(new.change)

@@ -94,7 +94,7 @@ async def test_while_it_changes_everybody_trusts_everybody(old, new, who):
     """A node with a new certificate meets nodes that trust the old root, the new one, or both. TLS decides."""
     during = roots.with_root_of(cluster_of(old), brought(new), NOW)
     key = authority.new_key()
-    cert = await signing.sign(during, authority.new_signing_request(key), IDENTITY, NOW)
+    cert = await signing.sign(during, authority.new_signing_request(key), IDENTITY, tls.root_only_context)
     bundle = {"old": old.cert, "new": new.cert, "both": during.trust_bundle}[who]
     assert authority.trusted(cert, bundle)
     assert authority.issuer_of(cert, bundle) == authority.issuer_info(new.cert)
@@ -164,7 +164,7 @@ async def test_a_company_root_signs_for_nodes_and_can_be_left_again(old, key):
     company = company_root(key())
     during = roots.with_root_of(cluster_of(old), brought(company), NOW)
     key = authority.new_key()
-    cert = await signing.sign(during, authority.new_signing_request(key), IDENTITY, NOW)
+    cert = await signing.sign(during, authority.new_signing_request(key), IDENTITY, tls.root_only_context)
     assert authority.issuer_of(cert, company.cert) == authority.issuer_info(company.cert)
     server = tls.server_context(NodeCertificate(during.trust_bundle, cert, key))
     for trusted in (company, old):

@@ -26,6 +26,7 @@ from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.raft.errors import NotLeader
 from tests.memory_store import memory_store
+from tests.unit.node.two_managers import listen
 
 NOW = datetime.datetime.now(datetime.UTC)
 
@@ -82,8 +83,7 @@ async def manager(tmp_path):
     certificate.save(tmp_path / "m1")
     manager = Manager(store, RecordingDispatcher(), root=root, folder=tmp_path)
     server = ManagementServer(manager)
-    await server.start("127.0.0.1", 0, tls.server_context(certificate))
-    manager.address = f"127.0.0.1:{server.port}"
+    manager.address = await listen(server, certificate)
     yield manager
     await server.stop()
     await store.close()
@@ -137,10 +137,10 @@ async def test_a_manager_that_does_not_lead_sends_the_joiner_to_the_leader(manag
     follower = Manager(manager.store, None, leader_addr=manager.address)
     server = ManagementServer(follower)
     certificate = NodeCertificate.load(manager.folder / "m1")
-    await server.start("127.0.0.1", 0, tls.server_context(certificate))
+    address = await listen(server, certificate)
     try:
         token = manager.cluster.join_tokens.worker
-        found = await request_admission(f"127.0.0.1:{server.port}", token, "active", "host7")
+        found = await request_admission(address, token, "active", "host7")
     finally:
         await server.stop()
     assert found.manager == manager.address
@@ -226,9 +226,13 @@ async def test_a_managers_certificate_from_before_its_demotion_opens_nothing(man
             aiohttp.ClientSession() as http,
             http.post(f"https://{manager.address}{path}", ssl=context) as response,
         ):
-            return response.status, (await response.json())["message"]
+            return response.status, (await response.json(content_type=None))["message"]
 
-    assert await ask("/v1/api") == (500, "this manager does not serve the cluster's API yet")
+    async def api(role, data, via):
+        return msgspec.json.encode({"message": via})
+
+    manager.api = api
+    assert await ask("/v1/api") == (200, f"node {found.node_id}")
 
     def demote(tx):
         node = tx.get(Node, found.node_id)

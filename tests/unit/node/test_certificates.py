@@ -26,6 +26,7 @@ from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.engine import Engine
 from tests.memory_store import memory_store
+from tests.unit.node.two_managers import listen
 
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 HOUR = datetime.timedelta(hours=1)
@@ -118,7 +119,7 @@ async def member(tmp_path):
     node = Node(id="n", spec=NodeSpec(role="worker"))
     await store.update(lambda tx: [tx.create(obj) for obj in (cluster, node)])
     server = ManagementServer(Manager(store, object()))
-    await server.start("127.0.0.1", 0, tls.server_context(issued(root, "m", "manager")))
+    address = await listen(server, issued(root, "m", "manager"))
     engine = Engine(str(tmp_path / "no.sock"))
 
     def make(at: datetime.datetime, life: datetime.timedelta) -> Membership:
@@ -131,7 +132,7 @@ async def member(tmp_path):
             advertise="127.0.0.1",
             advertise_port=0,
             data_path="127.0.0.1",
-            managers=[ManagerPeer("m", f"127.0.0.1:{server.port}")],
+            managers=[ManagerPeer("m", address)],
         )
         settings = Settings(run_dir=Path(tmp_path / "run"), state_dir=tmp_path)
         certificate = issued(root, at=at, life=life)

@@ -22,6 +22,7 @@ from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from tests.memory_store import memory_store
+from tests.unit.node.two_managers import listen
 
 NOW = datetime.datetime.now(datetime.UTC)
 
@@ -79,8 +80,7 @@ async def world(tmp_path):
     cluster = Cluster(id="cluster1", ca_cert=world.root.cert, ca_key=world.root.key)
     managers = [Node(id=f"m{number}", spec=NodeSpec(role="manager")) for number in (1, 2, 3)]
     await world.store.update(lambda tx: [tx.create(obj) for obj in (cluster, *managers)])
-    await world.server.start("127.0.0.1", 0, tls.server_context(world.certificate("m1", "manager")))
-    world.address = f"127.0.0.1:{world.server.port}"
+    world.address = await listen(world.server, world.certificate("m1", "manager"))
     yield world
     for member in world.members.values():
         await member.stop()

@@ -17,7 +17,7 @@ from swarm_agent.node.keys import NodeKeys
 from swarm_agent.node.leader_client import LeaderClient
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.state import SavedState, StateFolder
-from swarm_agent.pki import authority
+from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 
@@ -29,6 +29,12 @@ def free_port():
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return probe.getsockname()[1]
+
+
+async def listen(server, certificate):
+    """Start a management server on a free port; returns its address."""
+    await server.start("127.0.0.1", 0, tls.server_context(certificate))
+    return f"127.0.0.1:{server._server.sockets[0].getsockname()[1]}"
 
 
 class Manager:
@@ -57,7 +63,10 @@ class Manager:
             self.folder,
             self.state,
             self.holder,
+            api=None,
             liveness=lambda _: True,
+            keys_settled=lambda keys, nodes: False,
+            relocked=lambda: None,
             on_fatal=lambda error: pytest.fail(str(error)),
         )
         await self.role.start(bootstrap=bootstrap)

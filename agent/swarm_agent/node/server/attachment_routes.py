@@ -5,13 +5,14 @@
 | POST /v1/attach | create an attachment task for the caller's node; answers when the task has an address |
 | POST /v1/attach/bind | store the task's container |
 | POST /v1/attach/release | delete the task |
+
+A node can change only its own attachments.
 """
 
 from __future__ import annotations
 
 import asyncio
 import re
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 from msgspec.structs import replace
@@ -34,16 +35,15 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 
-from .peers import answer, body_of, leading, member_of
-
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
+from .peers import MANAGER, answer, body_of, member_of_leader
 
 TIMEOUT = 15.0  # seconds for the allocator and the scheduler; Swarm's clients wait 20
 ADDRESS_TIMEOUT = 5.0  # seconds to wait for a requested address that another container holds
 MAX_ATTACHMENTS = 100  # per node and network, so that one node cannot take all addresses
 
 _ID = re.compile(r"[0-9a-z]{25}")
+
+routes = web.RouteTableDef()
 
 
 def create_attachment(tx: Tx, task_id: str, node_id: str, term: str, address: str = "") -> Task:
@@ -96,41 +96,30 @@ def release(tx: Tx, task_id: str, node_id: str) -> None:
         tx.delete(Task, task_id)
 
 
-class AttachmentRoutes:
-    """The handlers. They run on the leader and accept requests for the caller's own node only."""
+@routes.post(ATTACH)
+async def _attach(request: web.Request) -> web.Response:
+    node_id = member_of_leader(request).node_id
+    asked = await body_of(request, AttachRequest)
+    if _ID.fullmatch(asked.task_id) is None:
+        raise InvalidArgument(f"{asked.task_id!r} is not a valid task id")
+    task = await attach(request.app[MANAGER].store, asked.task_id, node_id, asked.network, asked.address)
+    return answer(AttachAnswer(task))
 
-    def __init__(self, manager: ManagerRole) -> None:
-        self._manager = manager
 
-    def add_to(self, router: web.UrlDispatcher) -> None:
-        router.add_post(ATTACH, self._attach)
-        router.add_post(BIND, self._bind)
-        router.add_post(DETACH, self._release)
+@routes.post(BIND)
+async def _bind(request: web.Request) -> web.Response:
+    node_id = member_of_leader(request).node_id
+    asked = await body_of(request, BindRequest)
+    await request.app[MANAGER].store.update(lambda tx: bind(tx, asked.task_id, node_id, asked.container_id))
+    return answer()
 
-    async def _attach(self, request: web.Request) -> web.Response:
-        node_id = self._caller(request)
-        asked = await body_of(request, AttachRequest)
-        if _ID.fullmatch(asked.task_id) is None:
-            raise InvalidArgument(f"{asked.task_id!r} is not a valid task id")
-        task = await attach(self._manager.store, asked.task_id, node_id, asked.network, asked.address)
-        return answer(AttachAnswer(task))
 
-    async def _bind(self, request: web.Request) -> web.Response:
-        node_id = self._caller(request)
-        asked = await body_of(request, BindRequest)
-        await self._manager.store.update(lambda tx: bind(tx, asked.task_id, node_id, asked.container_id))
-        return answer()
-
-    async def _release(self, request: web.Request) -> web.Response:
-        node_id = self._caller(request)
-        asked = await body_of(request, BindRequest)
-        await self._manager.store.update(lambda tx: release(tx, asked.task_id, node_id))
-        return answer()
-
-    def _caller(self, request: web.Request) -> str:
-        identity = member_of(self._manager, request)
-        leading(self._manager)
-        return identity.node_id
+@routes.post(DETACH)
+async def _release(request: web.Request) -> web.Response:
+    node_id = member_of_leader(request).node_id
+    asked = await body_of(request, BindRequest)
+    await request.app[MANAGER].store.update(lambda tx: release(tx, asked.task_id, node_id))
+    return answer()
 
 
 async def attach(store: Store, task_id: str, node_id: str, term: str, address: str = "") -> Task:

@@ -23,7 +23,7 @@ from swarm_agent.model.errors import Forbidden, NotFound
 from swarm_agent.model.session import OpenStream
 from swarm_agent.node.engine_streams import MAX_CHUNK, OPEN_TIMEOUT, pump, socket_pair, unavailable
 
-from .peers import member_of, websocket
+from .peers import manager_of_leader, member_of, websocket
 
 if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
@@ -59,7 +59,7 @@ class StreamBroker:
 
     async def accept(self, request: web.Request) -> web.WebSocketResponse:
         """GET /v1/stream/{id}: a node opens the stream that it was asked for."""
-        identity = member_of(self._manager, request)
+        identity = member_of(request)
         node_id, future = self._waiting.get(request.match_info["id"], ("", None))
         if future is None or future.done():
             raise NotFound("no request waits for this stream")
@@ -71,8 +71,8 @@ class StreamBroker:
 
     async def relay(self, request: web.Request) -> web.WebSocketResponse:
         """GET /v1/engine/{node}: another manager wants a connection to the node's engine."""
-        agent = "agent" in request.query
-        return await _serve(request, await self.open(request.match_info["node"], agent=agent))
+        manager_of_leader(request)
+        return await _serve(request, await self.open(request.match_info["node"], agent="agent" in request.query))
 
 
 async def _serve(request: web.Request, sock: socket.socket) -> web.WebSocketResponse:

@@ -18,7 +18,6 @@ from aiohttp import web
 
 from swarm_agent.images.lookup import ImageInfo, find
 from swarm_agent.images.references import digest_in, image_reference
-from swarm_agent.images.sharing import ROUTE
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest, ImageSource, ImageTicket
@@ -27,7 +26,7 @@ from swarm_agent.model.session import GetImage
 from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.pki.row_signatures import sign_ticket
 
-from .peers import answer, body_of, leading, member_of
+from .peers import answer, body_of, leading, member_of_leader
 
 if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
@@ -49,16 +48,13 @@ class ImageRoutes:
         self._streams = streams
         self._sources = ImageSources()
         self._image_ids: dict[str, str] = {}  # reference → image id
-        self._why_not: dict[str, str] = {}  # reference → why no image was found
-        self._looks: dict[tuple[str, bool], tuple[float, asyncio.Task[str]]] = {}
+        self._not_found: dict[str, str] = {}  # reference → why no image was found
+        self._lookups: dict[tuple[str, bool], tuple[float, asyncio.Task[str]]] = {}
         self._ordered: dict[tuple[str, str], str] = {}  # (reference, node id) → outcome; "" while pending
 
-    def add_to(self, router: web.UrlDispatcher) -> None:
-        router.add_post(ROUTE, self._image)
-
-    async def _image(self, request: web.Request) -> web.Response:
-        node_id = member_of(self._manager, request).node_id
-        leading(self._manager)
+    async def handle(self, request: web.Request) -> web.Response:
+        """POST /v1/image."""
+        node_id = member_of_leader(request).node_id
         return answer(await self.offer(node_id, await body_of(request, ImageRequest)))
 
     async def offer(self, node_id: str, asked: ImageRequest) -> ImageOffer:
@@ -76,7 +72,7 @@ class ImageRoutes:
             return ImageOffer(reason="a node has an older agent that cannot share images")
         image = await self._find(reference, asked.everywhere)
         if not image:
-            return ImageOffer(reason=self._why_not.get(reference, "") if asked.everywhere else "")
+            return ImageOffer(reason=self._not_found.get(reference, "") if asked.everywhere else "")
         nodes = self._ready()
         chosen = self._sources.choose(image, node_id, nodes, asked.failures)
         ticket = ImageTicket(node_id, image, int(time.time()) + TICKET_TTL)
@@ -97,7 +93,7 @@ class ImageRoutes:
             self._ordered[asked.reference, node_id] = asked.error or "done"
         return ImageOffer()
 
-    # --- who has it --------------------------------------------------------------------------------------------------
+    # --- lookups -----------------------------------------------------------------------------------------------------
 
     async def _find(self, reference: str, everywhere: bool) -> str:
         """Resolve a reference to an image id; "" if that fails. Concurrent requests share one lookup."""
@@ -105,18 +101,20 @@ class ImageRoutes:
         if known and not everywhere and digest_in(reference) and self._sources.known(known, self._ready()):
             return known
         key, now = (reference, everywhere), asyncio.get_running_loop().time()
-        since, look = self._looks.get(key, (0.0, None))
-        if look is None or (look.done() and now - since > LOOKUP_TTL):
-            look = asyncio.create_task(self._look(reference, everywhere), name=f"look for {reference}")
-            self._looks[key] = now, look
-            for old in [key for key, (since, done) in self._looks.items() if done.done() and now - since > LOOKUP_TTL]:
-                del self._looks[old]
-        return await asyncio.shield(look)
+        since, lookup = self._lookups.get(key, (0.0, None))
+        if lookup is None or (lookup.done() and now - since > LOOKUP_TTL):
+            lookup = asyncio.create_task(self._look_up(reference, everywhere), name=f"lookup {reference}")
+            self._lookups[key] = now, lookup
+            for old in [
+                key for key, (since, done) in self._lookups.items() if done.done() and now - since > LOOKUP_TTL
+            ]:
+                del self._lookups[old]
+        return await asyncio.shield(lookup)
 
     def _ready(self) -> dict[str, Node]:
         return {node.id: node for node in self._manager.store.view().all(Node) if node.status.state == "ready"}
 
-    async def _look(self, reference: str, everywhere: bool) -> str:
+    async def _look_up(self, reference: str, everywhere: bool) -> str:
         """Query the managers' engines. If that finds nothing and `everywhere` is set, query all others."""
         nodes = self._ready()
         managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
@@ -126,9 +124,9 @@ class ImageRoutes:
             asked = set(nodes)
             found |= await self._ask(asked - managers, reference)
             image = agreed(digest_in(reference), found, managers)
-        self._why_not.pop(reference, None)
+        self._not_found.pop(reference, None)
         if everywhere and not image:
-            self._why_not[reference] = _why_not(reference, self._manager.store.view().all(Node), found)
+            self._not_found[reference] = _explain_missing(reference, self._manager.store.view().all(Node), found)
         if image:
             self._image_ids[reference] = image
             having = {node_id for node_id, info in found.items() if info.id == image}
@@ -166,13 +164,13 @@ def _is_needed(tasks: Iterable[Task], reference: str) -> bool:
     )
 
 
-def _why_not(reference: str, nodes: Iterable[Node], found: Iterable[str]) -> str:
+def _explain_missing(reference: str, nodes: Iterable[Node], found: Iterable[str]) -> str:
     """Why no host can supply the image, and what to do."""
-    theirs = [_name(node) for node in nodes if node.id in found]
-    if theirs:
+    holders = [_name(node) for node in nodes if node.id in found]
+    if holders:
         return (
-            f"only {', '.join(theirs)} has it, which is a worker; if that copy is right, "
-            f"run: swarmctl image push {reference} --from {theirs[0]}"
+            f"only {', '.join(holders)} has it, which is a worker; if that copy is right, "
+            f"run: swarmctl image push {reference} --from {holders[0]}"
         )
     down = [_name(node) for node in nodes if node.status.state != "ready"]
     return "no other host has it" + (f", but these are down: {', '.join(down)}" if down else "")

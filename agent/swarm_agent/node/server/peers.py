@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
 
 MAX_REQUEST = 64 * 1024  # bytes; a signing request has less than 1 KiB
+MANAGER: web.AppKey[ManagerRole] = web.AppKey("manager")
 SOCKETS: web.AppKey[set[web.WebSocketResponse]] = web.AppKey("sockets")
 """The open WebSockets. A stopping server closes them."""
 
@@ -42,9 +43,9 @@ def peer_certificate(request: web.Request) -> bytes:
     return der
 
 
-def member_of(manager: ManagerRole, request: web.Request) -> Identity:
+def member_of(request: web.Request) -> Identity:
     """The calling node. Raises Forbidden for nodes of other clusters and for removed nodes."""
-    identity = identity_of_der(peer_certificate(request))
+    manager, identity = request.app[MANAGER], identity_of_der(peer_certificate(request))
     if identity.cluster_id != manager.cluster_id:
         raise Forbidden(f"node {identity.node_id} belongs to another cluster")
     # The store of a joining manager has no cluster yet.
@@ -53,20 +54,27 @@ def member_of(manager: ManagerRole, request: web.Request) -> Identity:
     return identity
 
 
-def manager_of(manager: ManagerRole, request: web.Request) -> Identity:
+def member_of_leader(request: web.Request) -> Identity:
+    """The calling node, on a leader-only route."""
+    identity = member_of(request)
+    leading(request.app[MANAGER])
+    return identity
+
+
+def manager_of(request: web.Request) -> Identity:
     """The calling manager. Raises Forbidden for workers too."""
-    identity = member_of(manager, request)
+    identity = member_of(request)
     if identity.role != "manager":
         raise Forbidden(f"node {identity.node_id} is a worker; only managers may do this")
     return identity
 
 
-def manager_of_leader(manager: ManagerRole, request: web.Request) -> Identity:
+def manager_of_leader(request: web.Request) -> Identity:
     """The calling manager, on a leader-only route. The leader's store is current, so it also refuses managers that were
     demoted after they got their certificate."""
-    identity = manager_of(manager, request)
-    leading(manager)
-    node = manager.store.view().get(Node, identity.node_id)
+    identity = manager_of(request)
+    leading(request.app[MANAGER])
+    node = request.app[MANAGER].store.view().get(Node, identity.node_id)
     if node is None or (node.spec.role != "manager" and not node.raft_id):
         raise Forbidden(f"node {identity.node_id} is no longer a manager; only managers may do this")
     return identity
@@ -99,12 +107,11 @@ def refusal(nodes: Iterable[Node], node_id: str, member: int, issued: datetime.d
 
 async def body_of(request: web.Request, kind: type[T]) -> T:
     """The decoded body of a request. Raises InvalidArgument when it is unreadable or larger than MAX_REQUEST bytes."""
-    if (request.content_length or 0) > MAX_REQUEST:
-        raise InvalidArgument(f"the request is larger than {MAX_REQUEST} bytes")
-    body = await request.content.read(MAX_REQUEST + 1)
-    while len(body) <= MAX_REQUEST and (more := await request.content.read(MAX_REQUEST)):
+    body, size = b"", request.content_length or 0
+    while size <= MAX_REQUEST and (more := await request.content.read(MAX_REQUEST)):
         body += more
-    if len(body) > MAX_REQUEST:
+        size = len(body)
+    if size > MAX_REQUEST:
         raise InvalidArgument(f"the request is larger than {MAX_REQUEST} bytes")
     try:
         return msgspec.json.decode(body, type=kind)

@@ -9,7 +9,8 @@
 | GET /v1/stream/ID | members | WebSocket: a byte stream that the leader asked for in the session (engine_streams.py) |
 | POST /v1/image | members | where to get an image from (image_routes.py) |
 | POST /v1/attach… | members | network attachments for plain containers (attachment_routes.py) |
-| /v1/raft…, /v1/engine…, /v1/api | managers | manager_routes.py |
+| GET /v1/engine/NODE | managers | WebSocket: a byte stream to the engine, or agent, of a node (engine_streams.py) |
+| /v1/raft…, /v1/api | managers | manager_routes.py |
 
 The peer's certificate names its node id and role. Each route checks them (peers.py). A manager that does not lead
 answers 421 with the leader's address.
@@ -18,16 +19,16 @@ answers 421 with the leader's address.
 from __future__ import annotations
 
 import asyncio
-import datetime
 import hmac
 import logging
 import random
 import ssl
 import weakref
-from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from aiohttp import WSMsgType, web
+from aiohttp.typedefs import Handler
 from aiohttp.web_protocol import RequestHandler
 from msgspec.structs import replace
 
@@ -43,11 +44,11 @@ from swarm_agent.pki.authority import Identity, identity_of_der, validity
 from swarm_agent.pki.tokens import NEEDED, parse_token
 from swarm_agent.store.tx import Tx
 
-from .attachment_routes import AttachmentRoutes
+from . import attachment_routes, manager_routes
 from .engine_streams import StreamBroker
 from .image_routes import ImageRoutes
-from .manager_routes import API, MAX_API_REQUEST, ManagerRoutes
-from .peers import SOCKETS, answer, body_of, leading, member_of, peer_certificate, websocket
+from .manager_routes import API, MAX_API_REQUEST
+from .peers import MANAGER, SOCKETS, answer, body_of, leading, member_of, member_of_leader, peer_certificate, websocket
 from .signing import sign
 
 if TYPE_CHECKING:
@@ -58,6 +59,8 @@ log = logging.getLogger(__name__)
 MAX_REPORT = 8 * 1024 * 1024  # bytes per session message from a node; enough for ten thousand tasks
 HANDSHAKE_TIMEOUT = 10.0  # seconds for TLS
 FIRST_REQUEST = 10.0  # seconds after which a connection without any request is closed
+
+routes = web.RouteTableDef()
 
 
 class _SocketChannel:
@@ -78,22 +81,17 @@ class ManagementServer:
     """Serves the management plane until `stop`."""
 
     def __init__(self, manager: ManagerRole) -> None:
-        self._manager = manager
-        self._rng = random.SystemRandom()
         self._server: asyncio.Server | None = None
-        self._heard: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()  # connections that carried a request
+        self._used: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()  # connections that carried a request
         self.streams = StreamBroker(manager)
-        self._app = web.Application(client_max_size=MAX_API_REQUEST, middlewares=[self._note_speaker, _errors_as_json])
-        self._app[SOCKETS] = set()
-        self._app.router.add_get("/v1/root", self._root)
-        self._app.router.add_post("/v1/certificate", self._certificate)
-        self._app.router.add_post("/v1/renew", self._renew)
-        self._app.router.add_get("/v1/session", self._session)
-        self._app.router.add_get("/v1/stream/{id}", self.streams.accept)
         self.images = ImageRoutes(manager, self.streams)
-        self.images.add_to(self._app.router)
-        AttachmentRoutes(manager).add_to(self._app.router)
-        ManagerRoutes(manager, self.streams).add_to(self._app.router)
+        middlewares = [self._mark_used, _audit, _errors_as_json]
+        self._app = web.Application(client_max_size=MAX_API_REQUEST, middlewares=middlewares)
+        self._app[MANAGER], self._app[SOCKETS] = manager, set()
+        self._app.add_routes([*routes, *attachment_routes.routes, *manager_routes.routes])
+        self._app.router.add_get("/v1/stream/{id}", self.streams.accept)
+        self._app.router.add_get("/v1/engine/{node}", self.streams.relay)
+        self._app.router.add_post(IMAGE, self.images.handle)
         self._runner = web.AppRunner(self._app, access_log=None, shutdown_timeout=1)
 
     async def start(self, host: str, port: int, context: ssl.SSLContext) -> None:
@@ -114,14 +112,8 @@ class ManagementServer:
         return handler
 
     def _close_silent(self, handler: RequestHandler) -> None:
-        if handler.transport is not None and handler.transport not in self._heard:
+        if handler.transport is not None and handler.transport not in self._used:
             handler.transport.close()
-
-    @property
-    def port(self) -> int:
-        """The listening port."""
-        assert self._server is not None, "the server is not started"
-        return int(self._server.sockets[0].getsockname()[1])
 
     async def stop(self) -> None:
         """Close all sessions and stop listening."""
@@ -132,94 +124,80 @@ class ManagementServer:
         await self._runner.cleanup()
 
     @web.middleware
-    async def _note_speaker(
-        self, request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
-    ) -> web.StreamResponse:
+    async def _mark_used(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if request.transport is not None:
-            self._heard.add(request.transport)
-        if request.method in audit.READING or request.path in (
-            API,
-            IMAGE,
-        ):  # API writes its own audit line, and IMAGE changes nothing
-            return await handler(request)
+            self._used.add(request.transport)
+        return await handler(request)
+
+
+@routes.get("/v1/root")
+async def _root(request: web.Request) -> web.Response:
+    return web.Response(text=_cluster(request.app[MANAGER]).ca_cert, content_type="application/x-pem-file")
+
+
+@routes.post("/v1/certificate")
+async def _certificate(request: web.Request) -> web.Response:
+    manager = request.app[MANAGER]
+    leading(manager)
+    asked = await body_of(request, CertificateRequest)
+    cluster = _cluster(manager)
+    node_id, role = new_id(random.SystemRandom()), role_of_token(cluster, asked.token)
+    certificate = await sign(cluster, asked.csr, Identity(node_id, role, cluster.id), manager.external_context)
+    node = Node(
+        id=node_id,
+        spec=NodeSpec(role=role, availability=asked.availability or "active"),
+        description=NodeDescription(hostname=asked.hostname),
+        status=NodeStatus(state="unknown", addr=request.remote or ""),
+        certified_until=valid_until(certificate),
+    )
+    await manager.store.update(lambda tx: tx.create(node))
+    log.info("node %s (%s) joined as %s from %s", node_id, asked.hostname, role, request.remote)
+    return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
+
+
+@routes.post("/v1/renew")
+async def _renew(request: web.Request) -> web.Response:
+    manager, node_id = request.app[MANAGER], member_of_leader(request).node_id
+    asked = await body_of(request, RenewalRequest)
+    node = manager.store.view().get(Node, node_id)
+    if node is None:
+        raise Forbidden(f"node {node_id} was removed from the cluster")
+    # A demoted manager keeps a manager's certificate until it is removed from raft.
+    role = "manager" if node.raft_id else node.spec.role
+    cluster = _cluster(manager)
+    certificate = await sign(cluster, asked.csr, Identity(node_id, role, cluster.id), manager.external_context)
+    await manager.store.update(partial(_record_expiry, node_id, valid_until(certificate)))
+    return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
+
+
+@routes.get("/v1/session")
+async def _session(request: web.Request) -> web.WebSocketResponse:
+    manager, node_id = request.app[MANAGER], member_of(request).node_id
+    dispatcher = leading(manager)
+    until = valid_until(ssl.DER_cert_to_PEM_cert(peer_certificate(request)))
+    await manager.store.update(partial(_record_expiry, node_id, until))
+    async with websocket(request, MAX_REPORT) as socket:
         try:
-            by = f"node {identity_of_der(peer_certificate(request)).node_id} at {request.remote}"
-        except Forbidden:
-            by = f"{request.remote}"
-        response = await handler(request)
-        if response.status < 400:
-            audit.record(request.method, request.path, by, status=response.status)
-        return response
+            await dispatcher.session(node_id, _SocketChannel(socket))
+        except ConnectionError as error:
+            log.info("session of node %s broke: %s", node_id, error)
+        finally:
+            await socket.close()
+    return socket
 
-    def _cluster(self) -> Cluster:
-        clusters = self._manager.store.view().all(Cluster)
-        if not clusters:
-            raise NoLeader
-        return clusters[0]
 
-    async def _root(self, request: web.Request) -> web.Response:
-        return web.Response(text=self._cluster().ca_cert, content_type="application/x-pem-file")
+def _cluster(manager: ManagerRole) -> Cluster:
+    clusters = manager.store.view().all(Cluster)
+    if not clusters:
+        raise NoLeader
+    return clusters[0]
 
-    async def _certificate(self, request: web.Request) -> web.Response:
-        leading(self._manager)
-        asked = await body_of(request, CertificateRequest)
-        cluster = self._cluster()
-        role = role_of_token(cluster, asked.token)
-        identity = Identity(new_id(self._rng), role, cluster.id)
-        certificate = await self._issue(cluster, asked.csr, identity)
-        node = Node(
-            id=identity.node_id,
-            spec=NodeSpec(role=role, availability=asked.availability or "active"),
-            description=NodeDescription(hostname=asked.hostname),
-            status=NodeStatus(state="unknown", addr=request.remote or ""),
-            certified_until=valid_until(certificate),
-        )
-        await self._manager.store.update(lambda tx: tx.create(node))
-        log.info("node %s (%s) joined as %s from %s", node.id, asked.hostname, role, request.remote)
-        return answer(CertificateAnswer(identity.node_id, identity.cluster_id, role, certificate))
 
-    async def _issue(self, cluster: Cluster, csr: str, who: Identity) -> str:
-        now = datetime.datetime.now(datetime.UTC)
-        return await sign(cluster, csr, who, now, self._manager.external_context)
-
-    async def _note_certificate(self, node_id: str, certificate: str) -> None:
-        """Record the expiry of a node's certificate in its node object, for display."""
-        until = valid_until(certificate)
-
-        def write(tx: Tx) -> None:
-            node = tx.get(Node, node_id)
-            if node is not None and node.certified_until != until:
-                renewed = tx.now if node.certified_until else ""
-                tx.update(replace(node, certified_until=until, renewed_at=renewed))
-
-        await self._manager.store.update(write)
-
-    async def _renew(self, request: web.Request) -> web.Response:
-        identity = member_of(self._manager, request)
-        leading(self._manager)
-        asked = await body_of(request, RenewalRequest)
-        node = self._manager.store.view().get(Node, identity.node_id)
-        if node is None:
-            raise Forbidden(f"node {identity.node_id} was removed from the cluster")
-        # A demoted manager keeps a manager's certificate until it is removed from raft.
-        role = "manager" if node.raft_id else node.spec.role
-        cluster = self._cluster()
-        certificate = await self._issue(cluster, asked.csr, Identity(node.id, role, cluster.id))
-        await self._note_certificate(node.id, certificate)
-        return answer(CertificateAnswer(node.id, cluster.id, role, certificate))
-
-    async def _session(self, request: web.Request) -> web.WebSocketResponse:
-        identity = member_of(self._manager, request)
-        dispatcher = leading(self._manager)
-        await self._note_certificate(identity.node_id, ssl.DER_cert_to_PEM_cert(peer_certificate(request)))
-        async with websocket(request, MAX_REPORT) as socket:
-            try:
-                await dispatcher.session(identity.node_id, _SocketChannel(socket))
-            except ConnectionError as error:
-                log.info("session of node %s broke: %s", identity.node_id, error)
-            finally:
-                await socket.close()
-        return socket
+def _record_expiry(node_id: str, until: str, tx: Tx) -> None:
+    """Record the expiry of a node's certificate in its node object, for display."""
+    node = tx.get(Node, node_id)
+    if node is not None and node.certified_until != until:
+        tx.update(replace(node, certified_until=until, renewed_at=tx.now if node.certified_until else ""))
 
 
 def valid_until(certificate: str) -> str:
@@ -239,9 +217,24 @@ def role_of_token(cluster: Cluster, text: str) -> str:
 
 
 @web.middleware
-async def _errors_as_json(request: web.Request, handler: Callable[[web.Request], object]) -> web.StreamResponse:
+async def _audit(request: web.Request, handler: Handler) -> web.StreamResponse:
+    # API writes its own audit line, and IMAGE changes nothing.
+    if request.method in audit.READING or request.path in (API, IMAGE):
+        return await handler(request)
     try:
-        return await handler(request)  # type: ignore[misc,no-any-return]
+        by = f"node {identity_of_der(peer_certificate(request)).node_id} at {request.remote}"
+    except Forbidden:
+        by = f"{request.remote}"
+    response = await handler(request)
+    if response.status < 400:
+        audit.record(request.method, request.path, by, status=response.status)
+    return response
+
+
+@web.middleware
+async def _errors_as_json(request: web.Request, handler: Handler) -> web.StreamResponse:
+    try:
+        return await handler(request)
     except web.HTTPException as error:
         return web.json_response({"message": error.text or error.reason}, status=error.status)
     except ClusterError as error:

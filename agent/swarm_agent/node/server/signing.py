@@ -36,9 +36,7 @@ class SigningFailed(ClusterError):
     """No authority signed. The message says which, and why."""
 
 
-async def sign(
-    cluster: Cluster, csr: str, identity: Identity, now: datetime.datetime, context: ExternalContext | None = None
-) -> str:
+async def sign(cluster: Cluster, csr: str, identity: Identity, context: ExternalContext) -> str:
     """Sign a request; returns the certificate (PEM). During a root rotation, the cross-signed root is appended.
 
     Raises InvalidArgument for an invalid request, SigningFailed when no authority signs.
@@ -46,10 +44,10 @@ async def sign(
     root, key = cluster.wanted_root
     ca = cluster.spec.ca_config
     urls = external_urls(ca, root, cluster.ca_cert)
-    if urls and context is not None:
+    if urls:
         cert = await _sign_externally(urls, root, csr, identity, context(root))
     elif key:
-        life = datetime.timedelta(microseconds=ca.node_cert_expiry // 1000)
+        now, life = datetime.datetime.now(datetime.UTC), datetime.timedelta(microseconds=ca.node_cert_expiry // 1000)
         cert = await asyncio.to_thread(Authority(root, key).issue, csr, identity, now, life)
     else:
         raise SigningFailed("the cluster has neither the key of its root certificate nor an external CA for it")

@@ -21,10 +21,9 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-import socket
 from collections.abc import Callable
 
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from swarm_agent.engine import EngineError
 from swarm_agent.model.errors import BadRequest
@@ -33,8 +32,8 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.worker.engine import Engine
 
 from . import addresses
-from .addresses import Resolved, Subnet
-from .state import SavedState, new_raft_id
+from .addresses import Resolved, Subnet, is_here, source_address
+from .state import SavedState, first_manager
 
 log = logging.getLogger(__name__)
 
@@ -53,24 +52,6 @@ async def resolve(
     interfaces = await asyncio.to_thread(addresses.interfaces)
     subnets = await _engine_subnets(engine)
     return addresses.resolve(request.listen_addr, advertise, request.data_path_addr, interfaces, subnets, default_port)
-
-
-def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers: list[ManagerPeer]) -> SavedState:
-    """The saved state of a new member."""
-    return SavedState(
-        node_id=node_id,
-        cluster_id=cluster_id,
-        role=role,
-        managers=managers,
-        raft_id=new_raft_id() if role == "manager" else 0,
-        advertise_own=is_here(where.advertise),
-        **asdict(where),
-    )
-
-
-def first_manager(where: Resolved, node_id: str, cluster_id: str) -> SavedState:
-    """The saved state of a cluster's only manager."""
-    return state_at(where, node_id, cluster_id, "manager", [ManagerPeer(node_id, where.advertise_addr)])
 
 
 async def readdressed(state: SavedState, request: InitRequest, engine: Engine, default_port: int) -> SavedState:
@@ -110,12 +91,12 @@ def moved(state: SavedState, address: str) -> SavedState:
     return replace(fresh, managers=peers)
 
 
-async def next_address(present: Callable[[], SavedState | None], engine: Engine) -> str:
+async def next_address(current: Callable[[], SavedState | None], engine: Engine) -> str:
     """Wait until this host has lost its advertised address for several checks. Returns the replacement."""
     last, times = "", 0
     while times < CONFIRMATIONS:
         await asyncio.sleep(CHECK_INTERVAL)
-        state = present()
+        state = current()
         address = await new_address(state, engine) if state is not None else ""
         times = 0 if not address else times + 1 if address == last else 1
         last = address
@@ -138,29 +119,6 @@ async def new_address(state: SavedState, engine: Engine) -> str:
         log.warning("this host lost its address %s and has no other one: %s", state.advertise, error)
         return ""
     return str(found)
-
-
-def is_here(address: str) -> bool:
-    """Whether an address belongs to this host, tested by binding a socket to it."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as probe:
-        try:
-            probe.bind((address, 0))
-        except OSError:
-            return False
-    return True
-
-
-def source_address(remote: str) -> str:
-    """The local source address of packets to `remote` (host:port); "" when there is no route."""
-    host, port = addresses.split_host_port(remote)
-    try:
-        family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind) as probe:
-            probe.connect(target)
-            return str(probe.getsockname()[0])
-    except OSError:
-        return ""
 
 
 async def _engine_subnets(engine: Engine) -> list[Subnet]:

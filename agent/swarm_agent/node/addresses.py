@@ -1,13 +1,14 @@
 """Chooses a node's advertise, listen and data path addresses with Swarm's rules and messages (moby listen_addr.go).
 
-A host with one usable address needs no choice. With several, the user must say which one. `resolve` is pure;
-`interfaces` reads the kernel's interfaces.
+A host with one usable address needs no choice. With several, the user must say which one. `resolve` is pure.
+`interfaces`, `is_here` and `source_address` ask the kernel.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ipaddress
+import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -177,9 +178,32 @@ def join_host_port(host: str, port: int) -> str:
 def interfaces() -> list[Interface]:
     """The host's interfaces that are up, from the kernel. Blocking (a few ms): call it in a thread."""
     with NetlinkSocket() as kernel:
-        there = [link for link in links.links(kernel) if link.up]
-        found: dict[int, list[Address]] = {link.index: [] for link in there}
+        up = [link for link in links.links(kernel) if link.up]
+        found: dict[int, list[Address]] = {link.index: [] for link in up}
         for address in links.addresses(kernel):
             if address.link in found:
                 found[address.link].append(ipaddress.ip_address(address.address))
-    return [Interface(link.name, tuple(found[link.index]), link.loopback) for link in there]
+    return [Interface(link.name, tuple(found[link.index]), link.loopback) for link in up]
+
+
+def is_here(address: str) -> bool:
+    """Whether an address belongs to this host, tested by binding a socket to it."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with socket.socket(family, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind((address, 0))
+        except OSError:
+            return False
+    return True
+
+
+def source_address(remote: str) -> str:
+    """The local source address of packets to `remote` (host:port); "" when there is no route."""
+    host, port = split_host_port(remote)
+    try:
+        family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.connect(target)
+            return str(probe.getsockname()[0])
+    except OSError:
+        return ""

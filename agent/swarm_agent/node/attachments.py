@@ -165,7 +165,7 @@ class Attachments:
                 await self._ask(DETACH, request)
                 return
 
-    # --- keeping up --------------------------------------------------------------------------------------------------
+    # --- reconciling -------------------------------------------------------------------------------------------------
 
     async def _watch(self) -> None:
         """Wake the reconcile loop after each container or network event."""
@@ -189,7 +189,7 @@ class Attachments:
             await self._wake.wait()
             self._wake.clear()
             try:
-                await self._compare()
+                await self._reconcile()
             except EngineGone as error:
                 log.info("cannot check attachments now: %s", error)
                 await asyncio.sleep(RETRY)
@@ -198,7 +198,7 @@ class Attachments:
                 log.exception("checking attachments failed")
                 await asyncio.sleep(RETRY)
 
-    async def _compare(self) -> None:
+    async def _reconcile(self) -> None:
         for task_id in self._rows.keys() - self._tasks.keys():
             await self._withdraw(task_id)
         for task_id in list(self._tasks):
@@ -218,7 +218,7 @@ class Attachments:
                 self._tasks.pop(task.id, None)
                 await self.release(task.id)
             elif container.state.running:
-                await self._tell(task, row_of(task, container))
+                await self._publish(task, row_of(task, container))
             else:
                 await self._withdraw(task.id)
 
@@ -234,7 +234,7 @@ class Attachments:
                 return None
             raise
 
-    async def _tell(self, task: Task, row: EndpointRow) -> None:
+    async def _publish(self, task: Task, row: EndpointRow) -> None:
         if self._rows.get(task.id) != row:
             self._rows[task.id] = row
             await self._plane.activate(row)

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
-from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, NodeStatus
+from swarm_agent.model.objects import Cluster, Node, NodeDescription
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.pki import authority, locking, tls
 from swarm_agent.pki.authority import Identity
@@ -35,12 +35,11 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import View
 
-from .address_change import first_manager
 from .addresses import Resolved
-from .bootstrap import NewCluster, sole_manager
+from .bootstrap import NewCluster, as_leader, sole_manager
 from .manager_role import ManagerRole
 from .server.signing import sign
-from .state import SavedState, StateFolder
+from .state import SavedState, StateFolder, first_manager
 
 MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a word of four letters
 
@@ -54,7 +53,7 @@ async def save(manager: ManagerRole, secret: bytes) -> AsyncGenerator[bytes, Non
         raise FailedPrecondition("there is no cluster to save yet")
     # No await between these calls, so that the snapshot matches the applied index.
     status, parts = manager.raft.status(), manager.store.snapshot()
-    head = archive.ArchiveHead(
+    head = ArchiveHead(
         created=times.now(),
         cluster_id=clusters[0].id,
         node_id=manager.node_id,
@@ -140,19 +139,11 @@ async def begin(saved: Backup, where: Resolved, hostname: str, fresh: str) -> Ne
 
 def take_over(tx: Tx, state: SavedState, hostname: str) -> None:
     """Make this host the only manager in the restored state."""
-    present = tx.get(Node, state.node_id)
-    node = present or Node(id=state.node_id, description=NodeDescription(hostname=hostname))
-    node = replace(
-        node,
-        spec=replace(node.spec, role="manager") if present else NodeSpec(role="manager", availability="active"),
-        status=NodeStatus(state="unknown", addr=state.advertise),
-        manager_status=ManagerStatus(leader=True, reachability="reachable", addr=state.advertise_addr),
-        raft_id=state.raft_id,
-    )
-    if present is None:
-        tx.create(node)
+    if node := tx.get(Node, state.node_id):
+        tx.update(as_leader(node, state))
     else:
-        tx.update(node)
+        spec, description = NodeSpec(availability="active"), NodeDescription(hostname=hostname)
+        tx.create(as_leader(Node(id=state.node_id, spec=spec, description=description), state))
     sole_manager(tx, state.node_id)
     for cluster in tx.all(Cluster):
         if state.node_id in cluster.blacklisted:

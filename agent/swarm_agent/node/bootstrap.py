@@ -24,7 +24,7 @@ from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Cluster, JoinTokens, ManagerStatus, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.requests import InitRequest
-from swarm_agent.model.specs import EncryptionConfig, NetworkSpec, NodeSpec, SwarmSpec
+from swarm_agent.model.specs import EncryptionConfig, NetworkSpec, NodeSpec
 from swarm_agent.pki import authority, locking
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -32,36 +32,26 @@ from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
 
-from .address_change import first_manager
 from .addresses import Resolved
 from .keys import NodeKeys
-from .state import SavedState, StateFolder
+from .state import SavedState, StateFolder, first_manager
 
 DEFAULT_POOL = "10.0.0.0/8"
 DEFAULT_SUBNET_SIZE = 24
 AVAILABILITIES = ("active", "pause", "drain")
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSettings:
-    """The settings of an init request, completed with Swarm's defaults."""
-
-    spec: SwarmSpec
-    pools: list[str]
-    subnet_size: int
-    data_path_port: int
-    availability: str
-
-
-def settings_of(request: InitRequest) -> ClusterSettings:
-    """Validate an init request. Raises BadRequest or InvalidArgument with Swarm's messages."""
+def with_defaults(request: InitRequest) -> InitRequest:
+    """Validate an init request and fill in Swarm's defaults. Raises BadRequest or InvalidArgument with its messages."""
     pools, size = check_pools(request.default_addr_pool, request.subnet_size)
     port = check_data_path_port(request.data_path_port)
     availability = check_availability(request.availability)
     spec = cluster_control.complete_spec(request.spec)
     if request.auto_lock_managers:
         spec = replace(spec, encryption_config=EncryptionConfig(auto_lock_managers=True))
-    return ClusterSettings(spec, pools, size, port, availability)
+    return replace(
+        request, spec=spec, default_addr_pool=pools, subnet_size=size, data_path_port=port, availability=availability
+    )
 
 
 class FirstObjects(NamedTuple):
@@ -127,10 +117,10 @@ class NewCluster:
 
 
 def begin(
-    settings: ClusterSettings, where: Resolved, hostname: str, now: datetime.datetime, rng: random.Random
+    settings: InitRequest, where: Resolved, hostname: str, now: datetime.datetime, rng: random.Random
 ) -> NewCluster:
-    """Create the ids, keys and objects of a new cluster; takes some milliseconds. Raises InvalidArgument when the
-    request supplies an unusable root CA."""
+    """Create the ids, keys and objects of a new cluster; takes some milliseconds. `settings` comes from
+    `with_defaults`. Raises InvalidArgument when it supplies an unusable root CA."""
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
     if not root.key:
         raise InvalidArgument("cannot create a cluster from a CA certificate without its key")
@@ -142,16 +132,14 @@ def begin(
     return NewCluster(state, certificate, locking.parse_unlock_key(first.cluster.unlock_key), first.create)
 
 
-def found(
-    settings: ClusterSettings, state: SavedState, hostname: str, root: Authority, rng: random.Random
-) -> FirstObjects:
+def found(settings: InitRequest, state: SavedState, hostname: str, root: Authority, rng: random.Random) -> FirstObjects:
     """Make the first objects. `state` is the first manager's."""
     spec = settings.spec
     cluster = Cluster(
         id=state.cluster_id,
         spec=replace(public(spec), ca_config=public_ca(spec.ca_config)),
         tls_info=tls_info(root.cert, root.cert),
-        default_addr_pool=settings.pools,
+        default_addr_pool=settings.default_addr_pool,
         subnet_size=settings.subnet_size,
         data_path_port=settings.data_path_port,
         join_tokens=JoinTokens(worker=new_token(root.cert, rng), manager=new_token(root.cert, rng)),
@@ -162,16 +150,21 @@ def found(
         row_key=new_key(),
         rows_signed=True,
     )
-    node = Node(
-        id=state.node_id,
-        spec=NodeSpec(role="manager", availability=settings.availability),
-        description=NodeDescription(hostname=hostname),
+    node_spec = NodeSpec(availability=settings.availability)
+    node = Node(id=state.node_id, spec=node_spec, description=NodeDescription(hostname=hostname))
+    ingress = Network(id=new_id(rng), spec=NetworkSpec(name="ingress", ingress=True, scope="swarm"))
+    return FirstObjects(cluster, as_leader(node, state), ingress)
+
+
+def as_leader(node: Node, state: SavedState) -> Node:
+    """The node object of a cluster's only manager, before its first session."""
+    return replace(
+        node,
+        spec=replace(node.spec, role="manager"),
         status=NodeStatus(state="unknown", addr=state.advertise),
         manager_status=ManagerStatus(leader=True, reachability="reachable", addr=state.advertise_addr),
         raft_id=state.raft_id,
     )
-    ingress = Network(id=new_id(rng), spec=NetworkSpec(name="ingress", ingress=True, scope="swarm"))
-    return FirstObjects(cluster, node, ingress)
 
 
 def sole_manager(tx: Tx, node_id: str) -> None:
@@ -184,7 +177,7 @@ def sole_manager(tx: Tx, node_id: str) -> None:
 
 def take_over(tx: Tx, request: InitRequest, node_id: str, rng: random.Random) -> None:
     """Apply the request's settings to a forced new cluster. Raises ClusterError."""
-    cluster, settings = cluster_control.get_cluster(tx), settings_of(request)
+    cluster, settings = cluster_control.get_cluster(tx), with_defaults(request)
     port = cluster.data_path_port or DEFAULT_DATA_PATH_PORT
     if request.data_path_port not in (0, port):
         raise BadRequest(f"the data path port of an existing cluster cannot be changed from {port}")
@@ -195,7 +188,7 @@ def take_over(tx: Tx, request: InitRequest, node_id: str, rng: random.Random) ->
     if spec != cluster.spec:
         cluster = cluster_control.update_cluster(tx, cluster.version.index, spec, rng)
     if request.default_addr_pool:
-        tx.update(replace(cluster, default_addr_pool=settings.pools, subnet_size=settings.subnet_size))
+        tx.update(replace(cluster, default_addr_pool=settings.default_addr_pool, subnet_size=settings.subnet_size))
     node = tx.get(Node, node_id)
     if request.availability and node is not None:
         tx.update(replace(node, spec=replace(node.spec, availability=settings.availability)))

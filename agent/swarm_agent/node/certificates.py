@@ -74,13 +74,13 @@ class CertificateHolder:
         self._changing = asyncio.Lock()  # keeps the files consistent with the certificate in use
 
     @property
-    def present(self) -> NodeCertificate:
+    def current(self) -> NodeCertificate:
         return self._in_use.certificate
 
     @property
     def identity(self) -> Identity:
         """Node id, role and cluster from the certificate."""
-        return authority.identity_of_pem(self.present.cert)
+        return authority.identity_of_pem(self.current.cert)
 
     @property
     def expired(self) -> bool:
@@ -101,7 +101,7 @@ class CertificateHolder:
         def swap(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
             connection.context = self._in_use.server
 
-        listener = tls.server_context(self.present)
+        listener = tls.server_context(self.current)
         listener.sni_callback = swap  # also called for clients that send no SNI
         return listener
 
@@ -114,13 +114,13 @@ class CertificateHolder:
     async def trust(self, bundle: str) -> None:
         """Trust these roots from now on, and no others."""
         async with self._changing:
-            await self._replace(replace(self.present, root=bundle))
+            await self._replace(replace(self.current, root=bundle))
         log.info("trusting %d root certificates now", len(authority.certificates_in(bundle)))
 
     async def change_lock(self, lock: bytes | None) -> None:
         """Encrypt this node's keys on disk with another unlock key; None stores them in clear."""
         async with self._changing:
-            await asyncio.to_thread(self.keys.change_lock, lock, self.present)
+            await asyncio.to_thread(self.keys.change_lock, lock, self.current)
 
     async def _replace(self, certificate: NodeCertificate) -> None:
         await asyncio.to_thread(self.keys.save_certificate, certificate)

@@ -76,7 +76,7 @@ class ClusterNode:
         self._settings = settings
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
-        self._member = partial(Membership, settings, self._folder, engine, api, on_fatal)
+        self._new_membership = partial(Membership, settings, self._folder, engine, api, on_fatal)
         self._membership: Membership | None = None
         self._locked: SavedState | None = None  # set while a manager waits for its unlock key
         self._changing = asyncio.Lock()
@@ -139,9 +139,9 @@ class ClusterNode:
 
     async def ask_leader(self, data: bytes) -> bytes:
         """Execute an encoded API request on the leader. Raises ClusterError."""
-        return await self._inside().leader.post("/v1/api", data)
+        return await self._require_membership().leader.post("/v1/api", data)
 
-    def _inside(self) -> Membership:
+    def _require_membership(self) -> Membership:
         if self._membership is None:
             raise Unavailable(errors.NOT_IN_SWARM)
         return self._membership
@@ -153,7 +153,7 @@ class ClusterNode:
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to the engine (or agent) of any node of the cluster, from a manager. Raises Unavailable."""
-        membership = self._inside()
+        membership = self._require_membership()
         manager = membership.manager
         if manager is None:
             raise Unavailable(errors.NOT_A_MANAGER)
@@ -165,11 +165,11 @@ class ClusterNode:
 
     async def mesh_report(self) -> MeshReport:
         """The state of this host's balancer. Raises Unavailable unless the data plane is running."""
-        return await self._inside().data_plane.mesh_report()
+        return await self._require_membership().data_plane.mesh_report()
 
     def samples(self) -> Mapping[str, object]:
         """The last hour of this host's CPU, memory, disk and network. Raises Unavailable outside a cluster."""
-        return self._inside().samples.answer()
+        return self._require_membership().samples.answer()
 
     async def save_snapshot(self, secret: bytes) -> AsyncGenerator[bytes, None]:
         """A backup file of the cluster, in chunks (backup.py). Raises ClusterError."""
@@ -182,7 +182,7 @@ class ClusterNode:
     async def start(self) -> None:
         """Resume the membership in the state folder, if any. Returns before its parts have started."""
         self._watching = [
-            asyncio.create_task(self._look_for_moves(), name="address-change"),
+            asyncio.create_task(self._watch_address(), name="address-change"),
             asyncio.create_task(self.introspection.lag.watch(), name="loop-lag"),
         ]
         state = await asyncio.to_thread(self._folder.load)
@@ -192,14 +192,14 @@ class ClusterNode:
             self._locked = state
             log.info("this manager is locked; run `docker swarm unlock` and enter the cluster's unlock key")
             return
-        await self._take_up(state, None)
+        await self._load_membership(state, None)
 
-    async def _take_up(self, state: SavedState, lock: bytes | None) -> None:
+    async def _load_membership(self, state: SavedState, lock: bytes | None) -> None:
         certificate = await asyncio.to_thread(NodeCertificate.load, self._folder.certificates, lock)
         if certificate is None:
             self._failure = f"the node's certificate in {self._folder.certificates} is missing or incomplete"
             return
-        self._membership = self._member(state, certificate, lock)
+        self._membership = self._new_membership(state, certificate, lock)
         self._starting = asyncio.create_task(self._resume(self._membership), name="resume")
 
     async def _resume(self, membership: Membership) -> None:
@@ -240,7 +240,7 @@ class ClusterNode:
             if lock is None or not await asyncio.to_thread(opens, self._folder, lock):
                 raise Unauthorized(errors.WRONG_UNLOCK_KEY)
             state, self._locked = self._locked, None
-            await self._take_up(state, lock)
+            await self._load_membership(state, lock)
             await self.settled()
             if self._failure:
                 raise Unavailable(self._failure)
@@ -259,7 +259,7 @@ class ClusterNode:
 
     # --- moving ------------------------------------------------------------------------------------------------------
 
-    async def _look_for_moves(self) -> None:
+    async def _watch_address(self) -> None:
         """Continue at another address when this host has lost the one that it advertises."""
         while True:
             address = await address_change.next_address(
@@ -281,7 +281,7 @@ class ClusterNode:
         await self._end(membership)
         await asyncio.to_thread(self._folder.save, state)
         self._failure = ""
-        await self._take_up(state, membership.certificates.keys.lock)
+        await self._load_membership(state, membership.certificates.keys.lock)
 
     # --- founding a cluster ------------------------------------------------------------------------------------------
 
@@ -292,12 +292,10 @@ class ClusterNode:
         """
         async with self._changing:
             inside = self._membership is not None or self._locked is not None
-            forced = request.force_new_cluster and inside and not self._is_joining
-            if not forced:
-                self._check_outside()
-            settings = bootstrap.settings_of(request)
-            if forced:
+            if request.force_new_cluster and inside and not self._is_joining:
                 return await self._force_new_cluster(request)
+            self._check_outside()
+            settings = bootstrap.with_defaults(request)
             where = await address_change.resolve(request, self._engine, self._settings.management_port)
             now = datetime.datetime.now(datetime.UTC)
             new = await asyncio.to_thread(bootstrap.begin, settings, where, socket.gethostname(), now, self._rng)
@@ -305,22 +303,23 @@ class ClusterNode:
 
     async def _force_new_cluster(self, request: InitRequest) -> str:
         """Make this manager the only one of its cluster, keeping its state. Recovers from a lost quorum."""
+        bootstrap.with_defaults(request)  # refuse a bad request before anything stops
         if self._locked is not None:
             raise Unavailable(errors.SWARM_LOCKED)
-        old = self._inside()
+        old = self._require_membership()
         if old.manager is None:
             raise Unavailable(errors.NOT_A_MANAGER)
         state = await address_change.readdressed(old.state, request, self._engine, self._settings.management_port)
         await self._end(old)
         self._failure, certificates = "", old.certificates
-        fresh = self._membership = self._member(state, certificates.present, certificates.keys.lock)
+        fresh = self._membership = self._new_membership(state, certificates.current, certificates.keys.lock)
         try:
             manager = await fresh.lead_alone(lambda tx: bootstrap.sole_manager(tx, state.node_id), READY_TIMEOUT)
         except BaseException as error:
             await fresh.stop()
-            await self._take_up(old.state, certificates.keys.lock)
+            await self._load_membership(old.state, certificates.keys.lock)
             _fail(error, state)
-        fresh.remember()
+        fresh.save_state()
         try:
             await manager.store.update(lambda tx: bootstrap.take_over(tx, request, state.node_id, self._rng))
         except ClusterError as error:
@@ -342,7 +341,7 @@ class ClusterNode:
             return node_id
 
     async def _found(self, new: bootstrap.NewCluster) -> str:
-        membership = self._member(new.state, new.certificate, new.lock)
+        membership = self._new_membership(new.state, new.certificate, new.lock)
         await self._enter(membership, membership.found(new, READY_TIMEOUT))
         return new.state.node_id
 
@@ -360,8 +359,8 @@ class ClusterNode:
             availability = bootstrap.check_availability(request.availability)
             remote = addresses.with_port(request.remote_addrs[0], self._settings.management_port)
             where = await address_change.resolve(request, self._engine, self._settings.management_port, remote=remote)
-            asked = request_admission(remote, request.join_token, availability, socket.gethostname())
-            joining = self._joining = asyncio.create_task(self._join(asked, where), name="join")
+            admitting = request_admission(remote, request.join_token, availability, socket.gethostname())
+            joining = self._joining = asyncio.create_task(self._join(admitting, where), name="join")
             try:
                 async with asyncio.timeout(READY_TIMEOUT):
                     await asyncio.shield(joining)
@@ -370,11 +369,11 @@ class ClusterNode:
                 joining.add_done_callback(self._joined_late)
                 raise Unavailable(errors.JOIN_TIMEOUT) from None
 
-    async def _join(self, asked: Awaitable[Admission], where: Resolved) -> None:
+    async def _join(self, admitting: Awaitable[Admission], where: Resolved) -> None:
         """Become a member of the cluster that admits this host. Returns before the first session."""
-        admission = await asked
+        admission = await admitting
         await asyncio.to_thread(admission.certificate.save, self._folder.certificates)
-        membership = self._member(admission.state_at(where), admission.certificate)
+        membership = self._new_membership(admission.state_at(where), admission.certificate)
         await self._enter(membership, membership.join())
 
     def _joined_late(self, joining: asyncio.Task[None]) -> None:
@@ -407,9 +406,10 @@ class ClusterNode:
                 if not force:
                     raise Unavailable(membership.manager.leave_warning())
                 await membership.role.leave_raft()
-            unable = await asyncio.to_thread(self._folder.load) if membership is None else None
-            if unable is not None:  # locked, or without a certificate
-                await self._member(replace(unable, role="worker"), NodeCertificate("", "", "")).remove_leftovers()
+            saved = await asyncio.to_thread(self._folder.load) if membership is None else None
+            if saved is not None:  # locked, or without a certificate
+                stopped = self._new_membership(replace(saved, role="worker"), NodeCertificate("", "", ""))
+                await stopped.remove_leftovers()
             self._membership = self._locked = None
             self._failure = ""
             if membership is not None:
@@ -426,7 +426,7 @@ class ClusterNode:
         self._membership = membership
         try:
             await starting
-            membership.remember()
+            membership.save_state()
         except BaseException as error:
             log.warning("cannot become a member: %s", error)
             self._membership = None

@@ -27,15 +27,14 @@ from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
-from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, encode_row
+from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkManager
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki.row_signatures import is_member
 
-from .address_change import is_here, source_address
-from .addresses import split_host_port
+from .addresses import is_here, source_address, split_host_port
 from .container_names import ContainerNames
 from .gossip_keys import decode_meta, encode_meta, have_all
 from .settings import Settings
@@ -51,7 +50,7 @@ START_TIMEOUT = 20.0  # seconds that a task waits for the data plane itself
 START_RETRY = 1.0  # seconds between attempts to start it
 
 
-_NOTHING = Welcome(
+_NO_WELCOME = Welcome(
     node=Node(), cluster_id="", heartbeat=0, managers=[], gossip_keys=[], gossip_seeds=[], root_ca="",
     data_path_port=DEFAULT_DATA_PATH_PORT, networks=[],
 )  # fmt: skip
@@ -79,8 +78,9 @@ class DataPlane:
         self.parts: Parts | None = None
         self._started = asyncio.Event()
         self._starting: asyncio.Task[None] | None = None
-        self._told = _NOTHING
-        self._trusted = TrustedRows()
+        self._welcome = _NO_WELCOME
+        self._endpoints = TrustedRows(ENDPOINTS, decode_endpoint)
+        self._peers = TrustedRows(PEERS, decode_peer)
         self.guests: dict[bytes, Guest] = {}  # other protocols that share the gossip port
         self._meta = b""
         self._signatures: dict[str, bytes] = {}  # by task
@@ -93,12 +93,12 @@ class DataPlane:
     @property
     def row_key(self) -> str:
         """The public key that verifies the leader's signatures; "" while signatures are not required."""
-        return self._told.row_key
+        return self._welcome.row_key
 
     @property
     def networks(self) -> Sequence[Network]:
         """The cluster networks that this host has."""
-        return self._told.networks
+        return self._welcome.networks
 
     @property
     def behind_nat(self) -> bool:
@@ -116,7 +116,7 @@ class DataPlane:
 
     def welcome(self, message: Welcome) -> None:
         """Apply the networks, keys and gossip seeds from the leader. The first message starts all parts."""
-        self._told = message
+        self._welcome = message
         self.names.own = message.node.attachments
         seeds = [split_host_port(seed) for seed in message.gossip_seeds]
         if self.parts is not None:
@@ -146,7 +146,7 @@ class DataPlane:
     async def _bring_up(self) -> tuple[GossipNode, NetworkManager]:
         """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
         and no further Welcome may arrive."""
-        port = self._told.data_path_port
+        port = self._welcome.data_path_port
         while True:
             gossip = GossipNode(
                 self._state.node_id,
@@ -200,7 +200,7 @@ class DataPlane:
 
     async def remove_leftovers(self) -> None:
         """Remove the kernel state that an earlier process left, without starting the data plane. Best effort."""
-        network = self._network_part(self._told.data_path_port)
+        network = self._network_part(self._welcome.data_path_port)
         try:
             await network.start()
             await network.remove_all()
@@ -212,10 +212,10 @@ class DataPlane:
     # --- gossip's members --------------------------------------------------------------------------------------------
 
     def _keys(self) -> list[bytes]:
-        return [base64.b64decode(key) for key in self._told.gossip_keys]
+        return [base64.b64decode(key) for key in self._welcome.gossip_keys]
 
     def _own_meta(self) -> bytes:
-        return encode_meta(self._state.data_path, self._keys(), self._told.membership)
+        return encode_meta(self._state.data_path, self._keys(), self._welcome.membership)
 
     def _use_keys(self, gossip: GossipNode) -> None:
         """Install the leader's latest gossip keys, and confirm them in this member's metadata."""
@@ -237,9 +237,9 @@ class DataPlane:
 
     def _admits(self, fact: Alive) -> bool:
         """Whether the leader has signed that this host is a member at this address."""
-        if not self._told.row_key or fact.id == self._state.node_id:
+        if not self._welcome.row_key or fact.id == self._state.node_id:
             return True
-        return is_member(self._told.row_key, fact.id, fact.host, decode_meta(fact.meta)[2])
+        return is_member(self._welcome.row_key, fact.id, fact.host, decode_meta(fact.meta)[2])
 
     def liveness(self, node_id: str) -> bool | None:
         """Whether gossip considers a node alive; None if gossip does not know the node."""
@@ -264,8 +264,8 @@ class DataPlane:
     async def attach(self, network_id: str) -> str:
         """The engine network for a task. Raises NetworkUnavailable, and TimeoutError before all parts have started."""
         async with asyncio.timeout(START_TIMEOUT):
-            await self._started.wait()
-        assert self.parts is not None
+            while self.parts is None:
+                await self._started.wait()
         return await self.parts.network.attach(network_id)
 
     def assigned(self, message: Assignments) -> None:
@@ -321,23 +321,23 @@ class DataPlane:
             return
         gossip, network = self.parts.gossip, self.parts.network
         token = gossip.snapshot()
-        own, key = self._state.node_id, self._told.row_key
-        peers = self.names.peers = self._trusted.peers(gossip, own, key)
+        own, key = self._state.node_id, self._welcome.row_key
+        peers = self.names.peers = self._peers.read(gossip, own, key)
         live = {member.id: member for member in gossip.members() if member.state.live}
         hosts = {owner: peer.underlay for owner, peer in peers if peer.underlay and owner in live}
         if not key:  # agents before 0.4 announce their address only in the member metadata
             hosts = {id_: decode_meta(member.meta)[0] or member.host for id_, member in live.items()} | hosts
-        rows = self._trusted.endpoints(gossip, own, key)
+        rows = self._endpoints.read(gossip, own, key)
         tables = NetworkTables(
-            networks=self._told.networks,
-            own=self._told.node.attachments,
+            networks=self._welcome.networks,
+            own=self._welcome.node.attachments,
             hosts=hosts,
-            endpoints=[(owner, published_here(row, self._told.node)) for owner, row in rows],
+            endpoints=[(owner, published_here(row, self._welcome.node)) for owner, row in rows],
             peers=peers,
         )
         self._in_flight.append((network.update(tables), token))
         self.parts.dns.update(tables.networks, tables.own, tables.endpoints, vips6=network.has_ipv6_vips)
-        self._publish_places(gossip, network.public_key)
+        self._publish_peer_rows(gossip, network.public_key)
 
     def _applied(self, generation: int) -> None:
         token = None
@@ -346,9 +346,10 @@ class DataPlane:
         if token is not None and self.parts is not None:
             self.parts.gossip.mark_applied(token)  # type: ignore[arg-type]
 
-    def _publish_places(self, gossip: GossipNode, key: str) -> None:
+    def _publish_peer_rows(self, gossip: GossipNode, key: str) -> None:
         """Publish this host's address and WireGuard key on each network."""
-        wanted = {row.network_id: row for row in self._told.peers or own_peer_rows(self._told.node.attachments, key)}
+        rows = self._welcome.peers or own_peer_rows(self._welcome.node.attachments, key)
+        wanted = {row.network_id: row for row in rows}
         for network_id in self._published.keys() - wanted.keys():
             gossip.withdraw(PEERS, network_id)
         for network_id, row in wanted.items():

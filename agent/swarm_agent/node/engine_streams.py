@@ -66,9 +66,9 @@ class EngineStreams:
             await self._http.close()
             self._http = None
 
-    def wanted(self, message: OpenStream, leader: str) -> None:
+    def serve(self, message: OpenStream, leader: str) -> None:
         """Serve a request from the leader (host:port) for a stream to this node's engine."""
-        spawn(self._running, self._answer(message, leader), "stream")
+        spawn(self._running, self._serve(message, leader), "stream")
 
     async def own(self, *, agent: bool = False) -> socket.socket:
         """A connection to this node's engine. Raises EngineGone."""
@@ -84,7 +84,7 @@ class EngineStreams:
         spawn(self._running, pump(remote, far), "stream")
         return near
 
-    async def _answer(self, message: OpenStream, leader: str) -> None:
+    async def _serve(self, message: OpenStream, leader: str) -> None:
         try:
             sock = await self.own(agent=message.agent)
         except EngineGone as error:
@@ -143,9 +143,12 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 async def pump(remote: WebSocket, sock: socket.socket) -> None:
     """Copy bytes both ways until both directions have ended or either side is gone. Then close both."""
     sock.setblocking(False)
-    _watch_the_other_host(remote)
-    deaf = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more data
-    tasks = [asyncio.create_task(_out(remote, sock, deaf)), asyncio.create_task(_in(remote, sock, deaf))]
+    _enable_keepalive(remote)
+    write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
+    tasks = [
+        asyncio.create_task(_out(remote, sock, write_closed)),
+        asyncio.create_task(_in(remote, sock, write_closed)),
+    ]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -158,21 +161,21 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
             raise result
 
 
-async def _out(remote: WebSocket, sock: socket.socket, deaf: asyncio.Event) -> None:
+async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
     """From the socket to the remote. Returns when both directions have ended."""
     loop = asyncio.get_running_loop()
     while data := await _receive(loop, sock):
         await remote.send_bytes(data)
     await remote.send_bytes(b"")
     if not hung_up(sock):
-        await deaf.wait()
+        await write_closed.wait()
 
 
-async def _in(remote: WebSocket, sock: socket.socket, deaf: asyncio.Event) -> None:
+async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
     """From the remote to the socket. Returns when the remote is gone."""
     loop = asyncio.get_running_loop()
     while (message := await remote.receive()).type is WSMsgType.BINARY:
-        if deaf.is_set():
+        if write_closed.is_set():
             continue
         try:
             if message.data:
@@ -181,7 +184,7 @@ async def _in(remote: WebSocket, sock: socket.socket, deaf: asyncio.Event) -> No
             sock.shutdown(socket.SHUT_WR)
         except OSError:
             pass  # the socket accepts no more data; its answer may still be on the way to the remote
-        deaf.set()
+        write_closed.set()
 
 
 async def _receive(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> bytes:
@@ -191,7 +194,7 @@ async def _receive(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> byte
         return b""  # the peer closed with unread data; everything it sent has been received
 
 
-def _watch_the_other_host(remote: WebSocket) -> None:
+def _enable_keepalive(remote: WebSocket) -> None:
     sock = remote.get_extra_info("socket")
     if sock is None:
         return

@@ -16,7 +16,7 @@ from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.store.view import View
 from swarm_agent.worker.container_config import attaches
 
-from . import engine_metrics, metrics
+from . import metrics
 from .membership import Membership
 from .metrics import Family, LoopLag, gauge, gauges, render
 
@@ -39,9 +39,9 @@ class Introspection:
         """Explain the state of a node or task, as lines of text. Raises NotFound, Unavailable."""
         gossip = self._gossip()
         view = self._view()
-        nodes = self._nodes_like(gossip, view, term)
+        nodes = _nodes_like(gossip, view, term)
         if nodes:
-            return [line for id in nodes for line in self._node(gossip, view, id)]
+            return [line for id in nodes for line in _explain_node(gossip, view, id)]
         known = inspect.keys_like(gossip.core, ENDPOINTS, term) if term else []
         stored = [task.id for task in view.all(Task) if task.id.startswith(term)] if view is not None and term else []
         tasks = sorted({*known, *stored})[:MAX_MATCHES]
@@ -52,7 +52,7 @@ class Introspection:
 
     async def metrics(self) -> str:
         """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""
-        of_engine = await engine_metrics.read()
+        of_engine = await metrics.engine()
         return render(self._families()) + of_engine
 
     def _gossip(self) -> GossipNode:
@@ -65,27 +65,6 @@ class Introspection:
         membership = self._membership()
         manager = membership.manager if membership is not None else None
         return manager.store.view() if manager is not None and manager.ready else None
-
-    @staticmethod
-    def _nodes_like(gossip: GossipNode, view: View | None, term: str) -> list[str]:
-        """Ids of nodes with that name, id, or id prefix."""
-        ids = {member.id for member in gossip.members()}
-        names = {node.id: node.description.hostname for node in view.all(Node)} if view is not None else {}
-        if term in ids or term in names:
-            return [term]
-        named = sorted(id for id, name in names.items() if name == term)
-        return named or (sorted(id for id in ids | names.keys() if id.startswith(term))[:MAX_MATCHES] if term else [])
-
-    @staticmethod
-    def _node(gossip: GossipNode, view: View | None, id: str) -> list[str]:
-        lines = inspect.explain_member(gossip.core, id) or [f"Gossip on this host has never heard of {id}."]
-        node = view.get(Node, id) if view is not None else None
-        if node is not None:
-            message = f" ({node.status.message})" if node.status.message else ""
-            lines.append(f"Its state is {node.status.state}{message}, its availability {node.spec.availability}.")
-        elif view is not None:
-            lines.append("It was removed from the cluster. The next change of the gossip key shuts it out.")
-        return lines
 
     def _families(self) -> Iterable[Family]:
         yield from metrics.process()
@@ -109,6 +88,27 @@ class Introspection:
             yield from metrics.raft(manager.raft.status())
             yield from metrics.store(manager.store)
             yield from metrics.cluster(manager.store.counts(), manager.counts, manager.is_leader)
+
+
+def _nodes_like(gossip: GossipNode, view: View | None, term: str) -> list[str]:
+    """Ids of nodes with that name, id, or id prefix."""
+    ids = {member.id for member in gossip.members()}
+    names = {node.id: node.description.hostname for node in view.all(Node)} if view is not None else {}
+    if term in ids or term in names:
+        return [term]
+    by_name = sorted(id for id, name in names.items() if name == term)
+    return by_name or (sorted(id for id in ids | names.keys() if id.startswith(term))[:MAX_MATCHES] if term else [])
+
+
+def _explain_node(gossip: GossipNode, view: View | None, id: str) -> list[str]:
+    lines = inspect.explain_member(gossip.core, id) or [f"Gossip on this host has never heard of {id}."]
+    node = view.get(Node, id) if view is not None else None
+    if node is not None:
+        message = f" ({node.status.message})" if node.status.message else ""
+        lines.append(f"Its state is {node.status.state}{message}, its availability {node.spec.availability}.")
+    elif view is not None:
+        lines.append("It was removed from the cluster. The next change of the gossip key shuts it out.")
+    return lines
 
 
 def explain_task(gossip: GossipNode, view: View | None, id: str) -> list[str]:

@@ -19,10 +19,9 @@ from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.tokens import JoinToken, parse_token
 
-from .address_change import state_at
 from .addresses import Resolved
 from .management_client import ConnectTimeout, RemoteError, Unreachable, ask_leader, call
-from .state import SavedState
+from .state import SavedState, state_at
 
 CONNECT_TIMEOUT = 10.0  # seconds; a firewall that drops packets must not keep the user waiting for minutes
 LEADER_TIMEOUT = 60.0  # seconds for the managers to elect a leader: one that has just joined may be slow
@@ -60,16 +59,13 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     context = tls.of_managers(tls.root_only_context(root))
     # This call fails at once if the host has no manager's certificate. `ask_leader` would retry for a minute.
     await call("GET", remote, "/v1/root", context, connect_timeout=CONNECT_TIMEOUT)
-    asked = remote
-    remote, text = await ask_leader(
-        lambda: [asked], "/v1/certificate", lambda: context, msgspec.json.encode(request), LEADER_TIMEOUT
-    )
+    body = msgspec.json.encode(request)
+    leader, text = await ask_leader(lambda: [remote], "/v1/certificate", lambda: context, body, LEADER_TIMEOUT)
     answer = msgspec.json.decode(text, type=CertificateAnswer)
     if not authority.trusted(answer.certificate, root):
-        raise BadRequest(f"the manager at {remote} sent a certificate that its own root did not sign")
-    return Admission(
-        answer.node_id, answer.cluster_id, answer.role, remote, NodeCertificate(root, answer.certificate, key)
-    )
+        raise BadRequest(f"the manager at {leader} sent a certificate that its own root did not sign")
+    certificate = NodeCertificate(root, answer.certificate, key)
+    return Admission(answer.node_id, answer.cluster_id, answer.role, leader, certificate)
 
 
 async def _fetch_root(remote: str, token: JoinToken) -> str:

@@ -50,7 +50,7 @@ class NodeKeys:
     def __init__(self, folder: StateFolder, lock: bytes | None = None) -> None:
         self._folder = folder
         self.lock = lock
-        self._busy = threading.Lock()
+        self._busy = threading.RLock()
 
     def save_certificate(self, certificate: NodeCertificate) -> None:
         with self._busy:
@@ -78,8 +78,7 @@ class NodeKeys:
     def begin_rotation(self) -> RaftKeys:
         """Put a new raft key before the current one. Returns both, also after an interrupted rotation."""
         with self._busy:
-            keys = self._read()
-            assert keys is not None, "raft runs without keys"
+            keys = self.raft_keys()
             if len(keys.keys) == 1:
                 keys = RaftKeys([secrets.token_hex(KEY_SIZE), *keys.keys], keys.since, keys.lock)
                 self._write(keys, self.lock)

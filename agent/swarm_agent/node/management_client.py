@@ -8,13 +8,20 @@ import os
 import ssl
 from collections import deque
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 import aiohttp
+import msgspec
 
 from swarm_agent.model.errors import ClusterError, NoLeader, Unavailable, message_of, reason_of
-from swarm_agent.pki import tls
+from swarm_agent.model.management import CertificateAnswer, RenewalRequest
+from swarm_agent.pki import authority, tls
+from swarm_agent.pki.files import NodeCertificate
+
+from .certificates import CertificateHolder
 
 REQUEST_TIMEOUT = 20.0  # seconds, Swarm's limit for a control request
+LEADER_TIMEOUT = 10.0  # seconds to find a leader: enough for several elections
 LEADER_CONNECT_TIMEOUT = 1.0  # seconds; managers are near, and a dead one must not hold up the search
 RETRY = 0.1  # seconds between rounds over all managers
 NOT_LEADING = (421, 500, 503)  # statuses after which another manager is tried
@@ -35,6 +42,30 @@ class Unreachable(Unavailable):
 
 class ConnectTimeout(Unreachable):
     """Nothing answers at the address: the host is down or busy, or a firewall drops the packets."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderClient:
+    """A member's requests to the leader, with its certificate. `managers` and `reach`: see `ask_leader`."""
+
+    certificates: CertificateHolder
+    managers: Callable[[], Iterable[str]]
+    reach: Callable[[str], str] = str
+
+    async def post(self, path: str, body: bytes, patience: float = LEADER_TIMEOUT) -> bytes:
+        """POST to the leader; returns the answer's body. Raises what `ask_leader` raises."""
+        _, answer = await ask_leader(self.managers, path, self.certificates.client_context, body, patience, self.reach)
+        return answer
+
+    async def renew(self) -> NodeCertificate:
+        """Request a certificate for a new key, with this node's current role."""
+        key = await asyncio.to_thread(authority.new_key)
+        request = RenewalRequest(csr=authority.new_signing_request(key))
+        answer = msgspec.json.decode(await self.post("/v1/renew", msgspec.json.encode(request)), type=CertificateAnswer)
+        root = self.certificates.current.root
+        if not authority.trusted(answer.certificate, root):
+            raise ClusterError("the manager sent a certificate that is not signed by a trusted root")
+        return NodeCertificate(root, answer.certificate, key)
 
 
 async def ask_leader(

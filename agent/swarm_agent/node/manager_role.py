@@ -195,7 +195,7 @@ class ManagerRole:
 
     def external_context(self, root: str) -> ssl.SSLContext:
         """The TLS context for connections to an external CA with that root."""
-        return tls.external_context(self.certificates.present, root)
+        return tls.external_context(self.certificates.current, root)
 
     async def reaches_external(self, root: str, urls: Sequence[str]) -> bool:
         """Whether one of these external CAs is reachable and has a certificate issued by that root."""

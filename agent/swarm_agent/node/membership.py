@@ -35,7 +35,7 @@ from .container_names import ask_directly
 from .data_plane import DataPlane
 from .engine_streams import EngineStreams
 from .keys import NodeKeys
-from .leader_client import LeaderClient
+from .management_client import LeaderClient
 from .own_role import OwnRole
 from .session import SessionClient
 from .settings import Settings
@@ -80,7 +80,7 @@ class Membership:
             folder.images,
             engine,
             self.leader.post,
-            lambda: self.certificates.present,
+            lambda: self.certificates.current,
             lambda: self.data_plane.row_key,
             settings.gossip_port,
             settings.unused_image_days * DAY,
@@ -164,8 +164,8 @@ class Membership:
         await self.images.start()
         await self.worker.start()
         self.attachments.start()
-        self.session.start()
         self._running = [
+            asyncio.create_task(self.session.run(), name="session"),
             asyncio.create_task(self._watch_description(), name="describe"),
             asyncio.create_task(self.role.follow(), name="role"),
             asyncio.create_task(self.samples.run(), name="samples"),
@@ -181,7 +181,6 @@ class Membership:
     async def stop(self, *, leave: bool = False) -> None:
         """Stop all parts. With `leave`, tasks are removed from this host too; otherwise containers keep running."""
         await end(*self._running)
-        await self.session.stop()
         await self.streams.stop()
         await self.attachments.stop(leave=leave)
         if leave:
@@ -191,7 +190,7 @@ class Membership:
         await self.data_plane.stop(leave=leave)
         await self.role.stop()
 
-    def remember(self, **changes: object) -> None:
+    def save_state(self, **changes: object) -> None:
         """Save the state with these changes. It blocks, so that two writes of the file never overlap."""
         self.state = replace(self.state, **changes)
         self._folder.save(self.state)
@@ -202,16 +201,13 @@ class Membership:
         self.worker.node(message.node)
         self.data_plane.welcome(message)
         if message.managers and message.managers != self.state.managers:
-            self.remember(managers=message.managers)
+            self.save_state(managers=message.managers)
         self.welcomed.set()
         self.role.welcome(message)
 
     def assign(self, message: Assignments) -> None:
         self.data_plane.assigned(message)
         self.worker.assign(self.attachments.assign(message))
-
-    def session_changed(self, connected: bool) -> None:
-        log.info("session %s", "established" if connected else "lost")
 
     # --- description -------------------------------------------------------------------------------------------------
 

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.gossip.types import State
 from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
@@ -29,6 +30,9 @@ LAG_PERIOD = 0.5  # seconds between measurements
 LAG_BOUNDS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0)  # seconds
 COUNTED = ("service", "network", "secret", "config")
 NODE_STATES = ("unknown", "down", "ready", "disconnected")
+ENGINE_SOCKET = Path("/run/docker/metrics.sock")  # for metrics plugins; exists also without the setting `metrics-addr`
+ENGINE_TIMEOUT = 0.5  # seconds; a busy engine answers in a few milliseconds
+ENGINE_PREFIX = "engine_daemon_"  # the other metrics describe Go, the process, and the engine's own Swarm, which is off
 
 _started = time.time()
 
@@ -127,6 +131,17 @@ def process() -> list[Family]:
         counter("process_cpu_seconds_total", "CPU time, user and system.", usage.ru_utime + usage.ru_stime),
         gauge("process_start_time_seconds", "Start of this process, Unix time.", round(_started, 1)),
     ]
+
+
+async def engine(socket: Path = ENGINE_SOCKET) -> str:
+    """The engine's own metrics as text (moby: daemon/metrics_unix.go); empty when it does not answer in time."""
+    async with EngineHttp(str(socket)) as http:
+        try:
+            text = (await http.ask("GET", "/metrics", timeout=ENGINE_TIMEOUT)).decode(errors="replace")
+        except EngineError:
+            return ""
+    starts = (ENGINE_PREFIX, f"# HELP {ENGINE_PREFIX}", f"# TYPE {ENGINE_PREFIX}")
+    return "".join(f"{line}\n" for line in text.splitlines() if line.startswith(starts))
 
 
 def gossip(stats: Mapping[str, int]) -> list[Family]:

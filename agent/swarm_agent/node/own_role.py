@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 CHECK_INTERVAL = 3600.0  # longest time between checks of the certificate's age, in seconds
 RETRY = 1.0  # seconds
-REMOVAL_DOUBT = 1.5  # seconds that a manager's node object may lag behind raft
+REMOVAL_GRACE = 1.5  # seconds that a manager's node object may lag behind raft
 LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
 
 
@@ -50,8 +50,8 @@ class OwnRole:
         self._on_fatal = on_fatal
         self.manager = self._manager_role() if member.state.role == "manager" else None
         self._joined_raft = False
-        self._doubt_since: float | None = None
-        self._told: Welcome | None = None
+        self._mismatch_since: float | None = None
+        self._welcome: Welcome | None = None
         self._renewal_wanted = False
         self._wake = asyncio.Event()
         self._ending: set[asyncio.Task[None]] = set()
@@ -88,7 +88,7 @@ class OwnRole:
         """
         if self.manager is not None and not await asyncio.to_thread(lambda: self._folder.has_log):
             log.warning("there is no raft log in %s; joining raft again as a new member", self._folder.raft)
-            self._member.remember(raft_id=new_raft_id())
+            self._member.save_state(raft_id=new_raft_id())
             self.manager = self._manager_role()
         await self.start_manager()
 
@@ -118,7 +118,7 @@ class OwnRole:
         log.info("this node becomes a manager")
         # A raft id is used once, so nothing of an earlier membership may remain on disk.
         await asyncio.to_thread(self._folder.forget_raft)
-        self._member.remember(role="manager", raft_id=new_raft_id())
+        self._member.save_state(role="manager", raft_id=new_raft_id())
         role = self._manager_role()
         try:
             await role.start(bootstrap=False)
@@ -134,7 +134,7 @@ class OwnRole:
         if role is not None:
             await self._end(role)
         self._joined_raft = False
-        self._member.remember(role="worker", raft_id=0)
+        self._member.save_state(role="worker", raft_id=0)
         await asyncio.to_thread(self._folder.forget_raft)
         if self._member.certificates.keys.lock is not None:
             await self._member.certificates.change_lock(None)  # only managers are locked
@@ -153,7 +153,7 @@ class OwnRole:
 
     def welcome(self, message: Welcome) -> None:
         """Record the leader's latest Welcome and wake the `follow` loop."""
-        self._told = message
+        self._welcome = message
         self._wake.set()
 
     def _want_renewal(self) -> None:
@@ -163,28 +163,28 @@ class OwnRole:
     async def follow(self) -> None:
         """Follow the role in the node object, and renew the certificate in time."""
         certificates, rng = self._member.certificates, random.SystemRandom()
-        renew_at = renewal_time(certificates.present.cert, rng)
+        renew_at = renewal_time(certificates.current.cert, rng)
         while True:
             left = (renew_at - datetime.datetime.now(datetime.UTC)).total_seconds()
             await is_set_within(self._wake, max(0.0, min(left, CHECK_INTERVAL)))
             self._wake.clear()
             try:
-                await self._settle_certificate(due=left <= 0)
-                if self._told is not None:
-                    await self._settle_role(self._told.node)
+                await self._reconcile_certificate(due=left <= 0)
+                if self._welcome is not None:
+                    await self._reconcile_role(self._welcome.node)
             except (ClusterError, OSError, TimeoutError) as error:
                 log.warning("cannot change the role or certificate now: %s", reason_of(error))
                 await asyncio.sleep(RETRY)
                 self._wake.set()
-            renew_at = renewal_time(certificates.present.cert, rng)
+            renew_at = renewal_time(certificates.current.cert, rng)
 
-    async def _settle_certificate(self, *, due: bool) -> None:
+    async def _reconcile_certificate(self, *, due: bool) -> None:
         """Trust the leader's root bundle. Renew the certificate if it is due, requested or from another issuer."""
-        certificates, told = self._member.certificates, self._told
-        if told is not None and told.root_ca and told.root_ca != certificates.present.root:
-            await certificates.trust(told.root_ca)
+        certificates, welcome = self._member.certificates, self._welcome
+        if welcome is not None and welcome.root_ca and welcome.root_ca != certificates.current.root:
+            await certificates.trust(welcome.root_ca)
             self._member.certificate_changed()
-        issuer = told.issuer if told is not None else ""
+        issuer = welcome.issuer if welcome is not None else ""
         if due or self._renewal_wanted or (issuer and issuer != certificates.tls_info.cert_issuer_public_key):
             self._renewal_wanted = False  # before the call, so that a request during it is kept
             try:
@@ -197,7 +197,7 @@ class OwnRole:
         await self._member.certificates.replace(await self._member.leader.renew())
         self._member.certificate_changed()
 
-    async def _settle_role(self, node: Node) -> None:
+    async def _reconcile_role(self, node: Node) -> None:
         role = self._member.certificates.identity.role
         if node.spec.role == "manager":
             if role != "manager":
@@ -218,12 +218,12 @@ class OwnRole:
 
     def _was_removed(self, node: Node) -> bool:
         """Whether raft removed this manager: it was demoted, and promoted again before it noticed. It must then join as
-        a new member. The node object may lag behind a join, so the mismatch must last for REMOVAL_DOUBT."""
+        a new member. The node object may lag behind a join, so the mismatch must last for REMOVAL_GRACE."""
         if not self._joined_raft or node.raft_id == self._member.state.raft_id:
-            self._doubt_since = None
+            self._mismatch_since = None
             return False
         loop = asyncio.get_running_loop()
-        if self._doubt_since is None:
-            self._doubt_since = loop.time()
-            loop.call_later(REMOVAL_DOUBT, self._wake.set)
-        return loop.time() - self._doubt_since >= REMOVAL_DOUBT
+        if self._mismatch_since is None:
+            self._mismatch_since = loop.time()
+            loop.call_later(REMOVAL_GRACE, self._wake.set)
+        return loop.time() - self._mismatch_since >= REMOVAL_GRACE

@@ -38,7 +38,7 @@ class PeerTransport:
         self, own_id: int, own_address: str, address_of: Callable[[int], str], context: Callable[[], ssl.SSLContext]
     ) -> None:
         self._introduction = {"member": f"{own_id:x}", "address": own_address}
-        self._heard: dict[int, tuple[str, str]] = {}  # member → (address it sent, address in the log at that time)
+        self._announced: dict[int, tuple[str, str]] = {}  # member → (address it sent, address in the log then)
         self._address_of = address_of
         self._context = context
         self._peers: dict[int, _Peer] = {}
@@ -67,13 +67,13 @@ class PeerTransport:
         """Use the address that a connecting peer sent, until the log has another one. Otherwise a member that has moved
         could not help to elect the leader that writes its new address into the log."""
         if address:
-            self._heard[member] = (address, self._address_of(member))
+            self._announced[member] = (address, self._address_of(member))
 
     def address_of(self, member: int) -> str:
         """host:port of a member, "" when it is not known."""
-        told = self._address_of(member)
-        address, before = self._heard.get(member, ("", ""))
-        return address if address and told == before else told
+        in_log = self._address_of(member)
+        address, before = self._announced.get(member, ("", ""))
+        return address if address and in_log == before else in_log
 
     async def connect(self, address: str) -> aiohttp.ClientWebSocketResponse:
         """A WebSocket to a manager. Raises aiohttp.ClientError, OSError, TimeoutError."""

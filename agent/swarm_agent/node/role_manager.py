@@ -49,7 +49,7 @@ def plan(nodes: list[Node], status: Status) -> RolePlan:
     ]
     remove = next((member.id for member in surplus if member.id != status.id), 0)
     must_go = any(member.id == status.id for member in surplus)
-    changed = tuple(fresh for node in managers if (fresh := _described(node, members, status)) != node)
+    changed = tuple(fresh for node in managers if (fresh := _with_status(node, members, status)) != node)
     return RolePlan(remove, 0 if remove else _successor(by_raft_id, status, must_go=must_go), changed)
 
 
@@ -82,7 +82,7 @@ def can_remove(raft_id: int, status: Status) -> bool:
     return member is None or not member.voter or _quorum_without(member, status)
 
 
-def _described(node: Node, members: dict[int, MemberStatus], status: Status) -> Node:
+def _with_status(node: Node, members: dict[int, MemberStatus], status: Status) -> Node:
     """The node with its current manager status. Only voting members have one."""
     member = members.get(node.raft_id) if node.raft_id else None
     if member is None:
@@ -125,16 +125,13 @@ class RoleManager(SingleLoop):
             await self._raft.members.remove(wanted.remove)
             log.info("raft member %x removed", wanted.remove)
         if wanted.nodes:
-            await self._store.update(lambda tx: _describe(tx, self._raft.status()))
+            await self._store.update(lambda tx: _update_nodes(tx, self._raft.status()))
         if wanted.successor:
             log.info("transferring leadership to raft member %x", wanted.successor)
             await self._raft.members.transfer_leadership(wanted.successor)
 
 
-def _describe(tx: Tx, status: Status) -> None:
+def _update_nodes(tx: Tx, status: Status) -> None:
     """Recompute the nodes inside the transaction: a node may have rejoined with another raft id meanwhile."""
-    members = {member.id: member for member in status.members}
-    for node in tx.all(Node):
-        fresh = _described(node, members, status)
-        if fresh != node:
-            tx.update(fresh)
+    for node in plan(tx.all(Node), status).nodes:
+        tx.update(node)

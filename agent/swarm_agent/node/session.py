@@ -73,18 +73,10 @@ class SessionClient:
         self._unsent: set[str] = set()
         self._new_description = False
         self._wake = asyncio.Event()
-        self._task: asyncio.Task[None] | None = None
         self._preferred = ""  # the leader's address from the last redirect
         self._interval = 1.0
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self._last_error = ""
-
-    def start(self) -> None:
-        self._task = asyncio.create_task(self._run(), name="session")
-
-    async def stop(self) -> None:
-        await end(self._task)
-        self._task = None
 
     def report(self, updates: list[TaskStatusUpdate]) -> None:
         """Send observed states to the leader, now or as soon as there is one."""
@@ -98,14 +90,15 @@ class SessionClient:
         self._new_description = True
         self._wake.set()
 
-    async def _run(self) -> None:
+    async def run(self) -> None:
+        """Keep a session open until cancelled."""
         backoff = FIRST_BACKOFF
         while True:
             for address in self._candidates():
                 try:
-                    if await self._attempt(address):
-                        backoff = FIRST_BACKOFF
-                        break
+                    await self._attempt(address)
+                    backoff = FIRST_BACKOFF
+                    break
                 except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
                     problem = f"{address}: {reason_of(error)}"
                     if self._last_error != problem:
@@ -114,14 +107,14 @@ class SessionClient:
                 finally:
                     if self.connected.is_set():
                         self.connected.clear()
-                        self._node.session_changed(False)
+                        log.info("session lost")
             await asyncio.sleep(backoff * self._rng.uniform(0.7, 1.3))
             backoff = min(backoff * 2, LAST_BACKOFF)
 
     def _candidates(self) -> list[str]:
-        told = [peer.addr for peer in self._node.state.managers]
-        self._rng.shuffle(told)
-        others = sorted([*told, *self._known()], key=self._is_dead)  # dead ones last: each costs a time-out
+        listed = [peer.addr for peer in self._node.state.managers]
+        self._rng.shuffle(listed)
+        others = sorted([*listed, *self._known()], key=self._is_dead)  # dead ones last: each costs a time-out
         first = [address for address in (self._preferred, self._node.leader_by_raft()) if address]
         self._preferred = ""
         return list(dict.fromkeys([*first, *others]))
@@ -146,16 +139,16 @@ class SessionClient:
         Only changes count: at the start, the manager may be more up to date than gossip and raft."""
         was_dead, led = self._is_dead(address), self._node.leader_by_raft()
 
-        def doubt() -> str:
+        def reason_to_close() -> str:
             if not was_dead and self._is_dead(address):
                 return "gossip reports it as dead"
             now = self._node.leader_by_raft()
             return f"{now} leads now" if now not in ("", led, address) else ""
 
-        return doubt
+        return reason_to_close
 
-    async def _attempt(self, address: str) -> bool:
-        """Run one session. Returns True when it was established and has ended."""
+    async def _attempt(self, address: str) -> None:
+        """Run one session. Returns when it was established and has ended."""
         timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT)
         async with aiohttp.ClientSession(timeout=timeout) as http:
             try:
@@ -173,8 +166,7 @@ class SessionClient:
                     await self._ask_for_leader(http, address)
                 raise
             async with socket:
-                await self._talk(socket, address)
-        return True
+                await self._exchange(socket, address)
 
     async def _ask_for_leader(self, http: aiohttp.ClientSession, address: str) -> None:
         url, context = f"https://{self._node.state.reach(address)}/v1/session", self._node.certificates.client_context()
@@ -182,7 +174,7 @@ class SessionClient:
             if response.status == 421:
                 self._preferred = str((await response.json())["message"])
 
-    async def _talk(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
+    async def _exchange(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         node = self._node
         hello = Hello(
             description=node.description,
@@ -210,7 +202,7 @@ class SessionClient:
                 break
             received = decode_to_node(message.data)
             if isinstance(received, OpenStream):
-                self._node.streams.wanted(received, self._node.state.reach(address))
+                self._node.streams.serve(received, self._node.state.reach(address))
             elif isinstance(received, GetImage):
                 self._node.images.order(received.reference)
             else:
@@ -223,7 +215,7 @@ class SessionClient:
             self._node.welcome(message)
             if not self.connected.is_set():
                 self.connected.set()
-                self._node.session_changed(True)
+                log.info("session established")
             return
         assigned = {task.id for task in message.tasks}
         for task_id in self._latest.keys() - assigned if message.complete else message.gone_tasks:
@@ -232,14 +224,14 @@ class SessionClient:
         self._node.assign(message)
 
     async def _send(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
-        doubt = self._watch(address)
+        reason_to_close = self._watch(address)
         await self.connected.wait()
         loop = asyncio.get_running_loop()
         next_beat = loop.time() + self._interval
         while True:
             await is_set_within(self._wake, next_beat - loop.time())
             self._wake.clear()
-            if reason := doubt():
+            if reason := reason_to_close():
                 log.info("closing the session with %s: %s", address, reason)
                 return
             if self._new_description:

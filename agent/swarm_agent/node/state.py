@@ -11,7 +11,7 @@ import msgspec
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki.files import write_private
 
-from .addresses import Resolved, join_host_port
+from .addresses import Resolved, is_here, join_host_port
 
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
@@ -42,6 +42,24 @@ class SavedState(Resolved, frozen=True, kw_only=True):
 def new_raft_id() -> int:
     """An id for a new raft member. No id is used twice."""
     return secrets.randbits(63) | 1
+
+
+def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers: list[ManagerPeer]) -> SavedState:
+    """The saved state of a new member."""
+    return SavedState(
+        node_id=node_id,
+        cluster_id=cluster_id,
+        role=role,
+        managers=managers,
+        raft_id=new_raft_id() if role == "manager" else 0,
+        advertise_own=is_here(where.advertise),
+        **msgspec.structs.asdict(where),
+    )
+
+
+def first_manager(where: Resolved, node_id: str, cluster_id: str) -> SavedState:
+    """The saved state of a cluster's only manager."""
+    return state_at(where, node_id, cluster_id, "manager", [ManagerPeer(node_id, where.advertise_addr)])
 
 
 class StateFolder:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Generic, TypeVar
 
 import msgspec
 
 from swarm_agent.gossip import GossipNode
-from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer
+from swarm_agent.model.rows import EndpointRow, PeerRow
 from swarm_agent.pki.row_signatures import is_signed
 
 R = TypeVar("R", EndpointRow, PeerRow)
@@ -18,29 +18,22 @@ R = TypeVar("R", EndpointRow, PeerRow)
 log = logging.getLogger(__name__)
 
 
-class TrustedRows:
-    """Decodes and verifies rows. Every change triggers a pass over all rows, so results are cached per row."""
+class TrustedRows(Generic[R]):
+    """Decodes and verifies one table's rows. Every change triggers a pass over all rows, so results are cached."""
 
-    def __init__(self) -> None:
-        self._read: dict[str, dict[tuple[bytes, str, str], Any]] = {}
+    def __init__(self, table: str, decode: Callable[[bytes], R]) -> None:
+        self._table = table
+        self._decode = decode
+        self._cache: dict[tuple[bytes, str, str], R | None] = {}
 
-    def endpoints(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, EndpointRow]]:
-        """The rows of running tasks, each with its owner. `own`: this node's id; its rows are not verified. `key`: the
-        leader's public signing key, "" while the cluster has agents without signature support."""
-        return self._trusted(gossip, ENDPOINTS, decode_endpoint, own, key)
-
-    def peers(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, PeerRow]]:
-        """The hosts' addresses on networks, each with its owner. Arguments as above."""
-        return self._trusted(gossip, PEERS, decode_peer, own, key)
-
-    def _trusted(
-        self, gossip: GossipNode, table: str, decode: Callable[[bytes], R], own: str, key: str
-    ) -> list[tuple[str, R]]:
-        before = self._read.get(table, {})
-        found = self._read[table] = {}
-        for row in gossip.rows(table):
+    def read(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, R]]:
+        """The rows, each with its owner. `own`: this node's id; its rows are not verified. `key`: the leader's public
+        signing key, "" while the cluster has agents without signature support."""
+        before = self._cache
+        found = self._cache = {}
+        for row in gossip.rows(self._table):
             source = (row.value, row.owner, "" if row.owner == own else key)
-            found[source] = before[source] if source in before else _verified(decode, *source)
+            found[source] = before[source] if source in before else _verified(self._decode, *source)
         return [(owner, row) for (_, owner, _), row in found.items() if row is not None]
 
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 import ssl
 from asyncio import sslproto
+from dataclasses import replace
 
 from .authority import ROLE_UNITS
 from .files import NodeCertificate
@@ -36,14 +37,14 @@ def server_context(certificate: NodeCertificate) -> ssl.SSLContext:
     context = _base(ssl.PROTOCOL_TLS_SERVER, ssl.CERT_OPTIONAL)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0
-    _load(context, certificate, certificate.root)
+    _load(context, certificate)
     return context
 
 
 def client_context(certificate: NodeCertificate) -> ssl.SSLContext:
     """The context for a member's connections to managers."""
     context = _base(ssl.PROTOCOL_TLS_CLIENT, ssl.CERT_REQUIRED)
-    _load(context, certificate, certificate.root)
+    _load(context, certificate)
     return context
 
 
@@ -75,17 +76,16 @@ def external_context(certificate: NodeCertificate, root_pem: str) -> ssl.SSLCont
 
     No other root is loaded: several may have the same name, and the server's certificate may not say which key signed
     it."""
-    context = _base(ssl.PROTOCOL_TLS_CLIENT, ssl.CERT_REQUIRED)
+    context = client_context(replace(certificate, root=root_pem))
     context.check_hostname = True
-    _load(context, certificate, root_pem)
     return context
 
 
-def _load(context: ssl.SSLContext, certificate: NodeCertificate, roots: str) -> None:
+def _load(context: ssl.SSLContext, certificate: NodeCertificate) -> None:
     descriptor = os.memfd_create("node-certificate")
     try:
         os.write(descriptor, certificate.cert.encode() + b"\n" + certificate.key.encode())
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     finally:
         os.close(descriptor)
-    context.load_verify_locations(cadata=roots)
+    context.load_verify_locations(cadata=certificate.root)

@@ -38,7 +38,7 @@ ADDRESS, PORT = "127.0.0.1", 2377
 
 async def found(folder: Path) -> ManagerRole:
     """A cluster whose only manager is this process. Its node is drained: it has no worker."""
-    settings = bootstrap.settings_of(InitRequest(availability="drain"))
+    settings = bootstrap.with_defaults(InitRequest(availability="drain"))
     where = Resolved(ADDRESS, PORT, ADDRESS, PORT, ADDRESS)
     now = datetime.datetime.now(datetime.UTC)
     new = bootstrap.begin(settings, where, "leader", now, random.SystemRandom())

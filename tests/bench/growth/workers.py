@@ -69,10 +69,9 @@ class Worker:
             leader_by_raft=lambda: "",
             welcome=lambda message: None,
             assign=self._assigned,
-            session_changed=lambda connected: None,
         )
         self.session = Session(node, random.Random(self._name))
-        self.session.start()
+        self._running = asyncio.create_task(self.session.run())
         await self.session.connected.wait()
 
     def die(self) -> None:

@@ -7,7 +7,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.node import address_change
 from swarm_agent.node.addresses import Resolved
 from swarm_agent.node.raft_transport import PeerTransport
-from swarm_agent.node.state import SavedState
+from swarm_agent.node.state import SavedState, state_at
 
 GONE = "192.0.2.7"  # for documentation (RFC 5737): no host has it
 
@@ -60,7 +60,7 @@ def test_a_link_of_its_own_for_data_stays():
 @pytest.mark.parametrize(("advertise", "own"), [("127.0.0.1", True), (GONE, False)])
 def test_whether_the_address_is_the_hosts_own_is_remembered(advertise, own):
     where = Resolved("0.0.0.0", 2377, advertise, 2377, advertise)
-    made = address_change.state_at(where, "n", "c", "worker", [])
+    made = state_at(where, "n", "c", "worker", [])
     assert made.advertise_own is own
 
 

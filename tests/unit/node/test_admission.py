@@ -17,7 +17,7 @@ from swarm_agent.node import join
 from swarm_agent.node.certificates import CertificateHolder
 from swarm_agent.node.join import request_admission
 from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.leader_client import LeaderClient
+from swarm_agent.node.management_client import LeaderClient
 from swarm_agent.node.server import server
 from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.node.state import StateFolder

@@ -22,7 +22,7 @@ async def test_a_forwarded_change_names_the_user_and_the_node_and_others_the_nod
     caplog.clear()
     asked = Request(method="POST", path="/configs/create", body=b'{"Name":"c","Data":""}', caller="anna (uid 1000)")
     async with aiohttp.ClientSession() as http:
-        context = tls.client_context(second.holder.present)
+        context = tls.client_context(second.holder.current)
         async with http.post(
             f"https://{first.address}/v1/api", ssl=context, data=msgspec.msgpack.encode(asked)
         ) as reply:

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, ClusterError
-from swarm_agent.model.specs import SwarmSpec
+from swarm_agent.model.requests import InitRequest
 from swarm_agent.node import bootstrap
 from swarm_agent.node.state import SavedState
 from swarm_agent.pki.authority import Authority
@@ -21,7 +21,7 @@ def first_objects() -> bootstrap.FirstObjects:
         node_id="n" * 25, cluster_id="c" * 25, role="manager", listen="0.0.0.0", listen_port=2377,
         advertise="192.168.0.1", advertise_port=2377, data_path="192.168.0.1", managers=[], raft_id=7,
     )  # fmt: skip
-    settings = bootstrap.ClusterSettings(SwarmSpec(name="default"), ["10.0.0.0/8"], 24, 4789, "drain")
+    settings = bootstrap.with_defaults(InitRequest(availability="drain"))
     return bootstrap.found(settings, state, "host1", Authority.create(NOW), random.Random(1))
 
 

@@ -56,7 +56,7 @@ async def test_a_listener_shows_the_newest_certificate_and_forgets_old_roots(tmp
     listener = await asyncio.start_server(_greet, "127.0.0.1", 0, ssl=holder.server_context())
     async with listener:
         port = listener.sockets[0].getsockname()[1]
-        assert (await _greeted(port, before))[1] == holder.present.cert
+        assert (await _greeted(port, before))[1] == holder.current.cert
         with pytest.raises(ssl.SSLCertVerificationError):
             await _greeted(port, after)
         renewed = issued(new, "m", "manager")
@@ -66,7 +66,7 @@ async def test_a_listener_shows_the_newest_certificate_and_forgets_old_roots(tmp
             await _greeted(port, NodeCertificate(new.cert, before.cert, before.key))
         await holder.trust(old.cert + new.cert)
         assert (await _greeted(port, NodeCertificate(new.cert, before.cert, before.key)))[0] == b"hello"
-    assert NodeCertificate.load(tmp_path / "certificates") == holder.present
+    assert NodeCertificate.load(tmp_path / "certificates") == holder.current
 
 
 async def _greet(reader, writer):
@@ -150,7 +150,7 @@ async def _renewed(membership: Membership, first: str, seconds: float) -> bool:
     keeping = asyncio.create_task(membership.role.follow())
     try:
         async with asyncio.timeout(seconds):
-            while membership.certificates.present.cert == first:  # noqa: ASYNC110
+            while membership.certificates.current.cert == first:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
     except TimeoutError:
         return False
@@ -162,16 +162,16 @@ async def _renewed(membership: Membership, first: str, seconds: float) -> bool:
 
 async def test_a_certificate_at_nine_tenths_of_its_life_is_renewed(member):
     membership = member(NOW - 9 * HOUR, 10 * HOUR)
-    old = membership.certificates.present
+    old = membership.certificates.current
     assert await _renewed(membership, old.cert, 10)
-    present = membership.certificates.present
-    assert present.key != old.key and authority.identity_of_pem(present.cert) == Identity("n", "worker", "cluster1")
-    assert authority.validity(present.cert)[1] > NOW + HOUR / 2
+    current = membership.certificates.current
+    assert current.key != old.key and authority.identity_of_pem(current.cert) == Identity("n", "worker", "cluster1")
+    assert authority.validity(current.cert)[1] > NOW + HOUR / 2
 
 
 async def test_a_young_certificate_is_kept(member):
     membership = member(NOW, 10 * HOUR)
-    assert not await _renewed(membership, membership.certificates.present.cert, 0.3)
+    assert not await _renewed(membership, membership.certificates.current.cert, 0.3)
 
 
 async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tmp_path):
@@ -186,7 +186,7 @@ async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tm
     role = OwnRole(SimpleNamespace(state=SimpleNamespace(role="worker"), certificates=None), tmp_path, None, print)
     role._want_renewal()
     with pytest.raises(NoLeader):
-        await role._settle_certificate(due=False)
-    await role._settle_certificate(due=False)
-    await role._settle_certificate(due=False)
+        await role._reconcile_certificate(due=False)
+    await role._reconcile_certificate(due=False)
+    await role._reconcile_certificate(due=False)
     assert results == []

@@ -46,7 +46,7 @@ class World:
     def send(self, node_id: str, message: OpenStream) -> bool:
         self.asked.append((node_id, message))
         if node_id in self.members:
-            self.members[node_id].wanted(message, self.address)
+            self.members[node_id].serve(message, self.address)
         return node_id in self.members
 
     def certificate(self, node_id: str, role: str) -> NodeCertificate:

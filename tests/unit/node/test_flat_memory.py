@@ -6,7 +6,7 @@ import tracemalloc
 
 from swarm_agent.gossip.types import Row, RowVersion
 from swarm_agent.model.addresses import mac_of
-from swarm_agent.model.rows import ENDPOINTS, AddressRow, EndpointRow, PortRow, encode_row
+from swarm_agent.model.rows import ENDPOINTS, AddressRow, EndpointRow, PortRow, decode_endpoint, encode_row
 from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.plan_cache import PlanCache
@@ -31,11 +31,11 @@ class Gossip:
 
 
 def test_services_that_come_and_go_leave_nothing_in_memory() -> None:
-    trusted, cache, balancer = TrustedRows(), PlanCache(), IptablesBalancer()
+    trusted, cache, balancer = TrustedRows(ENDPOINTS, decode_endpoint), PlanCache(), IptablesBalancer()
 
     def after(services: range) -> int:
         for service in services:
-            endpoints = trusted.endpoints(Gossip(service), "me", "")  # type: ignore[arg-type]
+            endpoints = trusted.read(Gossip(service), "me", "")  # type: ignore[arg-type]
             tables = NetworkTables(hosts={"me": "192.168.7.1", "other": "192.168.7.2"}, endpoints=endpoints)
             plan(tables, HostFacts("me", "192.168.7.1"), balancer, cache)
         return tracemalloc.get_traced_memory()[0]

@@ -16,7 +16,7 @@ from swarm_agent.manager.counts import Counts
 from swarm_agent.model.objects import Network, NetworkAttachment, Node, NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.model.states import TaskState
-from swarm_agent.node import engine_metrics, metrics
+from swarm_agent.node import metrics
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.gossip_keys import encode_meta
 from swarm_agent.node.introspection import Introspection, explain_task
@@ -124,7 +124,7 @@ async def test_the_engines_own_metrics_are_relayed(tmp_path: Path, monkeypatch: 
         "nonsense": b"\xff" * 100,
         "hangs": b"",
     }
-    monkeypatch.setattr(engine_metrics, "TIMEOUT", 0.05)
+    monkeypatch.setattr(metrics, "ENGINE_TIMEOUT", 0.05)
     for name, answer in answers.items():
 
         async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytes = answer) -> None:
@@ -133,9 +133,9 @@ async def test_the_engines_own_metrics_are_relayed(tmp_path: Path, monkeypatch: 
             await (writer.drain() if answer else asyncio.sleep(60))
 
         async with raw_engine(tmp_path / name, talk):
-            relayed = await engine_metrics.read(tmp_path / name)
+            relayed = await metrics.engine(tmp_path / name)
         assert relayed == (body[: body.index(b"# TYPE go_b")].decode() if name == "well" else ""), name
-    assert await engine_metrics.read(tmp_path / "absent") == ""
+    assert await metrics.engine(tmp_path / "absent") == ""
 
 
 async def test_outside_a_cluster_there_are_metrics_of_the_process() -> None:

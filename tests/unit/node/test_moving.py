@@ -11,7 +11,7 @@ from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Cluster, Config, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import ConfigSpec, RaftConfig
-from swarm_agent.node.leader_client import LeaderClient
+from swarm_agent.node.management_client import LeaderClient
 from swarm_agent.node.manager_role import raft_settings
 from tests.unit.node.two_managers import PATIENCE, until
 

@@ -51,9 +51,9 @@ async def test_one_manager_cannot_speak_for_another(two):
     term = first.role.raft.status().term
     async with aiohttp.ClientSession() as http:
         with pytest.raises(aiohttp.WSServerHandshakeError) as refused:
-            await connect(http, second.holder.present, first, first.state.raft_id)
+            await connect(http, second.holder.current, first, first.state.raft_id)
         assert refused.value.status == 403
-        socket = await connect(http, second.holder.present, first, second.state.raft_id)
+        socket = await connect(http, second.holder.current, first, second.state.raft_id)
         await socket.send_bytes(encode_message(RaftHeartbeat(99, 1, term + 100, 0, 0)))
         await asyncio.sleep(0.5)
         assert first.role.raft.status().term < term + 100
@@ -62,7 +62,7 @@ async def test_one_manager_cannot_speak_for_another(two):
 @pytest.mark.timeout(120)
 async def test_a_demoted_manager_is_heard_no_more_on_old_and_new_connections(two):
     first, second = two
-    certificate = second.holder.present
+    certificate = second.holder.current
     async with aiohttp.ClientSession() as http:
         await until(lambda: first.role.is_leader)
         socket = await connect(http, certificate, first, second.state.raft_id)

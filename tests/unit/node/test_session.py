@@ -7,6 +7,7 @@ import random
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.background import end
 from swarm_agent.model.objects import NodeDescription
 from swarm_agent.model.session import DataPath, ManagerPeer
 from swarm_agent.node.session import SessionClient
@@ -18,16 +19,22 @@ class Knowledge:
 
     description = NodeDescription(hostname="h2")
 
-    def __init__(self, managers):
+    def __init__(self, managers, caplog):
+        self._caplog = caplog
         self.state = replace(managers[1].state, managers=[ManagerPeer(each.id, each.address) for each in managers])
         self.certificates = managers[1].holder
         self.data_plane = self
         self.data_path = DataPath("127.0.0.1")
         self.dead: set[str] = set()
         self.leader = ""
-        self.states: list[bool] = []
         self.moved: dict[str, str] = {}  # where gossip knows managers to be
-        self.session_changed = self.states.append
+
+    @property
+    def states(self):
+        """True for each session that began, False for each that ended."""
+        records = [*self._caplog.get_records("setup"), *self._caplog.get_records("call")]
+        changes = {"session established": True, "session lost": False}
+        return [changes[record.msg] for record in records if record.msg in changes]
 
     def address_of(self, node):
         return self.moved.get(node, "")
@@ -43,22 +50,22 @@ class Knowledge:
 
 
 @pytest.fixture
-def known(two):
-    return Knowledge(two)
+def known(two, caplog):
+    caplog.set_level(logging.INFO)
+    return Knowledge(two, caplog)
 
 
 @pytest.fixture
 async def session(known):
     """The second manager's session, which is with the first."""
     client = SessionClient(known, random.Random(1))
-    client.start()
+    running = asyncio.create_task(client.run())
     await until(client.connected.is_set)
     yield client
-    await client.stop()
+    await end(running)
 
 
 async def test_a_session_with_a_manager_that_gossip_finds_dead_is_given_up_once(two, session, known, caplog):
-    caplog.set_level(logging.INFO)
     known.dead.add(two[0].id)
     await until(lambda: known.states[:3] == [True, False, True])  # nobody else leads: it is tried again, as the last
     assert f"closing the session with {two[0].address}: gossip reports it as dead" in caplog.text
@@ -67,7 +74,6 @@ async def test_a_session_with_a_manager_that_gossip_finds_dead_is_given_up_once(
 
 
 async def test_a_session_is_given_up_when_raft_has_another_leader(two, session, known, caplog):
-    caplog.set_level(logging.INFO)
     known.leader = two[0].address
     await asyncio.sleep(1.5)
     assert known.states == [True]

@@ -19,7 +19,16 @@ from swarm_agent.model.objects import (
     Task,
     TaskStatus,
 )
-from swarm_agent.model.rows import PEERS, EndpointRow, PeerRow, PortRow, encode_row
+from swarm_agent.model.rows import (
+    ENDPOINTS,
+    PEERS,
+    EndpointRow,
+    PeerRow,
+    PortRow,
+    decode_endpoint,
+    decode_peer,
+    encode_row,
+)
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.model.specs import PortConfig
 from swarm_agent.model.states import TaskState
@@ -81,7 +90,10 @@ class Heard:
 def believed(*rows: EndpointRow | PeerRow, owner: str = "worker", key: str = "") -> list[object]:
     """Which of the rows another host takes when `owner` gossips them."""
     gossip, key = Heard(owner, rows), key or public_key(KEY)
-    found = [*TrustedRows().endpoints(gossip, "other", key), *TrustedRows().peers(gossip, "other", key)]
+    found = [
+        *TrustedRows(ENDPOINTS, decode_endpoint).read(gossip, "other", key),
+        *TrustedRows(PEERS, decode_peer).read(gossip, "other", key),
+    ]
     return [row for _, row in found]
 
 
@@ -135,4 +147,4 @@ async def test_before_all_agents_know_signatures_none_is_needed() -> None:
     welcome, _ = await told(signed=False)
     assert welcome.row_key == ""
     row = row_of_task(WEB)
-    assert TrustedRows().endpoints(Heard("old", [row]), "other", welcome.row_key) == [("old", row)]
+    assert TrustedRows(ENDPOINTS, decode_endpoint).read(Heard("old", [row]), "other", welcome.row_key) == [("old", row)]

@@ -10,11 +10,12 @@ import pytest
 
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node, NodeStatus
-from swarm_agent.model.specs import NodeSpec, SwarmSpec
+from swarm_agent.model.requests import InitRequest
+from swarm_agent.model.specs import NodeSpec
 from swarm_agent.node import address_change, bootstrap
 from swarm_agent.node.certificates import CertificateHolder
 from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.leader_client import LeaderClient
+from swarm_agent.node.management_client import LeaderClient
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority, tls
@@ -95,7 +96,7 @@ async def two(tmp_path):
     first, second = (Manager(tmp_path, root, number, port) for number in (1, 2))
     await first.start(bootstrap=True)
     await first.role.wait_until_leader(PATIENCE)
-    settings = bootstrap.ClusterSettings(SwarmSpec(name="default"), ["10.0.0.0/8"], 24, 4789, "active")
+    settings = bootstrap.with_defaults(InitRequest(availability="active"))
     found = bootstrap.found(settings, first.state, "h1", root, random.Random(1))
     other = Node(id=second.id, spec=NodeSpec(role="manager"), status=NodeStatus(state="ready"))
     await first.role.store.update(lambda tx: [tx.create(obj) for obj in (found.cluster, found.node, other)])

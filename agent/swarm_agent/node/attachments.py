@@ -97,7 +97,7 @@ class Attachments:
             with contextlib.suppress(EngineError):  # it may be gone meanwhile
                 container = await self._engine.inspect(one.id)
                 if container.state.running and container.resolv_conf_path:
-                    await container_names.ask(container, [])
+                    await container_names.write_resolvers(container, [])
 
     def assign(self, message: Assignments) -> Assignments:
         """Extract the attachment tasks from the message. Returns the rest, for the worker."""
@@ -112,7 +112,7 @@ class Attachments:
     async def changed(self, container_id: str) -> None:
         """Give a container that was connected or disconnected the right DNS server."""
         with contextlib.suppress(EngineError):
-            await container_names.settle(await self._engine.inspect(container_id), self._plane.names)
+            await container_names.configure_container(await self._engine.inspect(container_id), self._plane.names)
         self._wake.set()
 
     # --- for the front door ------------------------------------------------------------------------------------------
@@ -210,10 +210,10 @@ class Attachments:
             if self._tasks.get(task_id) is not task:
                 continue  # the leader sent a newer one, which wakes this loop again
             if container is not None:
-                await container_names.settle(container, self._plane.names)
+                await container_names.configure_container(container, self._plane.names)
             ip = ip_of(task.networks_attachments[0].addresses[0])
-            if container is None or not any(ip in place.addresses for place in container.endpoints):
-                self._plane.names.ask_inside(ip, 0)
+            if container is None or not any(ip in endpoint.addresses for endpoint in container.endpoints):
+                self._plane.names.forward_to_engine(ip, 0)
                 await self._withdraw(task.id)
                 self._tasks.pop(task.id, None)
                 await self.release(task.id)
@@ -245,7 +245,7 @@ class Attachments:
     async def _withdraw(self, task_id: str) -> None:
         row = self._rows.pop(task_id, None)
         if row is not None:
-            self._plane.names.ask_inside(row.addresses[0].ip, 0)
+            self._plane.names.forward_to_engine(row.addresses[0].ip, 0)
             await self._plane.deactivate(task_id)
             await self._plane.withdraw(task_id)
 

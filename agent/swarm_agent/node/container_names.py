@@ -1,12 +1,12 @@
 """Sets the DNS servers of this host's containers, and the upstream servers for names outside the cluster.
 
 A task gets its DNS servers when its container is created, and the engine's resolver forwards to them. That is slow, so
-`ask_directly` puts this host's DNS first in the container's /etc/resolv.conf, which is a file on the host.
+`configure_task` puts this host's DNS first in the container's /etc/resolv.conf, which is a file on the host.
 
-A plain container may join a cluster network later, and `docker network connect` cannot add DNS servers. So `settle`
-writes this host's DNS into its resolv.conf. This host's DNS then asks the engine's resolver inside the container, so
-the container keeps the names of its other networks and the DNS servers that it was created with. The engine rewrites
-the file whenever the container starts, so the change must be repeated.
+A plain container may join a cluster network later, and `docker network connect` cannot add DNS servers. So
+`configure_container` writes this host's DNS into its resolv.conf. This host's DNS then asks the engine's resolver
+inside the container, so the container keeps the names of its other networks and the DNS servers that it was created
+with. The engine rewrites the file whenever the container starts, so the change must be repeated.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ MARK = f"# The cluster's DNS; what it does not know, it asks the engine's at {EN
 class ContainerNames:
     """Tracks the DNS servers of this host's containers.
 
-    `rows`: the rows of its tasks. `changed()` is called when `others_of` gives new answers.
+    `rows`: the rows of its tasks. `changed()` is called when `upstreams_of` gives new answers.
     """
 
     def __init__(self, node_id: str, rows: Mapping[str, EndpointRow], changed: Callable[[], None]) -> None:
@@ -46,7 +46,7 @@ class ContainerNames:
         self._changed = changed
         self.own: Mapping[str, str] = {}  # this host's address on each network
         self.peers: Sequence[tuple[str, PeerRow]] = ()  # each host's address on each network
-        self._inside: dict[str, int] = {}  # see ask_inside
+        self._inside: dict[str, int] = {}  # see forward_to_engine
         self._own_dns: dict[str, tuple[str, ...]] = {}  # task id → the DNS servers that its service names
 
     def assigned(self, message: Assignments) -> None:
@@ -63,8 +63,8 @@ class ContainerNames:
         own = [ip_of(self.own[network_id]) for network_id in ids]
         if _own_dns(task):
             return own
-        places = {owner: peer.gateway for owner, peer in self.peers if peer.network_id in ids[:1]}
-        return resolvers(own, places, self._node_id)
+        gateways = {owner: peer.gateway for owner, peer in self.peers if peer.network_id in ids[:1]}
+        return resolvers(own, gateways, self._node_id)
 
     def has_row(self, container_id: str) -> bool:
         """Whether the container is on a cluster network."""
@@ -74,10 +74,10 @@ class ContainerNames:
         """This host's DNS on the cluster network of an address; "" for addresses of other networks."""
         if not is_ipv4(address):
             return ""
-        own = (IPv4Interface(place) for place in self.own.values())
-        return next((str(place.ip) for place in own if IPv4Address(address) in place.network), "")
+        own = (IPv4Interface(gateway) for gateway in self.own.values())
+        return next((str(gateway.ip) for gateway in own if IPv4Address(address) in gateway.network), "")
 
-    def ask_inside(self, address: str, pid: int) -> None:
+    def forward_to_engine(self, address: str, pid: int) -> None:
         """Forward queries from `address` for names outside the cluster to the engine's resolver in the network
         namespace of process `pid`. With `pid` 0, use the host's resolvers again."""
         if self._inside.get(address, 0) != pid:
@@ -86,12 +86,12 @@ class ContainerNames:
                 del self._inside[address]
             self._changed()
 
-    def others_of(self, address: str) -> CustomResolvers | None:
+    def upstreams_of(self, address: str) -> CustomResolvers | None:
         """The upstream DNS servers of the local container at `address`; None for the host's resolvers."""
         pid = self._inside.get(address)
         if pid:
             return CustomResolvers((ENGINE_RESOLVER,), partial(socket_inside, pid))
-        rows = (row for row in self._rows.values() if any(place.ip == address for place in row.addresses))
+        rows = (row for row in self._rows.values() if any(one.ip == address for one in row.addresses))
         servers = next((self._own_dns.get(row.task_id) for row in rows), None)
         return CustomResolvers(servers) if servers else None
 
@@ -102,37 +102,39 @@ def _own_dns(task: Task) -> tuple[str, ...]:
     return tuple(filter(is_address, dns.nameservers)) if dns is not None else ()
 
 
-def resolvers(own: Sequence[str], places: Mapping[str, str], node_id: str) -> list[str]:
-    """This host's own addresses, then those of the next hosts by node id (places: node id → address), so that the hosts
-    share the load."""
-    others = sorted(node for node in places if node != node_id)
+def resolvers(own: Sequence[str], gateways: Mapping[str, str], node_id: str) -> list[str]:
+    """This host's own addresses, then those of the next hosts by node id (gateways: node id → address), so that the
+    hosts share the load."""
+    others = sorted(node for node in gateways if node != node_id)
     after = [node for node in others if node > node_id] + [node for node in others if node < node_id]
-    return [*own, *(places[node] for node in after)][: max(len(own), MOST_RESOLVERS)]
+    return [*own, *(gateways[node] for node in after)][: max(len(own), MOST_RESOLVERS)]
 
 
-async def ask_directly(task: Task, container: Container) -> None:
+async def configure_task(task: Task, container: Container) -> None:
     """Make a running task query this host's DNS first. The engine's resolver stays as the second server: it asks other
     hosts while this agent restarts. It is the only one if the container has a network that the task does not name."""
     overlays = [one for one in task.networks_attachments if one.network.is_overlay]
     given = container.host_config.dns
     if container.state.running and given and not all(one.network.spec.ingress for one in overlays):
-        await ask(container, [given[0], ENGINE_RESOLVER] if len(container.endpoints) == len(overlays) else [])
+        await write_resolvers(
+            container, [given[0], ENGINE_RESOLVER] if len(container.endpoints) == len(overlays) else []
+        )
 
 
-async def settle(container: Container, names: ContainerNames) -> None:
+async def configure_container(container: Container, names: ContainerNames) -> None:
     """Point a running container at this host's DNS while it is on a cluster network, unless it was created with that
     DNS. Restore the engine's resolver when it leaves the network."""
-    addresses = {address for place in container.endpoints for address in place.addresses}
+    addresses = {address for endpoint in container.endpoints for address in endpoint.addresses}
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
     was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
     inside = container.state.pid if container.state.running and not was_given else 0
     for address in servers:
-        names.ask_inside(address, inside)
+        names.forward_to_engine(address, inside)
     if container.state.running and container.resolv_conf_path:
-        await ask(container, list(servers.values())[:1] if inside else [])
+        await write_resolvers(container, list(servers.values())[:1] if inside else [])
 
 
-async def ask(container: Container, servers: Sequence[str]) -> None:
+async def write_resolvers(container: Container, servers: Sequence[str]) -> None:
     """Write the DNS servers into the container's resolv.conf. An empty list restores the engine's resolver."""
     try:
         await asyncio.to_thread(_rewrite, Path(container.resolv_conf_path), servers)

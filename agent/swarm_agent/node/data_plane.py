@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
+from typing import Generic, TypeVar
 
 import msgspec
 
@@ -32,14 +33,15 @@ from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkManager
 from swarm_agent.network.report import MeshReport
-from swarm_agent.pki.row_signatures import is_member
+from swarm_agent.pki.row_signatures import is_member, is_signed
 
 from .addresses import is_here, source_address, split_host_port
 from .container_names import ContainerNames
 from .gossip_keys import decode_meta, encode_meta, have_all
 from .settings import Settings
 from .state import SavedState
-from .trusted_rows import TrustedRows
+
+R = TypeVar("R", EndpointRow, PeerRow)
 
 log = logging.getLogger(__name__)
 
@@ -128,7 +130,7 @@ class DataPlane:
 
     async def _start(self, seeds: list[tuple[str, int]]) -> None:
         gossip, network = await self._bring_up()
-        dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.others_of)
+        dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.upstreams_of)
         self.parts = Parts(gossip, network, dns)
         self._use_keys(gossip)  # they may have changed meanwhile
         gossip.on_change(self._refresh)
@@ -369,3 +371,41 @@ def _unpublished(row: EndpointRow, here: tuple[bool, ...]) -> EndpointRow:
     ports = zip(row.ports, here, strict=True)
     kept = (port if answers else msgspec.structs.replace(port, published=0) for port, answers in ports)
     return msgspec.structs.replace(row, ports=tuple(kept))
+
+
+class TrustedRows(Generic[R]):
+    """The rows of one gossip table that this host trusts: readable, and signed by the leader for their owner.
+
+    Every change triggers a pass over all rows, so results are cached per row."""
+
+    def __init__(self, table: str, decode: Callable[[bytes], R]) -> None:
+        self._table = table
+        self._decode: Callable[[bytes], R] = decode
+        self._cache: dict[tuple[bytes, str, str], R | None] = {}
+
+    def read(self, gossip: GossipNode, own: str, key: str) -> list[tuple[str, R]]:
+        """The rows, each with its owner. `own`: this node's id; its rows are not verified. `key`: the leader's public
+        signing key, "" while the cluster has agents without signature support."""
+        before = self._cache
+        found = self._cache = {}
+        for row in gossip.rows(self._table):
+            source = (row.value, row.owner, "" if row.owner == own else key)
+            found[source] = before[source] if source in before else _verified(self._decode, *source)
+        return [(owner, row) for (_, owner, _), row in found.items() if row is not None]
+
+
+def _verified(decode: Callable[[bytes], R], value: bytes, owner: str, key: str) -> R | None:
+    try:
+        row = decode(value)
+    except msgspec.MsgspecError:
+        return None  # from another version of the agent, or forged
+    if not key or is_signed(key, owner, row):
+        return row
+    _warn_once(owner)
+    return None
+
+
+@lru_cache(maxsize=1 << 10)
+def _warn_once(owner: str) -> None:
+    """Log this once for each node."""
+    log.warning("ignoring announcements in the name of node %s: the leader did not sign them", owner)

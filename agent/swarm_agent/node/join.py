@@ -17,7 +17,7 @@ from swarm_agent.model.management import CertificateAnswer, CertificateRequest
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.pki.tokens import JoinToken, parse_token
+from swarm_agent.pki.tokens import parse_token, root_digest
 
 from .addresses import Resolved
 from .management_client import ConnectTimeout, RemoteError, Unreachable, ask_leader, call
@@ -51,8 +51,7 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     Raises Unavailable when the connection is refused or breaks, BadRequest when the manager's root is not the token's,
     RemoteError when the manager refuses, or when the managers have no leader for LEADER_TIMEOUT seconds.
     """
-    parsed = parse_token(token)
-    root = await _fetch_root(remote, parsed)
+    root = await _fetch_root(remote, parse_token(token))
     key = await asyncio.to_thread(authority.new_key)
     csr = authority.new_signing_request(key)
     request = CertificateRequest(token=token.strip(), csr=csr, availability=availability, hostname=hostname)
@@ -68,13 +67,13 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     return Admission(answer.node_id, answer.cluster_id, answer.role, leader, certificate)
 
 
-async def _fetch_root(remote: str, token: JoinToken) -> str:
+async def _fetch_root(remote: str, digest: bytes) -> str:
     status, text = await _ask_for_root(remote)
     if status != 200:
         raise RemoteError(status, message_of(text))
     root = text.decode("ascii", "replace")
-    if not token.matches(root):
-        raise BadRequest(f"remote CA does not match fingerprint. Expected: {token.digest.hex()}")
+    if root_digest(root) != digest:
+        raise BadRequest(f"remote CA does not match fingerprint. Expected: {digest.hex()}")
     return root
 
 

@@ -32,9 +32,9 @@ from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 
-from .autolock import Autolock
 from .certificates import CertificateHolder
 from .gossip_keys import GossipKeys
+from .keys import Autolock
 from .raft_transport import PeerTransport
 from .role_manager import UNREACHABLE, RoleManager, can_remove
 from .server.manager_routes import ApiHandler

@@ -31,7 +31,7 @@ from swarm_agent.worker.worker import Worker
 
 from .attachments import Attachments
 from .certificates import CertificateHolder
-from .container_names import ask_directly
+from .container_names import configure_task
 from .data_plane import DataPlane
 from .engine_streams import EngineStreams
 from .keys import NodeKeys
@@ -95,7 +95,7 @@ class Membership:
             networks=self.data_plane,
             report=self.session.report,
             resolvers=self.data_plane.names.resolvers,
-            inspected=ask_directly,
+            inspected=configure_task,
             images=self.images,
         )
         self.samples = Samples(self.worker.statuses)

@@ -10,7 +10,6 @@ The unlock key is 32 random bytes, so it needs no slow key derivation.
 from __future__ import annotations
 
 import base64
-import binascii
 import os
 import re
 from collections.abc import Iterable
@@ -42,7 +41,7 @@ def parse_unlock_key(text: str) -> bytes | None:
     body = text[len(PREFIX) :]
     try:
         key = base64.b64decode(body + "=" * (-len(body) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         return None
     return key if len(key) == KEY_SIZE else None
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import random
 import re
-from dataclasses import dataclass
 
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import ALPHABET, to_base36
@@ -20,36 +19,25 @@ SECRET_LENGTH = 25
 NEEDED = "A valid join token is necessary to join this cluster"
 
 _TOKEN = re.compile(
-    rf"{PREFIX}-(1|2-(?P<fips>[01]))-(?P<digest>[{ALPHABET}]{{{DIGEST_LENGTH}}})-(?P<secret>[{ALPHABET}]{{{SECRET_LENGTH}}})"
+    rf"{PREFIX}-(1|2-(?P<fips>[01]))-(?P<digest>[{ALPHABET}]{{{DIGEST_LENGTH}}})-[{ALPHABET}]{{{SECRET_LENGTH}}}"
 )
 
 
-@dataclass(frozen=True, slots=True)
-class JoinToken:
-    """A parsed token. `digest` is the expected SHA-256 of the root certificate (PEM text)."""
-
-    digest: bytes
-    secret: str
-
-    def matches(self, root_pem: str) -> bool:
-        """True when this token belongs to the cluster with that root."""
-        return _digest(root_pem) == self.digest
-
-
-def _digest(root_pem: str) -> bytes:
+def root_digest(root_pem: str) -> bytes:
+    """The SHA-256 of a root certificate, as the cluster's tokens carry it."""
     return hashlib.sha256(root_pem.strip().encode()).digest()
 
 
 def new_token(root_pem: str, rng: random.Random) -> str:
     """A fresh token for the cluster with that root."""
-    digest = to_base36(int.from_bytes(_digest(root_pem), "big"), DIGEST_LENGTH)
+    digest = to_base36(int.from_bytes(root_digest(root_pem), "big"), DIGEST_LENGTH)
     secret = to_base36(rng.getrandbits(128), SECRET_LENGTH)
     return f"{PREFIX}-1-{digest}-{secret}"
 
 
-def parse_token(text: str) -> JoinToken:
-    """Parse a join token. Raises InvalidArgument for empty text, and BadRequest for a malformed token or one that
-    requires FIPS mode. The messages are Swarm's."""
+def parse_token(text: str) -> bytes:
+    """The root digest in a join token. Raises InvalidArgument for empty text, and BadRequest for a malformed token or
+    one that requires FIPS mode. The messages are Swarm's."""
     if not text.strip():
         raise InvalidArgument(NEEDED)
     found = _TOKEN.fullmatch(text.strip())
@@ -58,4 +46,4 @@ def parse_token(text: str) -> JoinToken:
         raise BadRequest("invalid join token")
     if found["fips"] == "1":
         raise BadRequest("node is not FIPS-enabled but cluster requires FIPS")
-    return JoinToken(number.to_bytes(32, "big"), found["secret"])
+    return number.to_bytes(32, "big")

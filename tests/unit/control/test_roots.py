@@ -18,7 +18,7 @@ from swarm_agent.node.server import signing
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.pki.tokens import new_token, parse_token
+from swarm_agent.pki.tokens import new_token, parse_token, root_digest
 
 NOW = datetime.datetime.now(datetime.UTC)
 YEAR = datetime.timedelta(days=366)
@@ -80,8 +80,8 @@ def test_it_ends_when_every_node_reports_the_new_issuer(old, new):
     assert (after.ca_cert, after.ca_key, after.next_ca_key, after.cross_signed) == (new.cert, new.key, "", "")
     assert not after.root_rotation_in_progress and after.tls_info.trust_root == new.cert
     assert not roots.is_complete(after, [ours])
-    assert parse_token(after.join_tokens.worker).matches(new.cert)
-    assert parse_token(after.join_tokens.worker).secret != parse_token(during.join_tokens.worker).secret
+    assert parse_token(after.join_tokens.worker) == root_digest(new.cert)
+    assert after.join_tokens.worker.rpartition("-")[2] != during.join_tokens.worker.rpartition("-")[2]
 
 
 def test_bringing_the_present_root_takes_a_change_back(old, new):

@@ -133,7 +133,7 @@ class Plane:
     def dns_server(self, address: str) -> str:
         return "10.0.1.2" if address == "10.0.1.7" else ""
 
-    def ask_inside(self, address: str, pid: int) -> None:
+    def forward_to_engine(self, address: str, pid: int) -> None:
         self.inside = {address: pid} if pid else {}
 
     async def list_containers(self, labels: list[str]) -> list[ListedContainer]:

@@ -11,7 +11,7 @@ from swarm_agent.model.requests import InitRequest
 from swarm_agent.node import bootstrap
 from swarm_agent.node.state import SavedState
 from swarm_agent.pki.authority import Authority
-from swarm_agent.pki.tokens import parse_token
+from swarm_agent.pki.tokens import parse_token, root_digest
 
 NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
@@ -33,9 +33,9 @@ def test_the_first_node_manages_and_leads():
 
 def test_both_tokens_belong_to_the_clusters_root():
     cluster = first_objects().cluster
-    worker, manager = parse_token(cluster.join_tokens.worker), parse_token(cluster.join_tokens.manager)
-    assert worker.matches(cluster.ca_cert) and manager.matches(cluster.ca_cert)
-    assert worker.secret != manager.secret
+    worker, manager = cluster.join_tokens.worker, cluster.join_tokens.manager
+    assert parse_token(worker) == parse_token(manager) == root_digest(cluster.ca_cert)
+    assert worker != manager
 
 
 def test_clients_never_see_keys():

@@ -21,7 +21,7 @@ from swarm_agent.dns.messages import read_question
 from swarm_agent.dns.resolvconf import nameservers
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.node.container_names import MARK, ask_directly, settle, with_servers
+from swarm_agent.node.container_names import MARK, configure_container, configure_task, with_servers
 from swarm_agent.worker.engine import Container
 from swarm_agent.worker.sockets import socket_inside
 
@@ -38,7 +38,7 @@ class Plane:
     def dns_server(self, address: str) -> str:
         return "10.0.1.2" if address.startswith("10.0.1.") else ""
 
-    def ask_inside(self, address: str, pid: int) -> None:
+    def forward_to_engine(self, address: str, pid: int) -> None:
         self.inside[address] = pid
 
 
@@ -69,27 +69,27 @@ def file(tmp_path: Path) -> Path:
 async def test_a_container_that_is_connected_later_asks_this_hosts_dns_until_it_leaves(file: Path) -> None:
     plane, inode = Plane(), os.stat(file).st_ino
     for _ in range(2):
-        await settle(container(file, "172.17.0.2", "10.0.1.7"), plane)
+        await configure_container(container(file, "172.17.0.2", "10.0.1.7"), plane)
         assert (text(file), plane.inside) == (OURS, {"10.0.1.7": 7})
-    await settle(container(file, "172.17.0.2"), plane)
+    await configure_container(container(file, "172.17.0.2"), plane)
     assert sorted(text(file).splitlines()) == sorted(ENGINES.splitlines())
     assert os.stat(file).st_ino == inode
 
 
 async def test_a_container_that_was_created_with_our_dns_goes_on_as_it_is(file: Path) -> None:
     plane = Plane()
-    await settle(container(file, "10.0.1.7", dns=("10.0.1.2", "10.0.1.3")), plane)
+    await configure_container(container(file, "10.0.1.7", dns=("10.0.1.2", "10.0.1.3")), plane)
     assert (text(file), plane.inside) == (ENGINES, {"10.0.1.7": 0})
 
 
 async def test_the_file_of_a_stopped_container_is_the_engines(file: Path) -> None:
     plane = Plane()
-    await settle(container(file, "10.0.1.7", running=False), plane)
+    await configure_container(container(file, "10.0.1.7", running=False), plane)
     assert (text(file), plane.inside) == (ENGINES, {"10.0.1.7": 0})
 
 
 async def test_a_file_that_cannot_be_written_is_told(tmp_path: Path, caplog: Any) -> None:
-    await settle(container(tmp_path / "nowhere", "10.0.1.7"), Plane())
+    await configure_container(container(tmp_path / "nowhere", "10.0.1.7"), Plane())
     assert "cannot set the DNS server" in caplog.text
 
 
@@ -105,15 +105,15 @@ def task(*networks: str) -> Task:
 
 async def test_a_task_asks_this_host_first_while_it_has_only_its_own_networks(file: Path) -> None:
     given = ("10.0.1.2", "10.0.1.3")
-    await ask_directly(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", dns=given))
+    await configure_task(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", dns=given))
     assert text(file) == OURS + "nameserver 127.0.0.11\n"
-    await ask_directly(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", "172.18.0.2", dns=given))
+    await configure_task(task("front", "ingress"), container(file, "10.0.1.7", "10.0.0.7", "172.18.0.2", dns=given))
     assert nameservers(text(file)) == ["127.0.0.11"]
 
 
 @pytest.mark.parametrize("networks", [(), ("ingress",)])
 async def test_a_task_without_cluster_names_keeps_the_engines_file(file: Path, networks: tuple[str, ...]) -> None:
-    await ask_directly(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)))
+    await configure_task(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)))
     assert text(file) == ENGINES
 
 
@@ -121,7 +121,7 @@ async def test_a_container_cannot_fill_the_agents_memory_with_its_file(file: Pat
     size = 1 << 25
     os.truncate(file, size)
     tracemalloc.start()
-    await settle(container(file, "10.0.1.7"), Plane())
+    await configure_container(container(file, "10.0.1.7"), Plane())
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert peak < size / 10

@@ -11,7 +11,7 @@ from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.plan_cache import PlanCache
 from swarm_agent.network.plan.tables import HostFacts, NetworkTables
-from swarm_agent.node.trusted_rows import TrustedRows
+from swarm_agent.node.data_plane import TrustedRows
 
 
 class Gossip:

@@ -39,7 +39,7 @@ async def test_a_services_own_dns_servers_are_asked_for_names_that_are_not_the_c
     plane.assigned(Assignments(complete=True, tasks=tasks))
     for number, task in enumerate(tasks, 7):
         await plane.activate(EndpointRow(task.id, "s", "s", 1, "c", (AddressRow("n1", f"10.0.1.{number}", ""),)))
-    assert plane.names.others_of("10.0.1.7") == CustomResolvers(("9.9.9.9",))
-    assert plane.names.others_of("10.0.1.8") is None
+    assert plane.names.upstreams_of("10.0.1.7") == CustomResolvers(("9.9.9.9",))
+    assert plane.names.upstreams_of("10.0.1.8") is None
     plane.assigned(Assignments(gone_tasks=["own"]))
-    assert plane.names.others_of("10.0.1.7") is None
+    assert plane.names.upstreams_of("10.0.1.7") is None

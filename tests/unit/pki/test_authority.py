@@ -85,9 +85,9 @@ def test_a_token_names_its_root_and_survives_parsing():
     rng = random.Random(1)
     root, other = Authority.create(NOW), Authority.create(NOW)
     text = tokens.new_token(root.cert, rng)
-    token = tokens.parse_token(text)
+    digest = tokens.parse_token(text)
     assert text.startswith("SWMTKN-1-") and len(text) == len("SWMTKN-1-") + 50 + 1 + 25
-    assert token.matches(root.cert) and not token.matches(other.cert)
+    assert digest == tokens.root_digest(root.cert) and digest != tokens.root_digest(other.cert)
 
 
 DIGEST, SECRET = "1kxftv4ofnc6mt30lmgipg6ngf9luhwqopfk1tz6bdmnkubg0e", "4myj5xihyto11dg1cn55w8p61"
@@ -95,9 +95,8 @@ DIGEST, SECRET = "1kxftv4ofnc6mt30lmgipg6ngf9luhwqopfk1tz6bdmnkubg0e", "4myj5xih
 
 @pytest.mark.parametrize("prefix", ["SWMTKN-1", "SWMTKN-2-0"])
 def test_tokens_of_both_versions_are_read_as_swarmkit_does(prefix):
-    token = tokens.parse_token(f"{prefix}-{DIGEST}-{SECRET}")
-    assert token.digest.hex() == "3f72881f0095fc4e38ad6749af77f610c0b2d0506554c559a64b1b47935ac3ce"
-    assert token.secret == SECRET
+    digest = tokens.parse_token(f"{prefix}-{DIGEST}-{SECRET}")
+    assert digest.hex() == "3f72881f0095fc4e38ad6749af77f610c0b2d0506554c559a64b1b47935ac3ce"
 
 
 def test_a_token_for_fips_hosts_only_is_refused_with_the_reason():

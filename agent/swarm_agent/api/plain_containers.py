@@ -18,7 +18,7 @@ from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
 from swarm_agent.model.objects import Network
 from swarm_agent.network.plan.names import NETWORK_LABEL
-from swarm_agent.node.attachments import AttachmentPlace, Attachments
+from swarm_agent.node.attachments import Attachments, ReservedEndpoint
 from swarm_agent.node.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 
@@ -139,7 +139,7 @@ class PlainContainers:
         known = {term for item in own for term in (item["Name"], item["Id"], item["Id"][:12])}
         return [name for name in names if name not in known]
 
-    async def _attach(self, name: str, config: Any) -> AttachmentPlace | None:
+    async def _attach(self, name: str, config: Any) -> ReservedEndpoint | None:
         """Request an attachment. Returns None if the cluster has no such network, so that the engine reports it."""
         given = (config or {}).get("IPAMConfig") or {}
         if given.get("IPv6Address"):
@@ -155,16 +155,16 @@ class PlainContainers:
             raise RemoteError(error.status, f"Could not attach to network {name}: {error}") from error  # Docker's words
 
     @contextlib.asynccontextmanager
-    async def _places(self) -> AsyncIterator[dict[str, AttachmentPlace]]:
+    async def _places(self) -> AsyncIterator[dict[str, ReservedEndpoint]]:
         """Yield a dict of attachments by network. On exit, release those that were not bound to a container."""
-        places: dict[str, AttachmentPlace] = {}
+        places: dict[str, ReservedEndpoint] = {}
         try:
             yield places
         finally:
             for place in places.values():
                 await self._attachments.release(place.task_id)
 
-    async def _bind(self, places: dict[str, AttachmentPlace], container_id: str) -> None:
+    async def _bind(self, places: dict[str, ReservedEndpoint], container_id: str) -> None:
         for place in places.values():
             await self._attachments.bind(place.task_id, container_id)
         places.clear()
@@ -231,7 +231,7 @@ def _decode(body: bytes, shape: type[_Connect | _Create]) -> dict[str, Any]:
     return value
 
 
-def _endpoint(config: Any, place: AttachmentPlace, version: tuple[int, int]) -> dict[str, Any]:
+def _endpoint(config: Any, place: ReservedEndpoint, version: tuple[int, int]) -> dict[str, Any]:
     six = {"IPv6Address": place.ip6} if place.ip6 else {}
     changed = {**(config or {}), "IPAMConfig": {"IPv4Address": place.ip, **six}}
     if version >= MAC_IN_ENDPOINT:

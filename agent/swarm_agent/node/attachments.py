@@ -38,7 +38,7 @@ RETRY = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class AttachmentPlace:
+class ReservedEndpoint:
     """The network attachment of one container on this host."""
 
     task_id: str
@@ -117,7 +117,7 @@ class Attachments:
 
     # --- for the front door ------------------------------------------------------------------------------------------
 
-    async def attach(self, network: str, address: str = "") -> AttachmentPlace:
+    async def attach(self, network: str, address: str = "") -> ReservedEndpoint:
         """Reserve an attachment for a future container on the network (id, name or id prefix), at the IPv4 `address` if
         given. The caller must `bind` or `release` it.
 
@@ -136,7 +136,7 @@ class Attachments:
             name = await self._plane.attach(attachment.network.id)
             ip = ip_of(attachment.addresses[0])
             ip6 = next((ip_of(address) for address in attachment.addresses if ":" in address), "")
-            return AttachmentPlace(task.id, name, ip, mac_of(ip), tuple(self._plane.names.resolvers(task)), ip6)
+            return ReservedEndpoint(task.id, name, ip, mac_of(ip), tuple(self._plane.names.resolvers(task)), ip6)
         except BaseException:
             await self.release(task.id)
             raise

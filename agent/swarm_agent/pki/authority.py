@@ -93,7 +93,7 @@ class Authority:
         return "Authority(…)"
 
     @classmethod
-    def bring(cls, cert: str, key: str) -> Authority:
+    def load(cls, cert: str, key: str) -> Authority:
         """Load a user-supplied root. Raises InvalidArgument when it is not one certificate and its key."""
         root = one_root(cert)
         if not is_key_of(key, root):

@@ -34,7 +34,7 @@ def checked_root(ca: CAConfig, now: datetime.datetime) -> Authority | None:
             raise InvalidArgument("if a signing CA key is provided, the signing CA cert must also be provided")
         return None
     if ca.signing_ca_key.strip():
-        root = Authority.bring(ca.signing_ca_cert, ca.signing_ca_key)
+        root = Authority.load(ca.signing_ca_cert, ca.signing_ca_key)
     else:
         root = Authority(authority.one_root(ca.signing_ca_cert), "")
     start, end = authority.validity(root.cert)

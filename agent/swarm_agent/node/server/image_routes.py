@@ -105,10 +105,9 @@ class ImageRoutes:
         if lookup is None or (lookup.done() and now - since > LOOKUP_TTL):
             lookup = asyncio.create_task(self._look_up(reference, everywhere), name=f"lookup {reference}")
             self._lookups[key] = now, lookup
-            for old in [
-                key for key, (since, done) in self._lookups.items() if done.done() and now - since > LOOKUP_TTL
-            ]:
-                del self._lookups[old]
+            for old, (started, task) in list(self._lookups.items()):
+                if task.done() and now - started > LOOKUP_TTL:
+                    del self._lookups[old]
         return await asyncio.shield(lookup)
 
     def _ready(self) -> dict[str, Node]:

@@ -33,42 +33,42 @@ def context(cert: Path, key: Path) -> ssl.SSLContext:
 
 
 def files() -> tuple[Path, Path]:
-    """The operator's certificate and key on this host, or else generated ones. Raises OSError."""
-    return OPERATORS if all(file.exists() for file in OPERATORS) else own_files(state_folder())
+    """The operator's certificate and key on this host, or else generated ones. Raises OSError.
 
-
-def own_files(folder: Path) -> tuple[Path, Path]:
-    """Return the certificate and key in the folder. Generates both if the certificate is missing or expires soon."""
+    Generated files are replaced when the certificate expires soon.
+    """
+    if all(file.exists() for file in OPERATORS):
+        return OPERATORS
+    folder = Path(os.environ.get("STATE_DIRECTORY", "/var/lib/swarm-agent/page"))  # systemd's, else the agent's
     cert, key = folder / "page.crt", folder / "page.key"
     now = datetime.datetime.now(datetime.UTC)
     if not cert.exists() or x509.load_pem_x509_certificate(cert.read_bytes()).not_valid_after_utc < now + RENEW:
-        private = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, socket.gethostname()[:64])])
-        made = (
-            x509.CertificateBuilder()
-            .subject_name(name)
-            .issuer_name(name)
-            .public_key(private.public_key())
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(now - datetime.timedelta(hours=1))
-            .not_valid_after(now + LIFE)
-            .add_extension(x509.SubjectAlternativeName([x509.DNSName(socket.gethostname())]), critical=False)
-            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-            .sign(private, hashes.SHA256())
-        )
-        form = serialization.PrivateFormat.PKCS8
-        pem = private.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
-        write_private(key, pem)
-        write_private(cert, made.public_bytes(serialization.Encoding.PEM))
+        _generate(cert, key, now)
     return cert, key
+
+
+def _generate(cert: Path, key: Path, now: datetime.datetime) -> None:
+    private = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, socket.gethostname()[:64])])
+    made = (
+        x509.CertificateBuilder()
+        .subject_name(name)
+        .issuer_name(name)
+        .public_key(private.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(now - datetime.timedelta(hours=1))
+        .not_valid_after(now + LIFE)
+        .add_extension(x509.SubjectAlternativeName([x509.DNSName(socket.gethostname())]), critical=False)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .sign(private, hashes.SHA256())
+    )
+    form = serialization.PrivateFormat.PKCS8
+    pem = private.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
+    write_private(key, pem)
+    write_private(cert, made.public_bytes(serialization.Encoding.PEM))
 
 
 def fingerprint(cert: Path) -> str:
     """SHA-256 as browsers show it."""
     der = ssl.PEM_cert_to_DER_cert(cert.read_text())
-    return ":".join(f"{byte:02X}" for byte in hashlib.sha256(der).digest())
-
-
-def state_folder() -> Path:
-    """Where a certificate is kept: systemd's folder for the unit, else the agent's."""
-    return Path(os.environ.get("STATE_DIRECTORY", "/var/lib/swarm-agent/page"))
+    return hashlib.sha256(der).digest().hex(":").upper()

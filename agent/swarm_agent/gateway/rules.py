@@ -17,7 +17,7 @@ class Role(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A signed-in user. `name` appears in the audit log."""
+    """A signed-in user. The page gets all fields as JSON. `name` appears in the audit log."""
 
     name: str
     role: Role

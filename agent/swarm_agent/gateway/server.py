@@ -14,19 +14,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import json
-import logging
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import asdict
+from pathlib import Path
 
 from aiohttp import web
 
-from . import files, terminal
+from . import terminal
 from .rules import LOOPBACK, Role, User, host_name, is_allowed, is_same_origin
 from .sign_in import ClusterTokens, LocalSignIn
 from .upstream import Upstream, send
-
-log = logging.getLogger(__name__)
 
 MAX_BODY = 8 << 20
 MAX_SIGN_IN = 4096  # bytes that an unauthenticated client may send
@@ -34,6 +34,9 @@ STATE = "/swarm-agent/v1/ui/state"
 STATE_TIMEOUT = 2.0  # seconds that the page waits for the state
 RECHECK_INTERVAL = 10.0  # seconds between checks that a stream's user is still signed in
 _TASK = re.compile(r"[A-Za-z0-9]{1,64}")
+
+STATIC = Path(__file__).parent / "static"  # the built page
+_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 
 HEADERS = {
     # Scripts and styles come from this server's files only.
@@ -69,10 +72,10 @@ class Gateway:
         self._local = local
         self.app = web.Application(client_max_size=MAX_BODY, middlewares=[self._guard])
         self.app.on_response_prepare.append(self._add_headers)
-        self.app.router.add_get("/", self._front)
+        self.app.router.add_get("/", self._index)
         self.app.router.add_get("/session", self._session)
-        self.app.router.add_post("/sign-in", self._enter)
-        self.app.router.add_post("/sign-out", self._leave)
+        self.app.router.add_post("/sign-in", self._post_sign_in)
+        self.app.router.add_post("/sign-out", self._post_sign_out)
         self.app.router.add_route("*", "/api/{path:.*}", self._api)
         self.app.router.add_get("/terminal/{task}", self._terminal)
         self.app.router.add_get("/{name:.+}", self._file)
@@ -113,7 +116,7 @@ class Gateway:
             )
         return bool(content)
 
-    async def _front(self, request: web.Request) -> web.StreamResponse:
+    async def _index(self, request: web.Request) -> web.StreamResponse:
         if self._local and "token" in request.query:  # cluster tokens are reusable, so they must not be in URLs
             response = web.Response(status=303, headers={"Location": "/", "Cache-Control": "no-store"})
             # On failure, the page asks for a token.
@@ -121,20 +124,20 @@ class Gateway:
             return response
         user = await self._user(request)
         if user is None:
-            return files.serve(request, "index.html")
+            return serve_file(request, "index.html")
         headers = {"Content-Type": "text/html; charset=utf-8", "Cache-Control": "no-store"}
         return await send(request, web.StreamResponse(headers=headers), self._first_screen(user), compress=True)
 
     async def _first_screen(self, user: User) -> AsyncIterator[bytes]:
         """Yield the page with the cluster's state embedded, so that the first frame shows it. The browser loads the
         page's assets while the agent computes the state."""
-        page, end, rest = files.read("index.html").partition(b"</body>")
+        page, end, rest = (STATIC / "index.html").read_bytes().partition(b"</body>")
         yield page
         with contextlib.suppress(TimeoutError):  # the page then fetches the state itself
             async with asyncio.timeout(STATE_TIMEOUT):
                 status, state = await self._upstream.call("GET", STATE, user)
             if status == 200:
-                session = json.dumps(described(user)).encode()
+                session = json.dumps(asdict(user)).encode()
                 data = b'{"session":%s,"state":%s}' % (session, state)
                 # Escape <, so that no text from the cluster can close the element.
                 yield b'<script type="application/json" id="first">%s</script>' % data.replace(b"<", rb"\u003c")
@@ -144,20 +147,20 @@ class Gateway:
         user = await self._user(request)
         if user is None:
             return refusal(401, "sign in first")
-        return web.json_response(described(user), headers={"Cache-Control": "no-store"})
+        return web.json_response(asdict(user), headers={"Cache-Control": "no-store"})
 
-    async def _enter(self, request: web.Request) -> web.Response:
+    async def _post_sign_in(self, request: web.Request) -> web.Response:
         try:
             token = json.loads(await request.content.read(MAX_SIGN_IN))["token"]
         except (ValueError, KeyError, TypeError):
             return refusal(400, 'the body must be {"token": "…"}')
         response = web.Response(status=204)
         if not isinstance(token, str) or not await self._start_session(request, token.strip(), response):
-            trouble = self._sign_in.trouble
-            return refusal(503, trouble) if trouble else refusal(401, "this token is wrong, was used, or has expired")
+            error = self._sign_in.error
+            return refusal(503, error) if error else refusal(401, "this token is wrong, was used, or has expired")
         return response
 
-    async def _leave(self, request: web.Request) -> web.Response:
+    async def _post_sign_out(self, request: web.Request) -> web.Response:
         response = web.Response(status=204)
         response.del_cookie(self._cookie(request), path="/", secure=not self._local, httponly=True, samesite="Strict")
         return response
@@ -205,12 +208,23 @@ class Gateway:
             return await terminal.serve(request, self._upstream, task, user)
 
     async def _file(self, request: web.Request) -> web.StreamResponse:
-        return files.serve(request, request.match_info["name"])
+        return serve_file(request, request.match_info["name"])
 
 
-def described(user: User) -> dict[str, str]:
-    """The user's name and role, as JSON for the page."""
-    return {"name": user.name, "role": user.role.value}
+def serve_file(request: web.Request, name: str) -> web.Response:
+    """Serve the named file, or 404. Browsers cache it and revalidate it on every use."""
+    path = next((file for file in STATIC.iterdir() if file.name == name and file.suffix in _TYPES), None)
+    if path is None:
+        raise web.HTTPNotFound(text="there is no such page\n")
+    data = path.read_bytes()
+    tag = f'"{hashlib.sha256(data).hexdigest()[:16]}"'  # not the mtime: archives may override it
+    headers = {"Cache-Control": "no-cache", "ETag": tag, "Vary": "Accept-Encoding"}
+    if request.headers.get("If-None-Match") == tag:
+        return web.Response(status=304, headers=headers)
+    response = web.Response(body=data, headers=headers, content_type=_TYPES[path.suffix], charset="utf-8")
+    if "gzip" in request.headers.get("Accept-Encoding", ""):
+        response.enable_compression(web.ContentCoding.gzip)
+    return response
 
 
 def refusal(status: int, message: str) -> web.Response:

@@ -5,7 +5,7 @@ token in the printed URL. A multi-user page accepts cluster tokens and stores th
 session ends with the token, and one sign-in works for all hosts behind the same name.
 
 Both classes have the same interface. `exchange` returns the cookie value for a token, or "" for an invalid token. `who`
-returns the cookie's user, or None. `trouble` says why tokens cannot be checked now, or is empty.
+returns the cookie's user, or None. `error` says why tokens cannot be checked now, or is empty.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ TOKENS_TTL = 5.0
 class LocalSignIn:
     """Sign-in for the user who started the program. `invite(token)` is called with each new one-time token."""
 
-    trouble = ""
+    error = ""
 
-    def __init__(self, user: User, invite: Callable[[str], None] = lambda token: None) -> None:
+    def __init__(self, user: User, invite: Callable[[str], None]) -> None:
         self._user = user
         self._invite = invite
         self._cookie = secrets.token_urlsafe(32)
@@ -58,19 +58,19 @@ class ClusterTokens:
         self._known: list[dict[str, Any]] = []
         self._at = 0.0
         self._asking = asyncio.Lock()
-        self.trouble = ""
+        self.error = ""
 
     async def exchange(self, token: str) -> str:
         """Return the token if it is valid. An unknown token refreshes the list, because it may be new."""
         if await self.who(token) is None:
-            await self._learn(self._clock())
+            await self._refresh(self._clock())
         return token if self._owner(token) is not None else ""
 
     async def who(self, cookie: str) -> User | None:
-        await self._learn(self._clock() - TOKENS_TTL)
+        await self._refresh(self._clock() - TOKENS_TTL)
         return self._owner(cookie)
 
-    async def _learn(self, since: float) -> None:
+    async def _refresh(self, since: float) -> None:
         """Fetch the tokens unless they were fetched after `since`. One request runs at a time, however many clients
         try to sign in. While the managers are unavailable, the last known tokens stay valid."""
         async with self._asking:
@@ -80,7 +80,7 @@ class ClusterTokens:
             status, body = await self._ask()
             answer = json.loads(body)
             self._known = answer if status == 200 else self._known
-            self.trouble = "" if status == 200 else str(answer.get("message", status))
+            self.error = "" if status == 200 else str(answer.get("message", status))
             self._at = asked_at
 
     def _owner(self, text: str) -> User | None:

@@ -12,8 +12,10 @@ import json
 
 from aiohttp import WSMsgType, web
 
+from swarm_agent.background import end
+
 from .rules import User
-from .upstream import Upstream, close
+from .upstream import Upstream
 
 SHELL = ["/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"]
 MAX_MESSAGE = 1 << 20
@@ -30,11 +32,11 @@ async def serve(request: web.Request, upstream: Upstream, task: str, user: User)
     wanted = {"AttachStdin": True, "AttachStdout": True, "AttachStderr": True, "Tty": True, "Cmd": SHELL}
     wanted["Env"] = ["TERM=xterm-256color"]
     status, answer = await upstream.call("POST", f"/containers/{task}/exec", user, wanted)
-    told = json.loads(answer)
+    created = json.loads(answer)
     if status != 201:
-        await socket.close(code=NOT_POSSIBLE, message=str(told.get("message", status)).encode()[:120])
+        await socket.close(code=NOT_POSSIBLE, message=str(created.get("message", status)).encode()[:120])
         return socket
-    exec_id = told["Id"]
+    exec_id = created["Id"]
     try:
         reader, writer = await upstream.hijack(f"/exec/{exec_id}/start", user, {"Detach": False, "Tty": True})
     except OSError as error:
@@ -55,9 +57,8 @@ async def serve(request: web.Request, upstream: Upstream, task: str, user: User)
             for key in GOOD_BYE if not reader.at_eof() else ():
                 writer.write(key)
                 await asyncio.sleep(PAUSE)
-        close(writer)
-        output.cancel()
-        await asyncio.gather(output, return_exceptions=True)
+        writer.close()
+        await end(output)
     return socket
 
 

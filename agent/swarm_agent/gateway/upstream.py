@@ -11,7 +11,6 @@ from pathlib import Path
 
 import aiohttp
 from aiohttp import web
-from multidict import CIMultiDict
 
 from .rules import Role, User
 
@@ -22,34 +21,28 @@ _COMPRESSED = ("application/json", "text/event-stream")
 
 
 class Upstream:
-    """A client for the agent's socket."""
+    """A client for the agent's socket. Create it in a running event loop."""
 
     def __init__(self, socket: Path) -> None:
         self.socket = socket
-        self._http: aiohttp.ClientSession | None = None
-
-    def _session(self) -> aiohttp.ClientSession:
-        if self._http is None:
-            connector = aiohttp.UnixConnector(str(self.socket), limit=0)
-            self._http = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
-        return self._http
+        connector = aiohttp.UnixConnector(str(socket), limit=0)
+        self._http = aiohttp.ClientSession(connector=connector, timeout=aiohttp.ClientTimeout(sock_connect=5))
 
     async def close(self) -> None:
-        if self._http is not None:
-            await self._http.close()
+        await self._http.close()
 
     async def call(self, method: str, path: str, user: User, body: object = None) -> tuple[int, bytes]:
         """Send a request and return the status and the whole body. Returns 502 if the agent is unreachable."""
         url = f"http://agent{path}"
         try:
-            async with self._session().request(method, url, json=body, headers={USER: user.name}) as reply:
+            async with self._http.request(method, url, json=body, headers={USER: user.name}) as reply:
                 return reply.status, await reply.read()
         except (aiohttp.ClientError, OSError) as error:
             return 502, json.dumps({"message": f"the agent does not answer: {error}"}).encode()
 
     async def forward(self, request: web.Request, path: str, user: User) -> web.StreamResponse:
         """Forward the browser's request to the agent and stream the response back."""
-        headers = CIMultiDict({USER: user.name})
+        headers = {USER: user.name}
         if "Content-Type" in request.headers:
             headers["Content-Type"] = request.headers["Content-Type"]
         body = await request.read()
@@ -57,11 +50,10 @@ class Upstream:
         query = "&".join(filter(None, ("secretive=1" if user.role is Role.VIEW else "", request.query_string)))
         url = f"http://agent{path}" + (f"?{query}" if query else "")
         try:
-            async with self._session().request(request.method, url, data=body or None, headers=headers) as reply:
-                response = web.StreamResponse(status=reply.status)
+            async with self._http.request(request.method, url, data=body or None, headers=headers) as reply:
+                response = web.StreamResponse(status=reply.status, headers={"Cache-Control": "no-store"})
                 if "Content-Type" in reply.headers:
                     response.headers["Content-Type"] = reply.headers["Content-Type"]
-                response.headers["Cache-Control"] = "no-store"
                 parts = reply.content.iter_any()
                 return await send(request, response, parts, compress=reply.content_type in _COMPRESSED)
         except aiohttp.ClientConnectorError as error:
@@ -94,18 +86,13 @@ async def send(
     request: web.Request, response: web.StreamResponse, parts: AsyncIterable[bytes], *, compress: bool
 ) -> web.StreamResponse:
     """Stream the parts to the browser as they arrive."""
-    squeeze = None
+    gzip = None
     if compress and "gzip" in request.headers.get("Accept-Encoding", ""):
         response.headers["Content-Encoding"] = "gzip"
-        squeeze = zlib.compressobj(level=1, wbits=31)
+        gzip = zlib.compressobj(level=1, wbits=31)
     with contextlib.suppress(aiohttp.ClientConnectionResetError):  # the browser disconnected
         await response.prepare(request)
         async for part in parts:
-            await response.write(squeeze.compress(part) + squeeze.flush(zlib.Z_SYNC_FLUSH) if squeeze else part)
-        await response.write_eof(squeeze.flush() if squeeze else b"")
+            await response.write(gzip.compress(part) + gzip.flush(zlib.Z_SYNC_FLUSH) if gzip else part)
+        await response.write_eof(gzip.flush() if gzip else b"")
     return response
-
-
-def close(writer: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(OSError):
-        writer.close()

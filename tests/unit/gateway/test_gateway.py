@@ -84,7 +84,7 @@ class Browser:
 
 @pytest.fixture
 async def browser(swarm: Door) -> AsyncIterator[Browser]:
-    sign_in = LocalSignIn(User("anna", Role.VIEW))
+    sign_in = LocalSignIn(User("anna", Role.VIEW), lambda token: None)
     upstream = Upstream(swarm.path)
     gateway = Gateway(upstream, sign_in, local=True)
     async with TestServer(gateway.app) as server:
@@ -171,7 +171,7 @@ async def test_tokens_sign_in_until_they_are_revoked_or_expire(swarm: Door) -> N
     await swarm.call("POST", "/swarm/leave?force=1")
     now[0] += 61
     assert await tokens.exchange("secret") == ""
-    assert "not a swarm manager" in tokens.trouble
+    assert "not a swarm manager" in tokens.error
     await upstream.close()
 
 

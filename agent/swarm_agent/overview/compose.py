@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from swarm_agent.manager.predicates import Mode, mode_of
+from swarm_agent.model import specs
 from swarm_agent.model.objects import Network, Service
-from swarm_agent.model.specs import ContainerSpec, HealthConfig, Mount, ServiceSpec, TaskSpec, UpdateConfig
 from swarm_agent.model.times import SECOND
 from swarm_agent.store.view import Reader
 
@@ -25,10 +25,9 @@ _UNITS = ((3600 * SECOND, "h"), (60 * SECOND, "m"), (SECOND, "s"), (SECOND // 10
 
 def compose(view: Reader, service: Service, *, redact_env: bool = False) -> str:
     """Render the service as YAML. `redact_env`: hide the values of environment variables, which are often passwords."""
-    spec, container = service.spec, service.spec.task_template.container_spec or ContainerSpec()
+    spec, container = service.spec, service.spec.task_template.container_spec or specs.ContainerSpec()
     networks = spec.task_template.networks or spec.networks
     names = {one.target: network_name(view, one.target) for one in networks}
-    used = [names[one.target] for one in networks]
     body = {
         **_container(container, redact_env=redact_env),
         "networks": {names[one.target]: {"aliases": one.aliases or [spec.name]} for one in networks},
@@ -39,14 +38,14 @@ def compose(view: Reader, service: Service, *, redact_env: bool = False) -> str:
     }
     document = {
         "services": {spec.name: body},
-        "networks": {name: {"external": True} for name in used},
+        "networks": {name: {"external": True} for name in names.values()},
         "volumes": {
             one.source: {"external": True} for one in container.mounts if one.source and one.type in ("", "volume")
         },
         "secrets": {one.secret_name: {"external": True} for one in container.secrets},
         "configs": {one.config_name: {"external": True} for one in container.configs},
     }
-    return "\n".join(_lines(_filled(document))) + "\n"
+    return "\n".join(_lines(_without_empty(document))) + "\n"
 
 
 def network_name(view: Reader, target: str) -> str:
@@ -55,9 +54,9 @@ def network_name(view: Reader, target: str) -> str:
     return network.spec.name if network is not None else target
 
 
-def _container(spec: ContainerSpec, *, redact_env: bool) -> dict[str, Any]:
+def _container(spec: specs.ContainerSpec, *, redact_env: bool) -> dict[str, Any]:
     pairs = [entry.partition("=") for entry in spec.env]
-    dns = spec.dns_config
+    dns = spec.dns_config or specs.DNSConfig()
     return {
         "image": spec.image.partition("@")[0],
         "entrypoint": spec.command,
@@ -79,9 +78,9 @@ def _container(spec: ContainerSpec, *, redact_env: bool) -> dict[str, Any]:
         "sysctls": Texts(spec.sysctls),
         "ulimits": {one.name: {"soft": one.soft, "hard": one.hard} for one in spec.ulimits},
         "extra_hosts": [":".join((name, address)) for address, _, name in (one.partition(" ") for one in spec.hosts)],
-        "dns": dns.nameservers if dns is not None else None,
-        "dns_search": dns.search if dns is not None else None,
-        "healthcheck": _health(spec.healthcheck),
+        "dns": dns.nameservers,
+        "dns_search": dns.search,
+        "healthcheck": _health(spec.healthcheck or specs.HealthConfig()),
         "volumes": [_mount(one) for one in spec.mounts],
     }
 
@@ -91,9 +90,7 @@ def _labels(labels: Mapping[str, str]) -> Texts:
     return Texts({name: text for name, text in labels.items() if not name.startswith("com.docker.stack.")})
 
 
-def _health(check: HealthConfig | None) -> dict[str, Any] | None:
-    if check is None:
-        return None
+def _health(check: specs.HealthConfig) -> dict[str, Any]:
     return {
         "test": check.test,
         "interval": duration(check.interval),
@@ -103,7 +100,7 @@ def _health(check: HealthConfig | None) -> dict[str, Any] | None:
     }
 
 
-def _mount(mount: Mount) -> dict[str, Any]:
+def _mount(mount: specs.Mount) -> dict[str, Any]:
     size = mount.tmpfs_options.size_bytes if mount.tmpfs_options is not None else 0
     return {
         "type": mount.type or "volume",
@@ -120,7 +117,7 @@ def _file(name: str, file: Any) -> Any:
     return {"source": name, "target": file.name}
 
 
-def _ports(spec: ServiceSpec) -> list[dict[str, Any]]:
+def _ports(spec: specs.ServiceSpec) -> list[dict[str, Any]]:
     return [
         {
             "target": port.target_port,
@@ -132,8 +129,10 @@ def _ports(spec: ServiceSpec) -> list[dict[str, Any]]:
     ]
 
 
-def _deploy(spec: ServiceSpec) -> dict[str, Any]:
+def _deploy(spec: specs.ServiceSpec) -> dict[str, Any]:
     mode, replicated, job = mode_of(spec), spec.mode.replicated, spec.mode.replicated_job
+    task = spec.task_template
+    resources = task.resources or specs.ResourceRequirements()
     endpoint = spec.endpoint_spec.mode if spec.endpoint_spec is not None else ""
     replicas = replicated.replicas if replicated is not None else job.total_completions if job is not None else None
     return {
@@ -141,18 +140,15 @@ def _deploy(spec: ServiceSpec) -> dict[str, Any]:
         "replicas": replicas,
         "endpoint_mode": endpoint if endpoint != "vip" else None,
         "labels": _labels(spec.labels),
-        "placement": _placement(spec.task_template),
-        "resources": _resources(spec.task_template),
-        "restart_policy": _restart(spec.task_template),
+        "placement": _placement(task.placement or specs.Placement()),
+        "resources": {"limits": _resources(resources.limits), "reservations": _resources(resources.reservations)},
+        "restart_policy": _restart(task.restart_policy or specs.RestartPolicy()),
         "update_config": _update(spec.update_config),
         "rollback_config": _update(spec.rollback_config),
     }
 
 
-def _placement(spec: TaskSpec) -> dict[str, Any] | None:
-    placement = spec.placement
-    if placement is None:
-        return None
+def _placement(placement: specs.Placement) -> dict[str, Any]:
     spread = [one.spread.spread_descriptor for one in placement.preferences if one.spread is not None]
     return {
         "constraints": placement.constraints,
@@ -161,23 +157,13 @@ def _placement(spec: TaskSpec) -> dict[str, Any] | None:
     }
 
 
-def _resources(spec: TaskSpec) -> dict[str, Any] | None:
-    found = {}
-    resources = spec.resources
-    for name, part in (
-        ("limits", resources.limits if resources is not None else None),
-        ("reservations", resources.reservations if resources is not None else None),
-    ):
-        if part is not None:
-            cpus = f"{part.nano_cpus / 1e9:g}" if part.nano_cpus else None
-            found[name] = {"cpus": cpus, "memory": part.memory_bytes or None}
-    return found
-
-
-def _restart(spec: TaskSpec) -> dict[str, Any] | None:
-    policy = spec.restart_policy
-    if policy is None:
+def _resources(part: specs.Limits | specs.Resources | None) -> dict[str, Any] | None:
+    if part is None:
         return None
+    return {"cpus": f"{part.nano_cpus / 1e9:g}" if part.nano_cpus else None, "memory": part.memory_bytes or None}
+
+
+def _restart(policy: specs.RestartPolicy) -> dict[str, Any]:
     return {
         "condition": policy.condition,
         "delay": duration(policy.delay),
@@ -186,7 +172,7 @@ def _restart(spec: TaskSpec) -> dict[str, Any] | None:
     }
 
 
-def _update(config: UpdateConfig | None) -> dict[str, Any] | None:
+def _update(config: specs.UpdateConfig | None) -> dict[str, Any] | None:
     if config is None:
         return None
     return {
@@ -210,40 +196,32 @@ def duration(ns: int | None) -> str | None:
 
 
 class Texts(dict[str, str]):
-    """A mapping of user-supplied strings. Empty values are meaningful, so `_filled` keeps them."""
+    """A mapping of user-supplied strings. Empty values are meaningful, so `_without_empty` keeps them."""
 
 
-def _filled(value: Any) -> Any:
+def _without_empty(value: Any) -> Any:
     """Remove empty values from mappings, recursively."""
     if isinstance(value, Mapping) and not isinstance(value, Texts):
-        parts = {key: _filled(part) for key, part in value.items()}
+        parts = {key: _without_empty(part) for key, part in value.items()}
         return {key: part for key, part in parts.items() if part not in ({}, [], "", None)}
-    return [_filled(part) for part in value] if isinstance(value, list) else value
+    return [_without_empty(part) for part in value] if isinstance(value, list) else value
 
 
 def _lines(value: Any) -> list[str]:
     """The lines of a mapping or list, without indentation."""
-    lines: list[str] = []
-
-    def add(start: str, part: Any) -> None:
-        if isinstance(part, dict | list) and part:
-            below = _lines(part)
-            if start == "-":
-                lines.append(f"- {below[0]}")
-                lines.extend(f"  {line}" for line in below[1:])
-            else:
-                lines.append(start)
-                lines.extend(f"  {line}" for line in below)
-        else:
-            lines.append(f"{start} {_scalar(part).replace('$', '$$')}".rstrip())  # a single $ starts a variable
-
     if isinstance(value, dict):
-        for key, part in value.items():
-            add(f"{_scalar(key)}:", part)
-    else:
-        for part in value:
-            add("-", part)
-    return lines
+        return [line for key, part in value.items() for line in _entry(f"{_scalar(key)}:", part)]
+    return [line for part in value for line in _entry("-", part)]
+
+
+def _entry(start: str, part: Any) -> list[str]:
+    """The lines of one mapping entry (`start` is "KEY:") or list item (`start` is "-")."""
+    if not isinstance(part, dict | list) or not part:
+        return [f"{start} {_scalar(part).replace('$', '$$')}".rstrip()]  # a single $ starts a variable
+    below = _lines(part)
+    if start == "-":
+        start = f"- {below.pop(0)}"
+    return [start, *(f"  {line}" for line in below)]
 
 
 def _scalar(value: Any) -> str:

@@ -31,7 +31,7 @@ _MOVES = {
     Cause.DRAIN: "because the host was drained",
     Cause.REBALANCE: "to balance the hosts",
 }
-_TOLD = (*_MOVES, Cause.RESTART)
+_REPORTED = (*_MOVES, Cause.RESTART)
 
 
 def rows_of_event(event: Event) -> list[EventRow]:
@@ -99,44 +99,38 @@ def rows_of_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
     """The rows for replacement tasks: one for each service, cause, host and minute, oldest first."""
     groups: dict[tuple[str, str, str, str], list[tuple[Task, Task]]] = {}
     before: dict[str, dict[str, Task]] = {}  # by service
-    for task in sorted((task for task in tasks if task.cause in _TOLD), key=age_order):
+    for task in sorted((task for task in tasks if task.cause in _REPORTED), key=age_order):
         if task.service_id not in before:
             before[task.service_id] = _predecessors(view, task.service_id)
         old = before[task.service_id].get(task.id)
         if old is not None and (task.cause in _MOVES or old.status.err):
             groups.setdefault((task.service_id, task.cause, old.node_id, task.created_at[:16]), []).append((task, old))
-    return [_of_group(view, *key[:3], group) for key, group in groups.items()]
+    return [_of_group(view, *group[0], len(group)) for group in groups.values()]
 
 
 def _predecessors(view: Reader, service_id: str) -> dict[str, Task]:
     """Map each task's id to the task that it replaced."""
     service = view.get(Service, service_id)
+    if service is None:
+        return {}
     last: dict[SlotKey, Task] = {}
     found: dict[str, Task] = {}
-    for task in sorted(view.find(Task, service_id=service_id) if service is not None else (), key=age_order):
-        slot = slot_of(task, mode_of(service.spec)) if service is not None else 0
+    for task in sorted(view.find(Task, service_id=service_id), key=age_order):
+        slot = slot_of(task, mode_of(service.spec))
         if slot in last:
             found[task.id] = last[slot]
         last[slot] = task
     return found
 
 
-def _of_group(view: Reader, service_id: str, cause: str, node_id: str, group: list[tuple[Task, Task]]) -> EventRow:
-    first, before = group[0]
-    host, count = host_name(view, node_id), len(group)
+def _of_group(view: Reader, first: Task, replaced: Task, count: int) -> EventRow:
+    """The row for `count` replacements. `first` is the oldest of them, and `replaced` its predecessor."""
+    host, at = host_name(view, replaced.node_id), first.created_at
     what = f"{count} tasks of {first.service_name}" if count > 1 else f"A task of {first.service_name}"
-    if cause in _MOVES:
-        kind, text = "move", f"{what} moved away from {host} {_MOVES[Cause(cause)]}"
+    if first.cause in _MOVES:
+        kind, text = "move", f"{what} moved away from {host} {_MOVES[Cause(first.cause)]}"
     else:
-        kind, text = (
-            "failure",
-            f"{what} failed on {host} and {'are' if count > 1 else 'is'} replaced: {before.status.err}",
-        )
-    return EventRow(
-        id=f"{first.created_at}.{first.id}",
-        time=first.created_at,
-        text=text,
-        kind=kind,
-        service=service_id,
-        node=node_id,
-    )
+        verb = "are" if count > 1 else "is"
+        kind, text = "failure", f"{what} failed on {host} and {verb} replaced: {replaced.status.err}"
+    id_ = f"{at}.{first.id}"
+    return EventRow(id=id_, time=at, text=text, kind=kind, service=first.service_id, node=replaced.node_id)

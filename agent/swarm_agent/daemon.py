@@ -20,7 +20,7 @@ from swarm_agent.api.engine import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.api.local import LocalApi
 from swarm_agent.api.message import Request
-from swarm_agent.api.metrics_port import MetricsPort
+from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.journal import JournalHandler
 from swarm_agent.node import settings as node_settings
 from swarm_agent.node.cluster_node import ClusterNode
@@ -75,13 +75,11 @@ async def serve_forwarded(manager: ManagerRole, data: bytes, via: str) -> bytes:
     return msgspec.msgpack.encode(response)
 
 
-async def open_metrics(node: ClusterNode, address: str) -> MetricsPort | None:
+async def open_metrics(node: ClusterNode, address: str) -> asyncio.Server | None:
     """Open the metrics port if one is configured. On failure, such as a port in use, the agent runs without it."""
     if address:
         try:
-            port = MetricsPort(node.introspection.metrics, address)
-            await port.start()
-            return port
+            return await serve_metrics(node.introspection.metrics, address)
         except (OSError, ValueError) as error:
             log.error("cannot serve metrics at %s: %s", address, error)
     return None
@@ -123,7 +121,7 @@ async def run(settings: Settings) -> int:
     give_up_after(patience, code)
     notify("STOPPING=1")
     if metrics is not None:
-        await metrics.stop()
+        metrics.close()
     await door.stop()
     await node.stop()
     await front_engine.close()

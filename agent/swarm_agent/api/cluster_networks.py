@@ -11,12 +11,12 @@ from swarm_agent.model.addresses import ip_of
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Network, Node, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
-from swarm_agent.model.specs import IPAMConfig
+from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .context import Context, read_json
+from .context import RNG, Context, read_json
 from .filters import has_labels, parse_filters
 from .message import NO_CONTENT, Response, json_response
 from .versions import ApiVersion
@@ -30,9 +30,9 @@ _NUMBER = re.compile(r"\d{1,12}(\.\d{1,9})?")
 def resource(network: Network, version: ApiVersion) -> dict[str, Any]:
     """The network as GET /networks of this API version shows it."""
     spec, state = network.spec, network.driver_state
-    ipam = network.ipam_options or spec.ipam_options
-    driver = ipam.driver if ipam is not None else None
-    declared = spec.driver_configuration.options if spec.driver_configuration is not None else {}
+    ipam = network.ipam_options or spec.ipam_options or IPAMOptions()
+    driver = ipam.driver or Driver()
+    declared = (spec.driver_configuration or Driver()).options
     return {
         "Name": spec.name,
         "Id": network.id,
@@ -42,9 +42,9 @@ def resource(network: Network, version: ApiVersion) -> dict[str, Any]:
         **({"EnableIPv4": True} if version >= (1, 48) else {}),
         "EnableIPv6": spec.ipv6_enabled,
         "IPAM": {
-            "Driver": driver.name if driver is not None and driver.name else "default",
-            "Options": (driver.options if driver is not None else None) or None,
-            "Config": [_pool(item) for item in (ipam.configs if ipam is not None else ())],
+            "Driver": driver.name or "default",
+            "Options": driver.options or None,
+            "Config": [_pool(item) for item in ipam.configs],
         },
         "Internal": spec.internal,
         "Attachable": spec.attachable,
@@ -64,10 +64,11 @@ def peers(network: Network, view: Reader) -> list[dict[str, str]]:
 
 def services(network: Network, view: Reader) -> dict[str, Any]:
     """What `docker network inspect --verbose` shows: the network's services with their running tasks."""
-    found = {service.id: service for service in view.find(Service, network_id=network.id)}
     if network.spec.ingress:
-        found = {service.id: service for service in view.all(Service) if _vip(network, service)}
-    return {service.spec.name: _service(network, service, view) for service in found.values()}
+        found = [service for service in view.all(Service) if _vip(network, service)]
+    else:
+        found = view.find(Service, network_id=network.id)
+    return {service.spec.name: _service(network, service, view) for service in found}
 
 
 def _vip(network: Network, service: Service) -> str:
@@ -76,16 +77,12 @@ def _vip(network: Network, service: Service) -> str:
 
 def _service(network: Network, service: Service, view: Reader) -> dict[str, Any]:
     ports = [port for port in service.endpoint.ports if network.spec.ingress and port.publish_mode == "ingress"]
+    running = [task for task in view.find(Task, service_id=service.id) if task.status.state is TaskState.RUNNING]
     return {
         "VIP": _vip(network, service) or "<nil>",
         "Ports": [f"Target: {port.target_port}, Publish: {port.published_port}" for port in ports],
         "LocalLBIndex": 0,
-        "Tasks": [
-            task
-            for item in view.find(Task, service_id=service.id)
-            if item.status.state is TaskState.RUNNING
-            for task in _endpoints(network, item, view)
-        ],
+        "Tasks": [endpoint for task in running for endpoint in _endpoints(network, task, view)],
     }
 
 
@@ -115,7 +112,7 @@ def _pool(config: IPAMConfig) -> dict[str, Any]:
 
 async def create_network(context: Context) -> Response:
     request = read_json(context.request, NetworkCreateRequest)
-    network = await context.store.update(lambda tx: control.create_network(tx, request, context.rng))
+    network = await context.store.update(lambda tx: control.create_network(tx, request, RNG))
     return json_response({"Id": network.id, "Warning": ""}, status=201)
 
 

@@ -40,7 +40,6 @@ class Context:
     request: Request
     manager: ManagerRole | AbsentManager
     term: str = ""
-    rng: random.Random = RNG
 
     @property
     def store(self) -> Store:

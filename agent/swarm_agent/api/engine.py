@@ -13,6 +13,7 @@ from typing import Any
 import aiohttp
 
 from swarm_agent.engine import EngineHttp
+from swarm_agent.network.plan.names import NETWORK_LABEL
 
 from .message import Request, Response
 from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
@@ -20,12 +21,19 @@ from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
 INFO_TTL = 1.0
 """Seconds for which an /info response is cached."""
 
+EngineNetwork = dict[str, Any]
+
+
+def overlay_of(network: EngineNetwork) -> str:
+    """The id of the overlay that an engine network implements on this host; empty for other networks."""
+    return str((network.get("Labels") or {}).get(NETWORK_LABEL, ""))
+
 
 class EngineClient(EngineHttp):
     """Calls the engine on behalf of clients. `headers`: the engine's latest identifying headers, which change when it
-    is upgraded. `spoken`: the newest API version that both the engine and the front door support."""
+    is upgraded. `version`: the newest API version that both the engine and the front door support."""
 
-    spoken: ApiVersion = NEWEST
+    version: ApiVersion = NEWEST
     headers: Mapping[str, str] = {
         "Api-Version": show(NEWEST),
         "Docker-Experimental": "false",
@@ -54,15 +62,19 @@ class EngineClient(EngineHttp):
         """GET a path and decode the JSON response. Raises EngineError."""
         return await self.get(Any, path, query)
 
+    async def own_networks(self) -> list[EngineNetwork]:
+        """The engine's networks, without the bridges of overlays. Raises EngineError."""
+        return [item for item in await self.get_json("/networks") if not overlay_of(item)]
+
     async def forward(self, request: Request) -> Response:
         return await self.call(request.method, request.versioned(request.path), request.query, request.body)
 
     def _remember(self, headers: Mapping[str, str]) -> None:
         version = parse_version(headers.get("Api-Version", ""))
         if version is not None:
-            self.spoken = max(min(version, NEWEST), OLDEST)
-            told = {name: headers.get(name, before) for name, before in self.headers.items()}
-            self.headers = {**told, "Api-Version": show(self.spoken)}
+            self.version = max(min(version, NEWEST), OLDEST)
+            latest = {name: headers.get(name, before) for name, before in self.headers.items()}
+            self.headers = {**latest, "Api-Version": show(self.version)}
 
 
 class EngineInfo:

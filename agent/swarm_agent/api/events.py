@@ -12,7 +12,6 @@ import re
 import time
 from collections import deque
 from collections.abc import AsyncGenerator
-from typing import TYPE_CHECKING
 
 import msgspec
 from aiohttp import ClientError, StreamReader
@@ -21,28 +20,24 @@ from swarm_agent.background import end
 from swarm_agent.engine import lines
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
+from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.view import Change
 
 from .engine import EngineClient
-from .filters import Filters, has_labels
-from .message import Request
-
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
+from .filters import Filters, has_labels, is_in, parse_filters
+from .message import Request, Stream
 
 PAUSE = 0.1  # seconds without an engine event after which its past events count as complete
 _MOMENT = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
 
-_ACTOR_FILTERS = (
-    "container", "plugin", "volume", "network", "daemon", "node", "service", "secret", "config",
-)  # fmt: skip
+_ACTOR_FILTERS = ("container", "plugin", "volume", "network", "daemon", "node", "service", "secret", "config")
 
 
 def matches(event: Event, filters: Filters) -> bool:
     """Whether an event of the cluster passes the filters. Actors match by id prefix or name prefix."""
     actor = event["Actor"]
     for key, value in (("scope", "swarm"), ("type", event["Type"]), ("event", event["Action"])):
-        if filters.get(key) and value not in filters[key]:
+        if not is_in(value, filters.get(key)):
             return False
     if filters.get("image") or not has_labels(actor["Attributes"], filters.get("label")):
         return False
@@ -76,13 +71,17 @@ def _line(event: Event) -> bytes:
     return msgspec.json.encode(event) + b"\n"
 
 
-async def merged(
-    request: Request, filters: Filters, engine: EngineClient, manager: ManagerRole | None
-) -> AsyncGenerator[bytes, None]:
-    """Yield JSON lines from the engine and, with a manager, from the cluster, until the engine's stream ends.
+async def open_events(node: ClusterNode, engine: EngineClient, request: Request) -> Stream:
+    """The merged event stream. Raises ClusterError, also if the engine rejects the request."""
+    parts = _merged(node, engine, request)
+    await anext(parts)
+    return Stream(parts)
 
-    The first item is empty and means that the engine accepted the request. Raises EngineError before that item.
-    """
+
+async def _merged(node: ClusterNode, engine: EngineClient, request: Request) -> AsyncGenerator[bytes, None]:
+    """Yield JSON lines until the engine's stream ends. The first item is empty: the engine accepted the request."""
+    manager = node.manager() if request.version >= (1, 30) else None  # older clients get no cluster events
+    filters = parse_filters(request, None)
     queue: asyncio.Queue[bytes | None] = asyncio.Queue(1000)
 
     def changed(changes: list[Change]) -> None:
@@ -111,14 +110,12 @@ async def merged(
                     async with asyncio.timeout(PAUSE):
                         line = await queue.get()
                 except TimeoutError:
-                    break
-                while past and (line is None or past[0]["timeNano"] <= _time_of(line)):
+                    line = b""
+                while past and (not line or past[0]["timeNano"] <= _time_of(line)):
                     yield _line(past.popleft())
                 if line is None:
                     return
                 yield line
-            for event in past:
-                yield _line(event)
             while (line := await queue.get()) is not None:
                 yield line
         finally:

@@ -23,9 +23,9 @@ from swarm_agent.engine import EngineGone
 from swarm_agent.model.errors import ClusterError
 
 from . import http1
-from .http1 import ProtocolError, RequestHead
+from .http1 import RequestHead
 from .local import LocalApi
-from .message import Request, Response, Stream, error_of, parse_query
+from .message import Request, Response, Stream, error_response, parse_query
 from .proxy import hang_up, linger, splice
 from .versions import split_version
 
@@ -78,7 +78,7 @@ class FrontDoor:
     async def _connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         caller = cache(partial(audit.peer_of, writer.get_extra_info("socket")))
         try:
-            while await self._one(reader, writer, caller):
+            while await self._request(reader, writer, caller):
                 pass
         except (ConnectionError, asyncio.IncompleteReadError):
             pass  # the client is gone
@@ -87,30 +87,32 @@ class FrontDoor:
         finally:
             writer.close()
 
-    async def _one(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, caller: Callable[[], str]) -> bool:
+    async def _request(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, caller: Callable[[], str]
+    ) -> bool:
         """Handle one request. Returns true if the connection can be reused. `caller()` identifies the client."""
         try:
-            head = await read_head(reader)
+            head = await http1.read_head(reader)
             if head is None:
                 return False
             if head.get(USER):
                 caller = partial(_on_behalf_of, head.get(USER), caller)
-            target = urlsplit(head.target)
-            asked, path = split_version(unquote(target.path))
-            handler = self._api.handler(head.method, path, target.query)
+            url = urlsplit(head.target)
+            asked, path = split_version(unquote(url.path))
+            handler = self._api.handler(head.method, path, url.query)
             if handler is None:
-                place = await self._api.remote.place(head.method, path)
-                if place is None or place.joins:
-                    name = self._api.engine.socket if place is None else f"node {place.node_id}"
-                    audit.record(head.method, path, caller(), to="engine" if place is None else f"engine of {name}")
+                target = await self._api.remote.route(head.method, path)
+                if target is None or target.is_proxied:
+                    name = self._api.engine.socket if target is None else f"node {target.node_id}"
+                    audit.record(head.method, path, caller(), to="engine" if target is None else f"engine of {name}")
                     with self._api.engine_info.during(head.method):  # the target node may be this host
-                        there = await self._api.remote.connect(place)
-                        await splice(place.head(head) if place is not None else head, reader, writer, there, name)
+                        engine = await self._api.remote.connect(target)
+                        await splice(target.head(head) if target is not None else head, reader, writer, engine, name)
                     return False
-                handler = partial(self._api.remote.answer, place)
-            body = await self._body(head, reader, writer)
+                handler = partial(self._api.remote.answer, target)
+            body = await http1.read_body(head, reader, writer)
         except ClusterError as error:
-            writer.write(self._answer(error_of(error)))
+            writer.write(self._serialize(error_response(error.status, str(error))))
             await writer.drain()
             with contextlib.suppress(OSError):
                 writer.write_eof()
@@ -119,7 +121,7 @@ class FrontDoor:
         request = Request(
             method=head.method,
             path=path,
-            query=parse_query(target.query),
+            query=parse_query(url.query),
             headers={name: head.get(name) for name in ("content-type", "x-registry-auth") if head.get(name)},
             body=body,
             caller=caller() if head.method not in audit.READING else "",
@@ -129,19 +131,10 @@ class FrontDoor:
             audit.record(head.method, path, request.caller, status=200, body=body)
             await self._stream(head, reader, writer, response)
             return False
-        writer.write(self._answer(response, head))
+        writer.write(self._serialize(response, head))
         audit.record(head.method, path, request.caller, status=response.status, body=body)  # after the response is sent
         await writer.drain()
         return head.keep_alive
-
-    async def _body(self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
-        framing = http1.framing(head)
-        if head.expects_continue and (framing.chunked or 0 < framing.length <= http1.MAX_BODY):
-            writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        try:
-            return await _read_body(framing, reader)
-        except asyncio.IncompleteReadError:
-            raise ProtocolError(400, "the request ends within its body") from None
 
     async def _stream(
         self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, stream: Stream
@@ -151,7 +144,7 @@ class FrontDoor:
         headers = {**self._api.engine.headers, "Connection": "close", "Content-Type": stream.content_type}
         if chunked:
             headers["Transfer-Encoding"] = "chunked"
-        writer.write(http1.response_head(200, sorted(headers.items())))
+        writer.write(http1.response_head(200, headers))
 
         async def send() -> None:
             async for part in stream.parts:
@@ -173,7 +166,7 @@ class FrontDoor:
             if isinstance(result, Exception) and not isinstance(result, ConnectionError):
                 raise result
 
-    def _answer(self, response: Response, head: RequestHead | None = None) -> bytes:
+    def _serialize(self, response: Response, head: RequestHead | None = None) -> bytes:
         """Serialize the response to the request `head`. Without a head, the response closes the connection."""
         headers = {**self._api.engine.headers, **response.headers}
         body = b"" if head is not None and head.method == "HEAD" else response.body
@@ -185,72 +178,12 @@ class FrontDoor:
             headers["Connection"] = "close"
         elif head.minor == 0:
             headers["Connection"] = "keep-alive"  # without this, HTTP/1.0 clients wait for the connection to close
-        return http1.response_head(response.status, sorted(headers.items())) + body
+        return http1.response_head(response.status, headers) + body
 
 
 def _on_behalf_of(user: str, caller: Callable[[], str]) -> str:
     """Describe the calling process and the user that it claims to act for."""
     return f"{caller()} for {user[:64]!r}"
-
-
-async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
-    """The next request's head; None when the client has closed. Raises ProtocolError.
-
-    Lines may end with LF alone (RFC 9112 §2.2), as when typed into netcat. The engine accepts that too.
-    """
-    lines: list[bytes] = []
-    left = http1.MAX_HEAD
-    while True:
-        try:
-            line = await reader.readuntil(b"\n")
-        except asyncio.LimitOverrunError:
-            left = 0
-        except asyncio.IncompleteReadError as error:
-            if lines or error.partial.strip(b"\r"):
-                raise ProtocolError(400, "the request ends within its head") from None
-            return None
-        else:
-            left -= len(line)
-        if left <= 0:
-            raise ProtocolError(431, f"the request's head is larger than {http1.MAX_HEAD} bytes")
-        line = line[:-1].removesuffix(b"\r")
-        if line:
-            lines.append(line)
-        elif lines:  # empty lines before a request are allowed
-            return http1.parse_head(b"\r\n".join([*lines, b"", b""]))
-
-
-async def _read_body(framing: http1.Framing, reader: asyncio.StreamReader) -> bytes:
-    """A whole body. Raises ProtocolError when it is too large or malformed, IncompleteReadError when it is cut off."""
-    if not framing.chunked:
-        _check_size(framing.length)
-        return await reader.readexactly(framing.length)
-    parts: list[bytes] = []
-    total = 0
-    while size := http1.chunk_size(await _line(reader)):
-        total += size
-        _check_size(total)
-        parts.append(await reader.readexactly(size))
-        if await reader.readexactly(2) != b"\r\n":
-            raise ProtocolError(400, "malformed chunk")
-    while await _line(reader):
-        pass  # trailers
-    return b"".join(parts)
-
-
-async def _line(reader: asyncio.StreamReader) -> bytes:
-    try:
-        line = await reader.readuntil(b"\r\n")
-    except asyncio.LimitOverrunError:
-        raise ProtocolError(400, "malformed chunk") from None
-    if len(line) > http1.MAX_CHUNK_LINE:
-        raise ProtocolError(400, "malformed chunk")
-    return line[:-2]
-
-
-def _check_size(size: int) -> None:
-    if size > http1.MAX_BODY:
-        raise ProtocolError(413, f"the request's body is larger than {http1.MAX_BODY} bytes")
 
 
 def bind(path: Path, group: str) -> socket.socket:

@@ -1,4 +1,4 @@
-"""Minimal HTTP/1.1 request parsing for the front door: the head, and where the body ends.
+"""Minimal HTTP/1.1 for the front door: reading a request's head and body.
 
 The engine gets a request unchanged, except for `close` in its Connection header (`RequestHead.forward`). The client
 then opens a new connection for its next request, so the front door sees every request first.
@@ -9,6 +9,7 @@ Transfer-Encoding, or with two different lengths, is rejected.
 
 from __future__ import annotations
 
+import asyncio
 import re
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -50,9 +51,9 @@ class RequestHead:
     headers: dict[str, list[str]]
     raw: bytes = field(repr=False)
 
-    def get(self, name: str, default: str = "") -> str:
-        """The first header of this name (lower case)."""
-        return self.headers[name][0] if name in self.headers else default
+    def get(self, name: str) -> str:
+        """The first header of this name (lower case), or an empty string."""
+        return self.headers[name][0] if name in self.headers else ""
 
     def tokens(self, name: str) -> set[str]:
         """The comma-separated words of all headers of this name, in lower case."""
@@ -142,11 +143,75 @@ def chunk_size(line: bytes) -> int:
     return int(text, 16)
 
 
-def response_head(status: int, headers: list[tuple[str, str]]) -> bytes:
-    lines = [
-        f"HTTP/1.1 {status} {_REASONS.get(status, 'Status')}",
-        *(f"{name}: {value}" for name, value in headers),
-        "",
-        "",
-    ]
-    return "\r\n".join(lines).encode("latin-1", "replace")
+async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
+    """The next request's head; None when the client has closed. Raises ProtocolError.
+
+    Lines may end with LF alone (RFC 9112 §2.2), as when typed into netcat. The engine accepts that too.
+    """
+    lines: list[bytes] = []
+    left = MAX_HEAD
+    while True:
+        try:
+            line = await reader.readuntil(b"\n")
+        except asyncio.LimitOverrunError:
+            left = 0
+        except asyncio.IncompleteReadError as error:
+            if lines or error.partial.strip(b"\r"):
+                raise ProtocolError(400, "the request ends within its head") from None
+            return None
+        else:
+            left -= len(line)
+        if left <= 0:
+            raise ProtocolError(431, f"the request's head is larger than {MAX_HEAD} bytes")
+        line = line[:-1].removesuffix(b"\r")
+        if line:
+            lines.append(line)
+        elif lines:  # empty lines before a request are allowed
+            return parse_head(b"\r\n".join([*lines, b"", b""]))
+
+
+async def read_body(head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
+    """The request's whole body. Raises ProtocolError when it is too large, malformed or cut off."""
+    body = framing(head)
+    _check_size(body.length)
+    if head.expects_continue and (body.chunked or body.length):
+        writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+    try:
+        return await (_read_chunks(reader) if body.chunked else reader.readexactly(body.length))
+    except asyncio.IncompleteReadError:
+        raise ProtocolError(400, "the request ends within its body") from None
+
+
+async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
+    parts: list[bytes] = []
+    total = 0
+    while size := chunk_size(await _line(reader)):
+        total += size
+        _check_size(total)
+        parts.append(await reader.readexactly(size))
+        if await reader.readexactly(2) != b"\r\n":
+            raise ProtocolError(400, "malformed chunk")
+    while await _line(reader):
+        pass  # trailers
+    return b"".join(parts)
+
+
+async def _line(reader: asyncio.StreamReader) -> bytes:
+    try:
+        line = await reader.readuntil(b"\r\n")
+    except asyncio.LimitOverrunError:
+        raise ProtocolError(400, "malformed chunk") from None
+    if len(line) > MAX_CHUNK_LINE:
+        raise ProtocolError(400, "malformed chunk")
+    return line[:-2]
+
+
+def _check_size(size: int) -> None:
+    if size > MAX_BODY:
+        raise ProtocolError(413, f"the request's body is larger than {MAX_BODY} bytes")
+
+
+def response_head(status: int, headers: dict[str, str]) -> bytes:
+    """Serialize a response's head. Headers are sorted by name."""
+    fields = "".join(f"{name}: {value}\r\n" for name, value in sorted(headers.items()))
+    return f"HTTP/1.1 {status} {_REASONS.get(status, 'Status')}\r\n{fields}\r\n".encode("latin-1", "replace")

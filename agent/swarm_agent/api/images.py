@@ -76,7 +76,7 @@ class ClusterImages:
             if asked.done() and (asked.result().status == 200 or digest_in(name)):
                 return asked.result()
             info = own or await self._on_managers(reference)
-            if info is None or self._is_off():
+            if info is None or self._sharing_is_off():
                 return await asked
         finally:
             asked.cancel()
@@ -85,13 +85,13 @@ class ClusterImages:
             {"Descriptor": descriptor, "Platforms": [{"architecture": info.architecture, "os": info.os}]}
         )
 
-    def _is_off(self) -> bool:
+    def _sharing_is_off(self) -> bool:
         cluster = self._node.manager().cluster
         return cluster is None or cluster.spec.labels.get(SHARING) == "off"
 
     async def _on_managers(self, reference: str) -> ImageInfo | None:
         managers = [node for node in self._nodes() if node.spec.role == "manager" and node.id != self._node.node_id]
-        found = await self._everywhere(managers, lambda engine: find(engine, reference))
+        found = await self._query(managers, lambda engine: find(engine, reference))
         return max(
             (info for info in found if isinstance(info, ImageInfo)), key=lambda info: str(info.created), default=None
         )
@@ -104,9 +104,9 @@ class ClusterImages:
         nodes, name = self._nodes(), request.query.get("name", "")
         if name:
             reference = image_reference(name)
-            answers = await self._everywhere(nodes, lambda engine: _one(engine, reference))
+            answers = await self._query(nodes, lambda engine: _one(engine, reference))
         else:
-            answers = await self._everywhere(nodes, _all)
+            answers = await self._query(nodes, _all)
         found = []
         for node, answer in zip(nodes, answers, strict=True):
             ready = node.status.state == "ready"
@@ -115,7 +115,7 @@ class ClusterImages:
             found += [replace(image, **host) for image in images]
         return raw_json(encode(found))
 
-    async def _everywhere(self, nodes: Sequence[Node], ask: Callable[[EngineHttp], Awaitable[T]]) -> list[T | str]:
+    async def _query(self, nodes: Sequence[Node], ask: Callable[[EngineHttp], Awaitable[T]]) -> list[T | str]:
         """Query the engines of these nodes. Each result is the response or an error message."""
         ready = [node.id for node in nodes if node.status.state == "ready"]
         answers = await ask_engines(ready, self._node.connect_engine, ask)
@@ -128,7 +128,7 @@ class ClusterImages:
         reference = image_reference(wanted.reference)
         if wanted.source:
             view = self._node.manager().store.view()
-            (found,) = await self._everywhere([find_object(view, Node, wanted.source)], lambda it: find(it, reference))
+            (found,) = await self._query([find_object(view, Node, wanted.source)], lambda it: find(it, reference))
         else:
             found = await find(self._engine, reference) or await self._on_managers(reference)
         if not isinstance(found, ImageInfo):

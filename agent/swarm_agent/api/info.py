@@ -38,8 +38,6 @@ async def swarm_section(node: ClusterNode) -> dict[str, Any]:
         "Error": node.error,
         "RemoteManagers": peers or None,
     }
-    if not node.is_manager:
-        return section
     try:
         manager = node.manager()
     except ClusterError:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import importlib
-import logging
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -18,23 +17,20 @@ from typing import Any
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineGone
-from swarm_agent.model.errors import BadRequest, ClusterError
+from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest, SnapshotRequest, UnlockRequest
 from swarm_agent.node.cluster_node import ClusterNode
 
 from . import events, logs
 from .context import read_json
 from .engine import EngineClient, EngineInfo
-from .filters import parse_filters
 from .images import DISTRIBUTION, ClusterImages
 from .info import swarm_header, swarm_section
 from .local_networks import LocalNetworks
-from .message import EMPTY, Request, Response, Stream, error_of, error_response, json_response
+from .message import EMPTY, METRICS, Request, Response, Stream, error_response, failure, json_response
 from .plain_containers import IS_TASK, NETWORK, PlainContainers, disconnect, list_containers
 from .remote import RemoteContainers
 from .versions import NEWEST, ApiVersion, adjust_init, check_version, parse_version, show
-
-log = logging.getLogger(__name__)
 
 Handler = Callable[[Request], Awaitable[Response | Stream]]
 
@@ -45,7 +41,7 @@ _OF_THE_CLUSTER = re.compile(
     r"/(?:swarm|services|tasks|nodes|secrets|configs)(?:/.+)?"
     r"|/swarm-agent/v1/(?:explain/.+|rebalance|images/push|page-tokens(?:/.+)?|services/.+)"
 )
-"""Paths of `cluster.CLUSTER`."""
+"""Paths of `cluster.CLUSTER`, except for those of networks."""
 
 NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
 
@@ -88,11 +84,11 @@ class LocalApi:
         if (method, path) in self._calls:
             return self._calls[method, path]
         if (method, path) == ("GET", "/events") and self._node.is_manager:
-            return self._events
+            return partial(events.open_events, self._node, self.engine)
         if method == "GET" and path.startswith(PAGE):
             return self._page
         if method == "GET" and (found := logs.PATH.fullmatch(path)) is not None:
-            return partial(self._logs, kind=found[1], term=found[2])
+            return partial(logs.open_logs, self._node, found[1], found[2])
         if _OF_THE_CLUSTER.fullmatch(path) is not None:
             return self._cluster
         if method == "GET" and self._node.is_manager and (found := DISTRIBUTION.fullmatch(path)) is not None:
@@ -124,16 +120,13 @@ class LocalApi:
     async def handle(self, request: Request, asked: ApiVersion | None, handler: Handler) -> Response | Stream:
         """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
         try:
-            request = replace(request, version=check_version(asked, self.engine.spoken))
+            request = replace(request, version=check_version(asked, self.engine.version))
             if handler == self._cluster:
                 return await handler(request)
             with self.engine_info.during(request.method):
                 return await handler(request)
-        except ClusterError as error:
-            return error_of(error)
-        except Exception:
-            log.exception("%s %s failed", request.method, request.path)
-            return error_response(500, "internal error: see the agent's log")
+        except Exception as error:
+            return failure(request, error)
 
     # --- merged with the engine's answers ----------------------------------------------------------------------------
 
@@ -154,18 +147,6 @@ class LocalApi:
         if self._node.local_state != "inactive" or self._node.error:
             answer["Swarm"] = await swarm_section(self._node)
         return json_response(answer)
-
-    async def _events(self, request: Request) -> Stream:
-        """Only clients of API 1.30 and later receive cluster events."""
-        manager = self._node.manager() if request.version >= (1, 30) else None
-        parts = events.merged(request, parse_filters(request, None), self.engine, manager)
-        await anext(parts)  # raises before the response starts if the engine rejects the request
-        return Stream(parts)
-
-    async def _logs(self, request: Request, kind: str, term: str) -> Stream:
-        options = logs.read_options(request)
-        store = self._node.manager().store
-        return await logs.open_logs(kind, term, request.version, options, store, self._node.connect_engine)
 
     # --- this node ---------------------------------------------------------------------------------------------------
 
@@ -211,18 +192,18 @@ class LocalApi:
             # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
             ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
             self._pages = self._pages or ui.Pages(self._node)
-        answer: Response | Stream = await self._pages.handle(request)
+        answer: Response | Stream = await self._pages.handle(request, request.path.removeprefix(PAGE))
         return answer
 
     async def _metrics(self, request: Request) -> Response:
         text = await self._node.introspection.metrics()
-        return Response(body=text.encode(), content_type="text/plain; version=0.0.4; charset=utf-8")
+        return Response(body=text.encode(), content_type=METRICS)
 
     # --- the cluster's state -----------------------------------------------------------------------------------------
 
     async def _cluster(self, request: Request) -> Response:
         # Imported lazily: the module costs several MiB, and few workers ever get these requests.
-        from .cluster_calls import answer
+        from .cluster import answer
 
         return await answer(self._node, self.engine, request)
 

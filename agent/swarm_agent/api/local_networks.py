@@ -26,16 +26,14 @@ from swarm_agent.store.view import View
 
 from .cluster_networks import PRUNE_FILTERS, peers, resource, services
 from .context import read_json
-from .engine import EngineClient
+from .engine import EngineClient, EngineNetwork, overlay_of
 from .filters import Filters, has_labels, is_in, parse_filters
 from .message import Request, Response, json_response
-from .plain_containers import balancer, overlay_of
+from .plain_containers import balancer
 
 FILTERS = ("dangling", "driver", "id", "label", "name", "scope", "type")
 
 _NO_GLOBAL_STORE = 'datastore for scope "global" is not initialized'  # how engines before 23 refuse such plugins
-
-EngineNetwork = dict[str, Any]
 
 
 class LocalNetworks:
@@ -52,7 +50,7 @@ class LocalNetworks:
         filters = parse_filters(request, FILTERS)
         local = await self._engine_networks(request, request.query)
         view = await self._view()
-        known = view.all(Network) if view is not None else self._here(await self._engine_networks(request))
+        known = view.all(Network) if view is not None else self._on_this_host(await self._engine_networks(request))
         overlays = [resource(item, request.version) for item in known if _matches(item, filters, view)]
         return json_response([*overlays, *(item for item in local if not overlay_of(item))])
 
@@ -81,7 +79,7 @@ class LocalNetworks:
         if view is not None and view.by_name(Network, wanted.name) is not None:
             raise Conflict(f"network with name {wanted.name} already exists")
         if not is_swarm_scoped(wanted):
-            return await self._create_here(request, wanted.driver, manages=view is not None)
+            return await self._create_local(request, wanted.driver, manages=view is not None)
         # Services can use the hosts' `bridge` and `host`, so these names are taken. The managers reject `none`.
         # The bridge of a removed overlay does not block its name, although it stays until its last container leaves.
         for item in await self._engine_networks(request) if wanted.name != "none" else ():
@@ -89,7 +87,7 @@ class LocalNetworks:
                 raise Conflict(f"network with name {wanted.name} already exists")
         return await self._cluster(request)
 
-    async def _create_here(self, request: Request, driver: str, *, manages: bool) -> Response:
+    async def _create_local(self, request: Request, driver: str, *, manages: bool) -> Response:
         """Create a host-local network in the engine. Only the driver knows whether its networks span hosts ("global"
         scope). Swarm does not support such plugins, and the engine would create only a single-host network."""
         reply = await self._engine.forward(request)
@@ -134,19 +132,19 @@ class LocalNetworks:
         """Resolve a search term to a cluster network or an engine network. Raises NotFound, BadRequest."""
         view = await self._view()
         local = await self._engine_networks(request)
-        overlays = view.all(Network) if view is not None else self._here(local)
+        overlays = view.all(Network) if view is not None else self._on_this_host(local)
         local = [item for item in local if not overlay_of(item)]
         if scope == "swarm":
             local = [item for item in local if item["Name"] in predefined.NETWORKS]
         elif scope:
             overlays, local = [], [item for item in local if item["Scope"] == scope]
-        named: list[tuple[Network | EngineNetwork, str, str]] = [(item, item.id, item.spec.name) for item in overlays]
-        named += [(item, item["Id"], item["Name"]) for item in local]
-        for found, id_, _ in named:
+        candidates: list[tuple[Network | EngineNetwork, str, str]] = [(it, it.id, it.spec.name) for it in overlays]
+        candidates += [(item, item["Id"], item["Name"]) for item in local]
+        for found, id_, _ in candidates:
             if id_ == term:
                 return found
-        by_name = [found for found, _, name in named if name == term]
-        by_prefix = [found for found, id_, _ in named if id_.startswith(term)]
+        by_name = [found for found, _, name in candidates if name == term]
+        by_prefix = [found for found, id_, _ in candidates if id_.startswith(term)]
         for hits, how in ((by_name, "name"), (by_prefix, "ID prefix")):
             if len(hits) == 1:
                 return hits[0]
@@ -161,12 +159,12 @@ class LocalNetworks:
         except ClusterError:
             return None
 
-    def _here(self, local: list[EngineNetwork]) -> list[Network]:
+    def _on_this_host(self, local: list[EngineNetwork]) -> list[Network]:
         """The overlays on this host: those that the leader sent, plus those derived from our bridges."""
         attachments = self._node.attachments
-        told = {network.id: network for network in attachments.networks} if attachments is not None else {}
-        bridges = [item for item in local if overlay_of(item) and overlay_of(item) not in told]
-        return [*told.values(), *map(_as_network, bridges)]
+        assigned = {network.id: network for network in attachments.networks} if attachments is not None else {}
+        bridges = [item for item in local if overlay_of(item) and overlay_of(item) not in assigned]
+        return [*assigned.values(), *map(_as_network, bridges)]
 
     async def _engine_networks(self, request: Request, query: dict[str, str] | None = None) -> list[EngineNetwork]:
         networks: list[EngineNetwork] = await self._engine.get_json(request.versioned("/networks"), query)
@@ -184,21 +182,21 @@ class LocalNetworks:
 def _balancer(network: Network, bridge: EngineNetwork) -> dict[str, Any]:
     """This host's load balancer endpoint on an overlay, in Swarm's format."""
     name = "ingress-sbox" if network.spec.ingress else f"lb-{network.spec.name}"
-    places = [
+    addresses = [
         f"{pool['Gateway']}/{pool['Subnet'].partition('/')[2]}"
         for pool in (bridge.get("IPAM") or {}).get("Config") or ()
         if pool.get("Gateway") and pool.get("Subnet")
     ]
-    four = next((place for place in places if ":" not in place), "")
-    if not four:
+    ipv4 = next((address for address in addresses if ":" not in address), "")
+    if not ipv4:
         return {}
     return {
         name: {
             "Name": balancer(network.spec.name),
             "EndpointID": bridge["Id"],
-            "MacAddress": mac_of(four),
-            "IPv4Address": four,
-            "IPv6Address": next((place for place in places if ":" in place), ""),
+            "MacAddress": mac_of(ipv4),
+            "IPv4Address": ipv4,
+            "IPv6Address": next((address for address in addresses if ":" in address), ""),
         }
     }
 

@@ -14,10 +14,9 @@ import contextlib
 import logging
 import re
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass
 from functools import partial
-from socket import socket
 from urllib.parse import quote_plus
 
 from swarm_agent.background import end
@@ -26,6 +25,7 @@ from swarm_agent.manager.control.lookup import find
 from swarm_agent.model.errors import ClusterError, NotFound
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.times import parse_rfc3339
+from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, Reader
 
@@ -44,8 +44,6 @@ QUEUED = 256  # frames buffered for the client before reads from the engines pau
 RETRY = 0.5  # seconds before a broken stream is opened again
 
 _TIME = re.compile(r"\d{1,18}(\.\d{1,9})?")
-
-ConnectEngine = Callable[[str], Awaitable[socket]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,8 +115,7 @@ def origin(task: Task) -> dict[str, str]:
 def render(payload: bytes, pairs: dict[str, str], options: Options) -> bytes:
     """Convert the engine's `TIME k=v,k2=v2 message` to the format that the client requested."""
     stamp, _, rest = payload.partition(b" ")
-    details, _, message = rest.partition(b" ")
-    line = message
+    details, _, line = rest.partition(b" ")
     if options.details:
         own = [f"{quote_plus(key)}={quote_plus(value)}".encode() for key, value in pairs.items()]
         line = b",".join(sorted([*filter(None, details.split(b",")), *own])) + b" " + line
@@ -138,33 +135,32 @@ def content_type(tty: bool, version: tuple[int, int]) -> str:
     return MULTIPLEXED if not tty and version >= MULTIPLEXED_SINCE else RAW
 
 
-async def open_logs(
-    kind: str, term: str, version: tuple[int, int], options: Options, store: Store, connect: ConnectEngine
-) -> Stream:
+async def open_logs(node: ClusterNode, kind: str, term: str, request: Request) -> Stream:
     """The log of a service or task; `kind` and `term` are the groups of PATH. Raises ClusterError."""
+    options = read_options(request)
+    store = node.manager().store
     view = await store.read()
     subject = find(view, Service, term) if kind == "services" else find(view, Task, term)
     container = (subject.spec.task_template if isinstance(subject, Service) else subject.spec).container_spec
     tty = container is not None and container.tty
-    logs = _Logs(store, connect, options, subject, tty=tty)
-    return Stream(logs.parts(), content_type=content_type(tty, version))
+    return Stream(_Logs(node, store, options, subject, tty=tty).parts(), content_type(tty, request.version))
 
 
 class _Logs:
     """One client's log stream. One reader per task fills a queue, and the client drains it."""
 
     def __init__(
-        self, store: Store, connect: ConnectEngine, options: Options, subject: Service | Task, *, tty: bool
+        self, node: ClusterNode, store: Store, options: Options, subject: Service | Task, *, tty: bool
     ) -> None:
+        self._node = node
         self._store = store
-        self._connect = connect
         self._options = options
         self._subject = subject
         self._of_service = isinstance(subject, Service)
         self._tty = tty
         self._queue: asyncio.Queue[bytes | None] = asyncio.Queue(QUEUED)
         self._readers: dict[str, asyncio.Task[None]] = {}
-        self._reasons: dict[str, None] = {}
+        self._errors: dict[str, None] = {}
         self._changed = asyncio.Event()
 
     async def parts(self) -> AsyncGenerator[bytes, None]:
@@ -176,33 +172,32 @@ class _Logs:
                 yield part
         finally:
             unsubscribe()
-            tasks = [work, *self._readers.values()]
-            await end(*tasks)
+            await end(work, *self._readers.values())
 
     def _store_changed(self, changes: list[Change]) -> None:
         for change in changes:
-            obj = change.new if change.new is not None else change.old
+            obj = change.new or change.old
             if self._subject.id in (obj.id, obj.service_id if isinstance(obj, Task) else ""):
                 self._changed.set()
 
     async def _run(self) -> None:
         try:
-            self._start_readers(later=False)
+            self._start_readers(self._options.tail)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._patience()):
+                async with asyncio.timeout(self._time_left()):
                     while self._options.follow and not self._is_over():
                         await self._changed.wait()
                         self._changed.clear()
-                        self._start_readers(later=True)
+                        self._start_readers("all")  # `tail` applies only to tasks that existed at the start
             await asyncio.gather(*self._readers.values())
-            if self._reasons and not self._options.follow:
-                await self._put(SYSTEM, incomplete(self._reasons))
+            if self._errors and not self._options.follow:
+                await self._put(SYSTEM, incomplete(self._errors))
         except Exception:
             log.exception("reading logs failed")
         finally:
             await self._queue.put(None)
 
-    def _patience(self) -> float | None:
+    def _time_left(self) -> float | None:
         """Seconds left to wait for new tasks, as limited by `until`. None means no limit."""
         return max(float(self._options.until) - time.time(), 0) if self._options.until else None
 
@@ -220,36 +215,36 @@ class _Logs:
         task = view.get(Task, self._subject.id)
         return task is None or task.status.state.is_terminal or task.id in self._readers
 
-    def _start_readers(self, *, later: bool) -> None:
+    def _start_readers(self, tail: str) -> None:
         view = self._store.view()
         for task in sorted(self._selected(view), key=lambda one: one.created_at):
             if task.id in self._readers or task.spec.container_spec is None:
                 continue
             if not task.node_id:
                 if not self._of_service:  # a service's log skips unscheduled tasks, as in Swarm
-                    self._reasons[f"task {task.id} has not been scheduled"] = None
+                    self._errors[f"task {task.id} has not been scheduled"] = None
             elif task.container_id:
-                self._readers[task.id] = asyncio.create_task(self._read(task, later), name=f"log-{task.id}")
+                self._readers[task.id] = asyncio.create_task(self._read(task, tail), name=f"log-{task.id}")
 
-    async def _read(self, task: Task, later: bool) -> None:
+    async def _read(self, task: Task, tail: str) -> None:
         """Read a task's log to its end. Errors are collected for the stream's closing message."""
-        progress = _Progress("all" if later else self._options.tail, self._options.since)
+        progress = _Progress(tail, self._options.since)
         while True:
             node = self._store.view().get(Node, task.node_id)
             try:
                 if node is None or node.status.state == "down":
                     raise NotFound(f"node {task.node_id} is not available")
-                await self._pass_on(task, progress)
+                await self._copy(task, progress)
             except EngineRefusal as refusal:
                 if refusal.status != 404:  # 404: its container is gone, and its log with it
-                    self._reasons[f"task {task.id}: {refusal}"] = None
+                    self._errors[f"task {task.id}: {refusal}"] = None
                 return
             except NotFound as error:
-                self._reasons[str(error)] = None
+                self._errors[str(error)] = None
                 return
             except ClusterError as error:
                 broke = isinstance(error, EngineGone)
-                self._reasons[f"node {task.node_id} disconnected unexpectedly" if broke else str(error)] = None
+                self._errors[f"node {task.node_id} disconnected unexpectedly" if broke else str(error)] = None
                 if not self._options.follow or self._tty or self._store.view().get(Task, task.id) is None:
                     return
             else:
@@ -261,14 +256,14 @@ class _Logs:
         """Whether to reopen the log after its end. Engines end the log at once if the container has not started."""
         view = self._store.view()
         now = view.get(Task, task.id)
-        if not self._options.follow or now is None or now.status.state.is_terminal or self._patience() == 0:
+        if not self._options.follow or now is None or now.status.state.is_terminal or self._time_left() == 0:
             return False
         return view.get(Service, task.service_id) is not None and not (self._tty and progress.began)
 
     async def _put(self, stream: int, payload: bytes) -> None:
         await self._queue.put(payload if self._tty else frame(stream, payload))
 
-    async def _pass_on(self, task: Task, progress: _Progress) -> None:
+    async def _copy(self, task: Task, progress: _Progress) -> None:
         """Copy the task's log from its engine to the queue. Raises ClusterError."""
         options = self._options
         query = {
@@ -285,7 +280,7 @@ class _Logs:
             query["until"] = options.until
         path = f"/containers/{task.container_id}/logs"
         async with (
-            EngineHttp(f"node {task.node_id}", partial(self._connect, task.node_id)) as engine,
+            EngineHttp(f"node {task.node_id}", partial(self._node.connect_engine, task.node_id)) as engine,
             engine.stream("GET", path, query) as body,
         ):
             if self._tty:
@@ -300,7 +295,7 @@ class _Logs:
                 for stream, payload in frames:
                     await self._put(stream, render(payload, pairs, options))
                     if options.follow:
-                        progress.passed(payload)
+                        progress.advance(payload)
 
 
 @dataclass(slots=True)
@@ -311,7 +306,7 @@ class _Progress:
     since: str
     began: bool = False
 
-    def passed(self, payload: bytes) -> None:
+    def advance(self, payload: bytes) -> None:
         """Record this line, so that a retry resumes after it."""
         try:
             nanoseconds = parse_rfc3339(payload.partition(b" ")[0].decode()) + 1

@@ -5,6 +5,7 @@ They are plain structs, so that a follower can forward a `Request` to the leader
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
 from typing import Any
@@ -14,7 +15,10 @@ import msgspec
 
 from swarm_agent.model.errors import BadRequest, ClusterError
 
+log = logging.getLogger(__name__)
+
 JSON = "application/json"
+METRICS = "text/plain; version=0.0.4; charset=utf-8"
 _FALSE = ("", "0", "no", "false", "none")
 _PARSE_TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _PARSE_FALSE = ("0", "f", "F", "false", "FALSE", "False")
@@ -99,11 +103,15 @@ def json_list(items: list[bytes]) -> Response:
 
 def error_response(status: int, message: str) -> Response:
     """An error as Docker's clients expect it; the CLI reads the JSON only under exactly this content type."""
-    return Response(status=status, body=msgspec.json.encode({"message": message}) + b"\n")
+    return json_response({"message": message}, status)
 
 
-def error_of(error: ClusterError) -> Response:
-    return error_response(error.status, str(error))
+def failure(request: Request, error: Exception) -> Response:
+    """The response to a request whose handler raised `error`. An unexpected error is logged, not shown."""
+    if isinstance(error, ClusterError):
+        return error_response(error.status, str(error))
+    log.error("%s %s failed", request.method, request.path, exc_info=error)
+    return error_response(500, "internal error: see the agent's log")
 
 
 EMPTY = Response()

@@ -8,68 +8,42 @@ import contextlib
 from collections.abc import Awaitable, Callable
 
 from . import http1
-from .frontdoor import read_head
-from .http1 import ProtocolError
+from .message import METRICS
 
 TIMEOUT = 10.0  # seconds for a request
 MAX_CONNECTIONS = 16
-TYPE = "text/plain; version=0.0.4; charset=utf-8"
+
+Metrics = Callable[[], Awaitable[str]]
 
 
-class MetricsPort:
-    """The metrics server. `text` produces the response body; `address` is host:port."""
+async def serve_metrics(metrics: Metrics, address: str) -> asyncio.Server:
+    """Serve the text of `metrics()` at HOST:PORT. Raises ValueError, or OSError if the address cannot be bound."""
+    host, _, port = address.rpartition(":")
+    if not host or not port.isdigit() or not int(port) < 65536:
+        raise ValueError(f"metrics_addr must be HOST:PORT, as 127.0.0.1:9323, not {address!r}")
+    slots = asyncio.Semaphore(MAX_CONNECTIONS)
 
-    def __init__(self, text: Callable[[], Awaitable[str]], address: str) -> None:
-        host, _, port = address.rpartition(":")
-        if not host or not port.isdigit() or not int(port) < 65536:
-            raise ValueError(f"metrics_addr must be HOST:PORT, as 127.0.0.1:9323, not {address!r}")
-        self._host, self._port = host.strip("[]"), int(port)
-        self._text = text
-        self._server: asyncio.Server | None = None
-        self._open = 0
+    async def connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(ConnectionError, TimeoutError):
+            if not slots.locked():
+                async with slots, asyncio.timeout(TIMEOUT):
+                    writer.write(await _response(metrics, reader))
+                    await writer.drain()
 
-    async def start(self) -> None:
-        """Start listening. Raises OSError if the address cannot be bound."""
-        self._server = await asyncio.start_server(self._serve, self._host, self._port, limit=http1.MAX_HEAD)
+    return await asyncio.start_server(connection, host.strip("[]"), int(port), limit=http1.MAX_HEAD)
 
-    @property
-    def port(self) -> int:
-        """The bound port. Useful when the address has port 0."""
-        assert self._server is not None
-        return int(self._server.sockets[0].getsockname()[1])
 
-    async def stop(self) -> None:
-        if self._server is not None:
-            self._server.close()
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._open += 1
-        try:
-            if self._open <= MAX_CONNECTIONS:
-                async with asyncio.timeout(TIMEOUT):
-                    await self._one(reader, writer)
-        except (ConnectionError, TimeoutError):
-            pass
-        finally:
-            self._open -= 1
-            writer.close()
-
-    async def _one(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        status, body, head = 200, "", None
-        try:
-            head = await read_head(reader)
-            if head is None:
-                return
-            if head.method not in ("GET", "HEAD") or head.target.partition("?")[0] != "/metrics":
-                status, body = 404, "only GET /metrics is served here\n"
-            else:
-                body = await self._text()
-        except ProtocolError as error:
-            status, body = error.status, f"{error}\n"
-        data = body.encode()
-        fields = [("Connection", "close"), ("Content-Length", str(len(data))), ("Content-Type", TYPE)]
-        writer.write(http1.response_head(status, fields))
-        if head is None or head.method != "HEAD":
-            writer.write(data)
-        with contextlib.suppress(ConnectionError):
-            await writer.drain()
+async def _response(metrics: Metrics, reader: asyncio.StreamReader) -> bytes:
+    """Read a request and return the response; empty if the client sent no request."""
+    head = None
+    try:
+        head = await http1.read_head(reader)
+        if head is None:
+            return b""
+        if head.method not in ("GET", "HEAD") or head.target.partition("?")[0] != "/metrics":
+            raise http1.ProtocolError(404, "only GET /metrics is served here")
+        status, body = 200, (await metrics()).encode()
+    except http1.ProtocolError as error:
+        status, body = error.status, f"{error}\n".encode()
+    headers = {"Connection": "close", "Content-Length": str(len(body)), "Content-Type": METRICS}
+    return http1.response_head(status, headers) + (b"" if head is not None and head.method == "HEAD" else body)

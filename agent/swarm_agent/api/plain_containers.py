@@ -17,12 +17,11 @@ from swarm_agent.model.addresses import is_ipv4
 from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
 from swarm_agent.model.objects import Network
-from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.attachments import Attachments, ReservedEndpoint
 from swarm_agent.node.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 
-from .engine import EngineClient
+from .engine import EngineClient, overlay_of
 from .filters import parse_filters
 from .message import EMPTY, Request, Response, json_response
 
@@ -36,11 +35,6 @@ _WORDS = {"true": True, "1": True, "false": False, "0": False}
 def balancer(network: str) -> str:
     """The name of this host's load balancer in a cluster network's container list, as in Swarm."""
     return f"{network}-endpoint"
-
-
-def overlay_of(network: dict[str, Any]) -> str:
-    """The id of the overlay that an engine network implements on this host; empty for other networks."""
-    return str((network.get("Labels") or {}).get(NETWORK_LABEL, ""))
 
 
 class PlainContainers:
@@ -57,26 +51,25 @@ class PlainContainers:
         endpoints: dict[str, Any] = dict(networking.get("EndpointsConfig") or {})
         mode = str(host.get("NetworkMode") or "")
         names = dict.fromkeys([*([] if mode in _MODES or ":" in mode else [mode]), *endpoints])
-        async with self._places() as places:
+        async with self._pending() as pending:
             for name in await self._cluster_networks([name for name in names if name not in _MODES]):
-                place = await self._attach(name, endpoints.get(name))
-                if place is not None:
-                    places[name] = place
-            if not places:
+                if attachment := await self._attach(name, endpoints.get(name)):
+                    pending[name] = attachment
+            if not pending:
                 return await self._engine.forward(request)
-            for name, place in places.items():
-                endpoints[place.engine_network] = _endpoint(endpoints.pop(name, None), place, request.version)
+            for name, attachment in pending.items():
+                endpoints[attachment.engine_network] = _endpoint(endpoints.pop(name, None), attachment, request.version)
                 if request.version < MAC_IN_ENDPOINT:
-                    body["MacAddress"] = place.mac
+                    body["MacAddress"] = attachment.mac
                 if mode == name:
-                    host["NetworkMode"] = place.engine_network
-                if not host.get("Dns") and place.resolvers:
-                    host["Dns"] = list(place.resolvers)
+                    host["NetworkMode"] = attachment.engine_network
+                if not host.get("Dns") and attachment.resolvers:
+                    host["Dns"] = list(attachment.resolvers)
             body["HostConfig"] = host
             body["NetworkingConfig"] = {**networking, "EndpointsConfig": endpoints}
             reply = await self._engine.forward(replace(request, body=msgspec.json.encode(body)))
             if reply.status == 201:
-                await self._bind(places, msgspec.json.decode(reply.body)["Id"])
+                await self._bind(pending, msgspec.json.decode(reply.body)["Id"])
             return reply
 
     async def connect(self, request: Request, term: str) -> Response:
@@ -95,16 +88,16 @@ class PlainContainers:
             if (shown.get("State") or {}).get("Running"):
                 raise Conflict(f"{shown['Name'].removeprefix('/')} is already attached to network {bridge}")
             return await self._change(request, body, bridge, on[bridge])
-        async with self._places() as places:
-            place = await self._attach(term, config)
-            if place is None:
+        async with self._pending() as pending:
+            attachment = await self._attach(term, config)
+            if attachment is None:
                 return await self._engine.forward(request)
-            places[term] = place
-            changed = msgspec.json.encode({**body, "EndpointConfig": _endpoint(config, place, request.version)})
-            path = f"/networks/{place.engine_network}/connect"
+            pending[term] = attachment
+            changed = msgspec.json.encode({**body, "EndpointConfig": _endpoint(config, attachment, request.version)})
+            path = f"/networks/{attachment.engine_network}/connect"
             reply = await self._engine.forward(replace(request, path=path, body=changed))
             if reply.status == 200:
-                await self._bind(places, shown["Id"])
+                await self._bind(pending, shown["Id"])
             return reply
 
     async def _change(self, request: Request, body: dict[str, Any], bridge: str, before: dict[str, Any]) -> Response:
@@ -135,7 +128,7 @@ class PlainContainers:
         because a cluster network may have that name."""
         if not names:
             return []
-        own = [item for item in await self._engine.get_json("/networks") if not overlay_of(item)]
+        own = await self._engine.own_networks()
         known = {term for item in own for term in (item["Name"], item["Id"], item["Id"][:12])}
         return [name for name in names if name not in known]
 
@@ -155,19 +148,19 @@ class PlainContainers:
             raise RemoteError(error.status, f"Could not attach to network {name}: {error}") from error  # Docker's words
 
     @contextlib.asynccontextmanager
-    async def _places(self) -> AsyncIterator[dict[str, ReservedEndpoint]]:
+    async def _pending(self) -> AsyncIterator[dict[str, ReservedEndpoint]]:
         """Yield a dict of attachments by network. On exit, release those that were not bound to a container."""
-        places: dict[str, ReservedEndpoint] = {}
+        pending: dict[str, ReservedEndpoint] = {}
         try:
-            yield places
+            yield pending
         finally:
-            for place in places.values():
-                await self._attachments.release(place.task_id)
+            for attachment in pending.values():
+                await self._attachments.release(attachment.task_id)
 
-    async def _bind(self, places: dict[str, ReservedEndpoint], container_id: str) -> None:
-        for place in places.values():
-            await self._attachments.bind(place.task_id, container_id)
-        places.clear()
+    async def _bind(self, pending: dict[str, ReservedEndpoint], container_id: str) -> None:
+        for attachment in pending.values():
+            await self._attachments.bind(attachment.task_id, container_id)
+        pending.clear()
 
 
 async def disconnect(request: Request, term: str, attachments: Attachments | None, engine: EngineClient) -> Response:
@@ -231,11 +224,11 @@ def _decode(body: bytes, shape: type[_Connect | _Create]) -> dict[str, Any]:
     return value
 
 
-def _endpoint(config: Any, place: ReservedEndpoint, version: tuple[int, int]) -> dict[str, Any]:
-    six = {"IPv6Address": place.ip6} if place.ip6 else {}
-    changed = {**(config or {}), "IPAMConfig": {"IPv4Address": place.ip, **six}}
+def _endpoint(config: Any, attachment: ReservedEndpoint, version: tuple[int, int]) -> dict[str, Any]:
+    ipv6 = {"IPv6Address": attachment.ip6} if attachment.ip6 else {}
+    changed = {**(config or {}), "IPAMConfig": {"IPv4Address": attachment.ip, **ipv6}}
     if version >= MAC_IN_ENDPOINT:
-        changed["MacAddress"] = place.mac
+        changed["MacAddress"] = attachment.mac
     return changed
 
 

@@ -74,17 +74,12 @@ async def _body_along(head: RequestHead, reader: asyncio.StreamReader) -> bytes:
 
 async def _upload(reader: asyncio.StreamReader, client: asyncio.StreamWriter, engine: socket.socket) -> None:
     loop = asyncio.get_running_loop()
-    while True:
-        try:
-            data = await reader.read(BUFFER)
-        except ConnectionError:
-            data = b""
-        if not data:
-            break
-        try:
-            await loop.sock_sendall(engine, data)
-        except OSError:
-            return  # the engine stopped reading; its response may still arrive
+    with contextlib.suppress(ConnectionError):  # a reset ends the client's data
+        while data := await reader.read(BUFFER):
+            try:
+                await loop.sock_sendall(engine, data)
+            except OSError:
+                return  # the engine stopped reading; its response may still arrive
     with contextlib.suppress(OSError):
         engine.shutdown(socket.SHUT_RDWR if hung_up(client.get_extra_info("socket")) else socket.SHUT_WR)
 

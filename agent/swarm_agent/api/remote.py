@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import re
 from collections import OrderedDict
-from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from functools import partial
 from socket import socket
@@ -52,13 +51,13 @@ class RemoteTarget:
 
     node_id: str
     container: str
-    makes_exec: bool = False
-    shows: Task | None = None  # the task whose JSON is appended to the container's
+    creates_exec: bool = False
+    task: Task | None = None  # the task whose JSON is appended to the container's
 
     @property
-    def joins(self) -> bool:
+    def is_proxied(self) -> bool:
         """Whether the connection is proxied. Otherwise the agent makes the request on the client's behalf."""
-        return not self.makes_exec and self.shows is None
+        return not self.creates_exec and self.task is None
 
     def head(self, head: RequestHead) -> RequestHead:
         """The request's head with the container's id in place of the term, and without an API version."""
@@ -76,47 +75,46 @@ class RemoteContainers:
         self._engine = engine
         self._execs: OrderedDict[str, str] = OrderedDict()  # exec id → node id
 
-    async def place(self, method: str, path: str) -> RemoteTarget | None:
+    async def route(self, method: str, path: str) -> RemoteTarget | None:
         """Route a request. None means: send it unchanged to the local engine. `path` has no version prefix.
 
         Raises BadRequest if the search term matches the containers of several tasks.
         """
         found = _EXEC.fullmatch(path)
         if found is not None:
-            node_id = self._execs.get(found[1]) or await self._where(found[1])
+            node_id = self._execs.get(found[1]) or await self._node_of_exec(found[1])
             return RemoteTarget(node_id, "") if node_id else None
         found = _CONTAINER.fullmatch(path)
-        if found is None or found[1] in _NO_TERMS or not self._node.is_manager:
-            return None
-        try:
-            view = self._node.manager().store.view()
-        except ClusterError:
+        if found is None or found[1] in _NO_TERMS or (view := self._view()) is None:
             return None
         term = found[1]
-        task = named(view, term)
+        task = by_full_name(view, term)
         if task is None:
             if (await self._engine.call("GET", f"/containers/{term}/json")).status != 404:
                 return None
-            task = meant(view, term)
+            task = by_short_name(view, term)
         if task is None:
             return None
         container = task.container_id if task.node_id else ""
         if not container:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
         if method == "GET" and found[2] == "/json" and task.id.startswith(term):
-            return RemoteTarget(task.node_id, container, shows=task)
-        return RemoteTarget(task.node_id, container, makes_exec=method == "POST" and found[2] == "/exec")
+            return RemoteTarget(task.node_id, container, task=task)
+        return RemoteTarget(task.node_id, container, creates_exec=method == "POST" and found[2] == "/exec")
 
-    async def _where(self, exec_id: str) -> str:
-        """Find the node of an exec that is not cached. Empty if the exec is on this host or was not found."""
-        if not self._node.is_manager or (await self._engine.call("GET", f"/exec/{exec_id}/json")).status != 404:
-            return ""
+    def _view(self) -> Reader | None:
+        """The cluster's state; None if this host is not a working manager."""
         try:
-            nodes = self._node.manager().store.view().all(Node)
+            return self._node.manager().store.view()
         except ClusterError:
+            return None
+
+    async def _node_of_exec(self, exec_id: str) -> str:
+        """Find the node of an exec that is not cached. Empty if the exec is on this host or was not found."""
+        path, view = f"/exec/{exec_id}/json", self._view()
+        if view is None or (await self._engine.call("GET", path)).status != 404:
             return ""
-        others = [node.id for node in nodes if node.id != self._node.node_id and node.status.state == "ready"]
-        path = f"/exec/{exec_id}/json"
+        others = [node.id for node in view.all(Node) if node.id != self._node.node_id and node.status.state == "ready"]
         answers = await ask_engines(others, self._node.connect_engine, lambda engine: engine.ask("GET", path))
         for node_id, answer in answers.items():
             if isinstance(answer, bytes):  # otherwise it is the node's error message
@@ -124,24 +122,24 @@ class RemoteContainers:
                 return node_id
         return ""
 
-    async def connect(self, place: RemoteTarget | None) -> socket:
+    async def connect(self, target: RemoteTarget | None) -> socket:
         """Connect to the target's engine, or to the local engine for None. Raises ClusterError."""
-        return await (self._node.connect_engine(place.node_id) if place is not None else connect(self._engine.socket))
+        return await (self._node.connect_engine(target.node_id) if target is not None else connect(self._engine.socket))
 
-    async def answer(self, place: RemoteTarget, request: Request) -> Response:
-        """Handle a request that is not proxied (`joins` is false). Raises ClusterError."""
-        connect_there = partial(self._node.connect_engine, place.node_id)
-        async with EngineClient(f"node {place.node_id}", connect_there) as engine:
-            path = f"/containers/{place.container}"
-            if place.shows is not None:
+    async def answer(self, target: RemoteTarget, request: Request) -> Response:
+        """Handle a request that is not proxied (`is_proxied` is false). Raises ClusterError."""
+        connect_there = partial(self._node.connect_engine, target.node_id)
+        async with EngineClient(f"node {target.node_id}", connect_there) as engine:
+            path = f"/containers/{target.container}"
+            if target.task is not None:
                 try:
                     reply = await engine.call("GET", f"{path}/json", request.query)
                 except ClusterError as error:  # on 404, `docker inspect` continues and shows only the task
-                    raise NotFound(f"the container of task {place.shows.id} cannot be inspected: {error}") from error
-                return with_task(reply, place.shows) if reply.status == 200 else reply
+                    raise NotFound(f"the container of task {target.task.id} cannot be inspected: {error}") from error
+                return with_task(reply, target.task) if reply.status == 200 else reply
             reply = await engine.call("POST", f"{path}/exec", request.query, request.body)
-        if reply.status == 201 and place.node_id != self._node.node_id:
-            self._remember(msgspec.json.decode(reply.body)["Id"], place.node_id)
+        if reply.status == 201 and target.node_id != self._node.node_id:
+            self._remember(msgspec.json.decode(reply.body)["Id"], target.node_id)
         return reply
 
     def _remember(self, exec_id: str, node_id: str) -> None:
@@ -157,20 +155,24 @@ def with_task(container: Response, task: Task) -> Response:
     return msgspec.structs.replace(container, body=body)
 
 
-def named(view: Reader, term: str) -> Task | None:
+def by_full_name(view: Reader, term: str) -> Task | None:
     """The task with exactly this id or full name. Needs no scan."""
     task = view.get(Task, term.rpartition(".")[2])
     return task if task is not None and term in (task.id, task.name) else None
 
 
-def meant(view: Reader, term: str) -> Task | None:
-    """Find a task by id prefix, container id or SERVICE.SLOT. Raises BadRequest if several match."""
+def by_short_name(view: Reader, term: str) -> Task | None:
+    """Find a task by id prefix, container id or SERVICE.SLOT. Raises BadRequest if several match.
+
+    A slot means its running task, or else its newest task.
+    """
     service_name, dot, slot = term.rpartition(".")
     if dot:
-        services = view.find(Service, name=service_name.lower())
-        if not services or not slot.isdigit():
+        service = view.by_name(Service, service_name)
+        if service is None or not slot.isdigit():
             return None
-        return _current(task for task in view.find(Task, service_id=services[0].id) if task.slot == int(slot))
+        tasks = [task for task in view.find(Task, service_id=service.id) if task.slot == int(slot)]
+        return max(tasks, key=lambda task: (task.status.state is TaskState.RUNNING, task.created_at), default=None)
     if len(term) < SHORTEST:
         return None
     found = {task.id: task for task in view.by_prefix(Task, term) if task.node_id and task.container_id}
@@ -179,8 +181,3 @@ def meant(view: Reader, term: str) -> Task | None:
     if len(found) > 1:
         raise BadRequest(f"container {term} is ambiguous ({len(found)} matches found)")
     return next(iter(found.values()), None)
-
-
-def _current(tasks: Iterable[Task]) -> Task | None:
-    """The slot's running task, or else its newest task."""
-    return max(tasks, key=lambda task: (task.status.state is TaskState.RUNNING, task.created_at), default=None)

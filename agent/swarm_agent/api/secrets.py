@@ -11,7 +11,7 @@ from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 
-from .context import Context, read_json
+from .context import RNG, Context, read_json
 from .filters import Filters, has_labels, parse_filters
 from .message import EMPTY, NO_CONTENT, Response, json_list, json_response, raw_json
 from .versions import show
@@ -50,7 +50,7 @@ async def create(kind: Kind, context: Context) -> Response:
     if spec.templating is not None and request.version < (1, 37):
         version = show(request.version)
         raise BadRequest(f"{kind.KIND} templating is not supported on the specified API version: {version}")
-    created = await context.store.update(lambda tx: control.create(tx, kind, spec, context.rng))
+    created = await context.store.update(lambda tx: control.create(tx, kind, spec, RNG))
     return json_response({"ID": created.id}, status=201)
 
 

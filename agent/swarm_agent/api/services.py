@@ -17,7 +17,7 @@ from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.view import View
 
-from .context import Context, read_json
+from .context import RNG, Context, read_json
 from .filters import Filters, check_words, has_labels, has_prefix, is_in, parse_filters
 from .message import EMPTY, Response, json_list, json_response, raw_json
 from .versions import adjust_service
@@ -75,7 +75,7 @@ def _is_desired(task: Task) -> bool:
 async def create_service(context: Context) -> Response:
     spec = adjust_service(read_json(context.request, ServiceSpec), context.request.version)
     auth = context.request.headers.get("x-registry-auth", "")
-    service = await context.store.update(lambda tx: control.create_service(tx, spec, context.rng, registry_auth=auth))
+    service = await context.store.update(lambda tx: control.create_service(tx, spec, RNG, registry_auth=auth))
     return json_response({"ID": service.id, "Warnings": None}, status=201)
 
 
@@ -97,7 +97,7 @@ async def update_service(context: Context) -> Response:
             context.term,
             version,
             spec,
-            context.rng,
+            RNG,
             rollback=request.query.get("rollback", ""),
             registry_auth=request.headers.get("x-registry-auth", ""),
             registry_auth_from=request.query.get("registryAuthFrom", ""),

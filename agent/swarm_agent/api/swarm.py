@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import datetime
-import functools
 
 from swarm_agent.manager.control import cluster as control
 from swarm_agent.manager.control import nodes
@@ -14,7 +13,7 @@ from swarm_agent.model.specs import NodeSpec, SwarmSpec
 from swarm_agent.store.errors import TooLarge
 from swarm_agent.store.tx import Tx
 
-from .context import Context, read_json
+from .context import RNG, Context, read_json
 from .filters import check_words, has_labels, has_prefix, is_in, parse_filters
 from .info import shown
 from .message import EMPTY, Response, json_response, raw_json
@@ -40,7 +39,7 @@ async def update_swarm(context: Context) -> Response:
             tx,
             version,
             spec,
-            context.rng,
+            RNG,
             rotate_worker_token=rotate_worker,
             rotate_manager_token=rotate_manager,
             rotate_unlock_key=rotate_unlock_key,
@@ -101,5 +100,5 @@ async def remove_node(context: Context) -> Response:
     try:
         await context.store.update(remove)
     except TooLarge:
-        await context.store.update(functools.partial(remove, with_tasks=False))
+        await context.store.update(lambda tx: remove(tx, with_tasks=False))
     return EMPTY

@@ -37,7 +37,6 @@ from .message import Request, Response, Stream, raw_json
 
 log = logging.getLogger(__name__)
 
-PREFIX = "/swarm-agent/v1/ui/"
 EVENT_STREAM = "text/event-stream"
 DEBOUNCE = 0.25  # seconds for which changes are batched
 PAUSE_FACTOR = 50  # updates may use 1/50 of the time, so a busy cluster adds delay, not CPU load
@@ -54,10 +53,10 @@ class Pages:
         self._node = node
         self._feed: OverviewFeed | None = None
 
-    async def handle(self, request: Request) -> Response | Stream:
-        """Handle a request under PREFIX. Raises ClusterError."""
+    async def handle(self, request: Request, path: str) -> Response | Stream:
+        """Handle a request. `path` is the part after /ui/. Raises ClusterError."""
         manager = self._node.manager()
-        match request.path.removeprefix(PREFIX).split("/"):
+        match path.split("/"):
             case ["state"]:
                 async with self._subscribed(manager) as feed:
                     return raw_json(feed.state())
@@ -103,12 +102,12 @@ class Pages:
     async def _subscribed(self, manager: ManagerRole) -> AsyncIterator[OverviewFeed]:
         """The feed that all open pages share."""
         feed = self._feed
-        if feed is None or feed.over or feed.manager is not manager:
+        if feed is None or feed.stopped or feed.manager is not manager:
             feed = self._feed = OverviewFeed(manager, self._node)
         feed.users += 1
         try:
             await feed.ready.wait()
-            if feed.over:
+            if feed.stopped:
                 raise Unavailable("the state cannot be shown now; see the agent's log")
             yield feed
         finally:
@@ -126,7 +125,7 @@ class Pages:
             try:
                 yield b""
                 yield message("state", feed.state())
-                while not feed.over:
+                while not feed.stopped:
                     try:
                         async with asyncio.timeout(KEEP_ALIVE):
                             part = await changes.get()
@@ -142,16 +141,16 @@ def message(kind: str, data: bytes) -> bytes:
 
 
 class OverviewFeed:
-    """The tracker that pages share, and the task that keeps it up to date. `over` is true once it has stopped."""
+    """The tracker that pages share, and the task that keeps it up to date. `stopped`: the task has ended."""
 
     def __init__(self, manager: ManagerRole, node: ClusterNode) -> None:
         self.manager = manager
         self.users = 0
         self.viewers: set[asyncio.Queue[bytes]] = set()  # one queue of unsent messages per open page
         self.ready = asyncio.Event()
-        self.over = False
+        self.stopped = False
         self._node = node
-        self._tracker: OverviewTracker | None = None
+        self._tracker = OverviewTracker(host_name(manager.store.view(), manager.node_id))
         self._changes: list[Change] = []
         self._changed = asyncio.Event()
         self._unsubscribe = manager.store.subscribe(self._store_changed)
@@ -162,7 +161,7 @@ class OverviewFeed:
         await end(self._task)
 
     def state(self) -> bytes:
-        assert self._tracker is not None, "the feed is not ready"
+        """The full state as JSON. Wait for `ready` first."""
         return encode(self._tracker.state(time.time_ns()))
 
     def _store_changed(self, changes: list[Change]) -> None:
@@ -178,21 +177,17 @@ class OverviewFeed:
         except Exception:
             log.exception("cannot compute the web page's state")
         finally:
-            self.over = True
+            self.stopped = True
             self.ready.set()
             for viewer in self.viewers:
                 if viewer.empty():
                     viewer.put_nowait(b"")  # to wake it
 
     async def _run(self) -> None:
-        view, now = self.manager.store.view(), time.time_ns()
-        past = self.manager.history.between(0, 0)
-        name = host_name(view, self.manager.node_id)
-        tracker = OverviewTracker(name, view, past, now=now, has_leader=bool(self.manager.leader_addr))
-        for _ in tracker.complete(view, now):
+        view, past = self.manager.store.view(), self.manager.history.between(0, 0)
+        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(self.manager.leader_addr)):
             await asyncio.sleep(0)
         del view
-        self._tracker = tracker
         self.ready.set()
         while self._node.manager() is self.manager:
             if await is_set_within(self._changed, REFRESH_INTERVAL):
@@ -201,7 +196,7 @@ class OverviewFeed:
             self._changed.clear()
             changes, self._changes = self._changes, []
             view, has_leader = self.manager.store.view(), bool(self.manager.leader_addr)
-            delta = tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
+            delta = self._tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
             del view
             if delta is not None:
                 self._publish(message("change", encode(delta)))

@@ -30,12 +30,12 @@ def host_of(node: Node) -> HostRow:
     )
 
 
-def node_problem(node: Node, host: HostRow) -> Problem | None:
+def node_problem(node: Node) -> Problem | None:
     """Why the node needs attention, if it does. (A node of unknown state has not reported to a new leader yet.)"""
     if node.status.state not in ("down", "disconnected"):
         return None
-    text = "the host is down" if node.status.state == "down" else "the host is disconnected"
-    return Problem(kind="node", id=node.id, name=host.name, text=text, reason=node.status.message, severity="bad")
+    name, text = node.description.hostname or node.id, f"the host is {node.status.state}"
+    return Problem(kind="node", id=node.id, name=name, text=text, reason=node.status.message, severity="bad")
 
 
 def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | None:

@@ -35,14 +35,14 @@ _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 @dataclass(frozen=True, slots=True)
 class ServiceSummary:
-    """What the page shows for a service. `busy`: tasks are starting or being replaced, and nothing is wrong. `again`:
-    when to recompute this even without a change (nanoseconds since the epoch), or 0 for never."""
+    """What the page shows for a service. `busy`: tasks are starting or being replaced, and nothing is wrong.
+    `recheck_at`: when to recompute this even without a change (nanoseconds since the epoch), or 0 for never."""
 
     row: ServiceRow
     tasks: dict[str, TaskBlock]
     problem: Problem | None = None
     busy: bool = False
-    again: int = 0
+    recheck_at: int = 0
 
 
 def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
@@ -50,8 +50,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     tasks = view.find(Task, service_id=service.id)
     live = [task for task in tasks if is_live(task)]
     mode = mode_of(service.spec)
-    running = _running(service, live)
-    wanted = _wanted(service, mode, live)
+    running, wanted = _job_counts(service, live) if mode.is_job else _counts(service, mode, live)
     failed = max((task for task in tasks if task.status.state in _FAILED), key=age_order, default=None)
     shown = {task.id: block(task) for task in tasks if is_live(task) or occupies_node(task) or task is failed}
     status = service.update_status
@@ -70,7 +69,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     )
     restarted = [task for task in live if task.cause == Cause.RESTART and is_running(task)] if failed else []
     steady = max(map(_steady_from, restarted), default=0) if not mode.is_job else 0
-    text, reason = _trouble(view, service, live, failed, wanted - running, flapping=steady > now)
+    text, reason = _problem(view, service, live, failed, wanted - running, flapping=steady > now)
     if not text:
         active = status is not None and status.state in ACTIVE
         return ServiceSummary(row, shown, busy=active or (running < wanted and not mode.is_job))
@@ -78,7 +77,7 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     problem = Problem(
         kind="service", id=service.id, name=service.spec.name, text=text, reason=reason, severity=severity
     )
-    return ServiceSummary(row, shown, problem, again=steady if steady > now else 0)
+    return ServiceSummary(row, shown, problem, recheck_at=steady if steady > now else 0)
 
 
 def block(task: Task) -> TaskBlock:
@@ -109,26 +108,20 @@ def ports_of(service: Service) -> list[Port]:
     ]
 
 
-def _running(service: Service, live: Sequence[Task]) -> int:
-    """Count the tasks that run and should run. For a job, count this iteration's running and completed tasks."""
-    if not mode_of(service.spec).is_job:
-        return sum(is_running(task) and task.desired_state is TaskState.RUNNING for task in live)
-    good = (TaskState.RUNNING, TaskState.COMPLETE)
-    run = iteration_of(service)
-    return sum(task.status.state in good and (task.job_iteration or service.version).index == run for task in live)
+def _counts(service: Service, mode: Mode, live: Sequence[Task]) -> tuple[int, int]:
+    """How many tasks run as desired, and how many should."""
+    desired = [task for task in live if task.desired_state is TaskState.RUNNING]
+    return sum(map(is_running, desired)), replicas_of(service) if mode is Mode.REPLICATED else len(desired)
 
 
-def _wanted(service: Service, mode: Mode, live: Sequence[Task]) -> int:
-    if mode is Mode.REPLICATED:
-        return replicas_of(service)
-    if mode is Mode.GLOBAL:
-        return sum(task.desired_state is TaskState.RUNNING for task in live)
-    run = iteration_of(service)
-    present = sum((task.job_iteration or service.version).index == run for task in live)
+def _job_counts(service: Service, live: Sequence[Task]) -> tuple[int, int]:
+    """How many tasks of the job's current iteration run or have completed, and how many should."""
+    current = [task for task in live if (task.job_iteration or service.version).index == iteration_of(service)]
+    running = sum(task.status.state in (TaskState.RUNNING, TaskState.COMPLETE) for task in current)
     job = service.spec.mode.replicated_job
-    if job is None or not present:
-        return present  # a scheduled job may have nothing to do now
-    return job.total_completions or job.max_concurrent or 1
+    if job is None or not current:
+        return running, len(current)  # a scheduled job may have nothing to do now
+    return running, job.total_completions or job.max_concurrent or 1
 
 
 def _steady_from(task: Task) -> int:
@@ -138,7 +131,7 @@ def _steady_from(task: Task) -> int:
         return 0
 
 
-def _trouble(
+def _problem(
     view: Reader, service: Service, live: Sequence[Task], failed: Task | None, missing: int, *, flapping: bool
 ) -> tuple[str, str]:
     """What is wrong with the service, and why; two empty strings if it is healthy."""

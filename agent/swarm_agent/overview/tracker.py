@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeVar
 
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
@@ -17,6 +18,8 @@ from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
 from .schema import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
 from .services import ServiceSummary, summarize
+
+T = TypeVar("T")
 
 EVENTS = 200
 """Number of recent events to keep."""
@@ -30,25 +33,25 @@ _KINDS = ("cluster", "node", "service")
 class OverviewTracker:
     """The page's state. `now` is nanoseconds since the epoch in all calls."""
 
-    def __init__(self, host: str, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> None:
+    def __init__(self, host: str) -> None:
         self._host = host
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
         self._node_problems: dict[str, Problem] = {}
-        self._has_leader = has_leader
-        past = [told for event in history for told in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
-        past += [told for node in view.all(Node) for told in rows_of_node(node)]
-        self._events = deque(sorted(past, key=lambda one: one.time), EVENTS)
-        self._refresh(view, [node.id for node in view.all(Node)], (), now)
+        self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
 
-    def complete(self, view: Reader, now: int) -> Iterator[None]:
-        """Summarize all services. Yields after each batch, so that a large cluster does not block the event loop."""
+    def load(self, view: Reader, history: Iterable[Event], *, now: int, has_leader: bool) -> Iterator[None]:
+        """Compute the first state. Yields after each batch, so that a large cluster does not block the event loop."""
+        past = [row for event in history for row in rows_of_event(event)] + rows_of_tasks(view, view.all(Task))
+        past += [row for node in view.all(Node) for row in rows_of_node(node)]
+        self._events.extend(sorted(past, key=lambda row: row.time))
+        self._refresh_nodes(view, [node.id for node in view.all(Node)])
         ids = [service.id for service in view.all(Service)]
         for start in range(0, len(ids), BATCH_SIZE):
-            self._refresh(view, (), ids[start : start + BATCH_SIZE], now)
+            self._refresh_services(view, ids[start : start + BATCH_SIZE], now)
             yield
-        self._summary = self._summarize()
+        self._summary = self._summarize(has_leader)
 
     def state(self, now: int) -> Overview:
         """The full state."""
@@ -57,23 +60,23 @@ class OverviewTracker:
             host=self._host,
             summary=self._summary,
             nodes=self._nodes,
-            services={id_: look.row for id_, look in self._services.items()},
-            tasks={id_: task for look in self._services.values() for id_, task in look.tasks.items()},
+            services={id_: service.row for id_, service in self._services.items()},
+            tasks={id_: task for service in self._services.values() for id_, task in service.tasks.items()},
             events=list(reversed(self._events)),
         )
 
     def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
         """Apply store changes and return the delta, or None if the page is unchanged."""
-        self._has_leader = has_leader
         node_ids = dict.fromkeys(change.id for change in changes if change.kind is Node)
         service_ids = dict.fromkeys(change.id for change in changes if change.kind is Service)
         service_ids |= dict.fromkeys(
             one.service_id for change in changes if change.kind is Task for one in change[1:] if one is not None
         )
-        service_ids |= dict.fromkeys(id_ for id_, look in self._services.items() if 0 < look.again <= now)
-        nodes, services, tasks = self._refresh(view, node_ids, service_ids, now)
-        events = self._tell(view, changes, now)
-        summary = self._summarize()
+        service_ids |= dict.fromkeys(id_ for id_, service in self._services.items() if 0 < service.recheck_at <= now)
+        nodes = self._refresh_nodes(view, node_ids)
+        services, tasks = self._refresh_services(view, service_ids, now)
+        events = self._record_events(view, changes, now)
+        summary = self._summarize(has_leader)
         changed = summary != self._summary
         self._summary = summary
         if not (changed or nodes or services or tasks or events):
@@ -87,70 +90,66 @@ class OverviewTracker:
             events=events,
         )
 
-    def _refresh(
-        self, view: Reader, node_ids: Iterable[str], service_ids: Iterable[str], now: int
-    ) -> tuple[dict[str, HostRow | None], dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
-        """Recompute these objects and return the nodes, services and tasks that changed."""
-        nodes: dict[str, HostRow | None] = {}
-        for id_ in node_ids:
+    def _refresh_nodes(self, view: Reader, ids: Iterable[str]) -> dict[str, HostRow | None]:
+        """Recompute these nodes and return the rows that changed."""
+        changed: dict[str, HostRow | None] = {}
+        for id_ in ids:
             node = view.get(Node, id_)
-            host = host_of(node) if node is not None else None
-            trouble = node_problem(node, host) if node is not None and host is not None else None
-            _put(self._node_problems, id_, trouble)
-            if _put(self._nodes, id_, host):
-                nodes[id_] = host
+            host, problem = (host_of(node), node_problem(node)) if node is not None else (None, None)
+            _put(self._node_problems, id_, problem)
+            if _put(self._nodes, id_, host) != host:
+                changed[id_] = host
+        return changed
+
+    def _refresh_services(
+        self, view: Reader, ids: Iterable[str], now: int
+    ) -> tuple[dict[str, ServiceRow | None], dict[str, TaskBlock | None]]:
+        """Recompute these services and return the services and tasks that changed."""
         services: dict[str, ServiceRow | None] = {}
         tasks: dict[str, TaskBlock | None] = {}
-        for id_ in service_ids:
+        for id_ in ids:
             service = view.get(Service, id_)
-            look = summarize(view, service, now) if service is not None else None
-            before = self._services.get(id_)
-            old, new = before.tasks if before is not None else {}, look.tasks if look is not None else {}
-            tasks |= {task: new.get(task) for task in {**old, **new} if old.get(task) != new.get(task)}
-            row = look.row if look is not None else None
-            if row != (before.row if before is not None else None):
+            after = summarize(view, service, now) if service is not None else None
+            before = _put(self._services, id_, after)
+            old_row, old = (before.row, before.tasks) if before is not None else (None, {})
+            row, new = (after.row, after.tasks) if after is not None else (None, {})
+            tasks |= {task: new.get(task) for task in old | new if old.get(task) != new.get(task)}
+            if row != old_row:
                 services[id_] = row
-            _put(self._services, id_, look)
-        return nodes, services, tasks
+        return services, tasks
 
-    def _tell(self, view: Reader, changes: Sequence[Change], now: int) -> list[EventRow]:
+    def _record_events(self, view: Reader, changes: Sequence[Change], now: int) -> list[EventRow]:
         """Record the events for these changes and return them, newest first."""
-        told: list[EventRow] = []
+        rows: list[EventRow] = []
         for change in changes:
             event = event_of(change, now) if change.kind is not Task else None
-            told += rows_of_event(event) if event is not None else []
+            rows += rows_of_event(event) if event is not None else []
             if change.kind is Node and change.new is not None and change.old is not None:
-                told += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
-        told += rows_of_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])
+                rows += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []
+        rows += rows_of_tasks(view, [change.new for change in changes if change.kind is Task and change.old is None])
         known = {(one.service, one.text) for one in self._events if one.kind == "failure"}
-        told = [one for one in told if one.kind != "failure" or (one.service, one.text) not in known]
-        self._events.extend(told)
-        return told[::-1]
+        rows = [one for one in rows if one.kind != "failure" or (one.service, one.text) not in known]
+        self._events.extend(rows)
+        return rows[::-1]
 
-    def _summarize(self) -> Summary:
-        managers = quorum_problem(self._nodes.values(), has_leader=self._has_leader)
-        looks = self._services.values()
+    def _summarize(self, has_leader: bool) -> Summary:
+        managers = quorum_problem(self._nodes.values(), has_leader=has_leader)
+        services = self._services.values()
         problems = [managers] if managers is not None else []
-        problems += [*self._node_problems.values(), *(look.problem for look in looks if look.problem is not None)]
+        problems += self._node_problems.values()
+        problems += [service.problem for service in services if service.problem is not None]
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
-        busy = sum(look.busy for look in looks)
+        busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"
-        return Summary(state=state, text=_sentence(len(looks), busy, problems), problems=problems)
+        return Summary(state=state, text=_sentence(len(services), busy, problems), problems=problems)
 
 
-def _put(
-    table: dict[str, object] | dict[str, HostRow] | dict[str, Problem] | dict[str, ServiceSummary],
-    id_: str,
-    new: object,
-) -> bool:
-    """Set an entry, or remove it if `new` is None. Returns True if the table changed."""
-    if table.get(id_) == new:
-        return False
+def _put(table: dict[str, T], id_: str, new: T | None) -> T | None:
+    """Set an entry, or remove it if `new` is None. Returns the old entry."""
     if new is None:
-        table.pop(id_, None)
-    else:
-        table[id_] = new  # type: ignore[assignment]
-    return True
+        return table.pop(id_, None)
+    old, table[id_] = table.get(id_), new
+    return old
 
 
 def _sentence(services: int, busy: int, problems: Sequence[Problem]) -> str:

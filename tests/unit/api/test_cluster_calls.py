@@ -36,6 +36,8 @@ async def created(door: Door, document: dict[str, Any] | None = None, version: s
 
 async def test_the_front_door_knows_every_call_of_the_cluster(door: Door) -> None:
     for method, path in CLUSTER:
+        if path.startswith("/networks"):
+            continue  # these pass through local_networks.py
         assert door.api.handler(method, path.replace("{id}", "term")) == door.api._cluster, f"{method} {path}"
 
 

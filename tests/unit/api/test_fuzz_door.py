@@ -92,8 +92,7 @@ LEAVES = ("/swarm/leave",)
 def calls(api: LocalApi) -> list[tuple[str, str]]:
     """Method and path (with {id}) of everything that the front door answers itself."""
     table = [*cluster.CLUSTER, *api._calls]
-    table += [("GET", "/networks"), ("POST", "/networks/create"), ("POST", "/networks/prune")]
-    table += [("GET", "/networks/{id}"), ("DELETE", "/networks/{id}")]
+    table += [("GET", "/networks"), ("GET", "/networks/{id}")]
     table += [("GET", "/services/{id}/logs"), ("GET", "/tasks/{id}/logs"), ("POST", "/containers/create")]
     table += [("POST", "/networks/{id}/connect"), ("POST", "/networks/{id}/disconnect")]
     return [(method, path) for method, path in table if path not in (*STREAMS, *LEAVES)]

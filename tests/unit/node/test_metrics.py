@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.api.metrics_port import MetricsPort
+from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.gossip import GossipNode
 from swarm_agent.histogram import BOUNDS
 from swarm_agent.manager.counts import Counts
@@ -144,11 +144,10 @@ async def test_outside_a_cluster_there_are_metrics_of_the_process() -> None:
 
 
 async def test_the_port_serves_metrics_and_nothing_else() -> None:
-    port = MetricsPort(lambda: asyncio.sleep(0, "a 1\n"), "127.0.0.1:0")
-    await port.start()
+    server = await serve_metrics(lambda: asyncio.sleep(0, "a 1\n"), "127.0.0.1:0")
 
     async def ask(head: bytes) -> bytes:
-        reader, writer = await asyncio.open_connection("127.0.0.1", port.port)
+        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(head)
         writer.write_eof()
         answer = await reader.read()
@@ -164,13 +163,13 @@ async def test_the_port_serves_metrics_and_nothing_else() -> None:
         assert (await ask(b"rubbish\r\n\r\n")).startswith(b"HTTP/1.1 400")
         assert await ask(b"") == b""
     finally:
-        await port.stop()
+        server.close()
 
 
 @pytest.mark.parametrize("address", ["9323", "host:", ":1", "host:99999"])
-def test_an_address_that_is_none_is_refused_with_an_example(address: str) -> None:
+async def test_an_address_that_is_none_is_refused_with_an_example(address: str) -> None:
     with pytest.raises(ValueError, match=r"HOST:PORT, as 127\.0\.0\.1:9323"):
-        MetricsPort(lambda: asyncio.sleep(0, ""), address)
+        await serve_metrics(lambda: asyncio.sleep(0, ""), address)
 
 
 async def test_a_task_is_explained_by_its_state_and_its_row() -> None:

@@ -43,8 +43,8 @@ class World:
             self.task("t2", 2, "n2"),
         )
         view, now = self.store.view(), time.time_ns()
-        self.tracker = OverviewTracker("host1", view, self.history.between(0, 0), now=now, has_leader=True)
-        for _ in self.tracker.complete(view, now):
+        self.tracker = OverviewTracker("host1")
+        for _ in self.tracker.load(view, self.history.between(0, 0), now=now, has_leader=True):
             pass
         self.store.subscribe(self.changes.extend)
         return self

@@ -246,7 +246,7 @@ async def list_containers(engine: EngineClient, request: Request) -> Response:
         filters[NETWORK] = [*terms, *(item["Name"] for item in networks if overlay_of(item).startswith(terms))]
     query = {**request.query, "filters": msgspec.json.encode(filters).decode()}
     limit = query.pop("limit", "")  # applied after filtering; a limit also includes stopped containers
-    limited = limit.isdigit() and int(limit) > 0
+    limited = limit.isdecimal() and int(limit) > 0
     if limited:
         query["all"] = "1"
     found: list[dict[str, Any]] = await engine.get_json(request.versioned("/containers/json"), query)

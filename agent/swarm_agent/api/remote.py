@@ -169,7 +169,7 @@ def by_short_name(view: Reader, term: str) -> Task | None:
     service_name, dot, slot = term.rpartition(".")
     if dot:
         service = view.by_name(Service, service_name)
-        if service is None or not slot.isdigit():
+        if service is None or not slot.isdecimal():
             return None
         tasks = [task for task in view.find(Task, service_id=service.id) if task.slot == int(slot)]
         return max(tasks, key=lambda task: (task.status.state is TaskState.RUNNING, task.created_at), default=None)

@@ -387,6 +387,7 @@ async def test_a_prune_whose_filters_are_not_understood_removes_nothing(
         ('filters={"is-task":{"false":true},"name":["x"]}', ["plain"], 'filters={"name":["x"]}'),
         ('filters={"is-task":["true","false"]}', ["plain", "task1", "task2"], "filters={}"),
         ('limit=1&filters={"is-task":["true"]}', ["task1"], "filters={}&all=1"),
+        ('limit=²&filters={"is-task":["true"]}', ["task1", "task2"], "filters={}"),
     ],
 )
 async def test_containers_of_tasks_are_told_from_others(

@@ -146,7 +146,7 @@ async def test_a_task_of_this_host_is_found_by_its_id_too(door, engines, tmp_pat
 
 
 async def test_what_nobody_knows_is_answered_by_this_hosts_engine(door, engines):
-    for term in ("nothing", "web.7", "db.1", "ab"):
+    for term in ("nothing", "web.7", "web.²", "db.1", "ab"):
         assert await door.call("GET", f"/containers/{term}/json") == (
             404,
             {"message": f"No such container: {term}"},

@@ -52,13 +52,11 @@ def reads_are_answered_without_a_round(patch):
 
 
 def entries_are_acknowledged_before_the_sync(patch):
-    promises = RaftCore._promises
+    waits = RaftCore._needs_persistence
     patch.setattr(
         RaftCore,
-        "_promises",
-        lambda self, message: (
-            promises(self, message) and not (isinstance(message, AppendReply) and message.to != self.id)
-        ),
+        "_needs_persistence",
+        lambda self, message: waits(self, message) and not (isinstance(message, AppendReply) and message.to != self.id),
     )
 
 
@@ -79,14 +77,14 @@ def followers_commit_what_the_leader_has_committed_whatever_they_have(patch):
 
 
 def cut_entries_count_as_written(patch):
-    cut = RaftLog._cut
+    cut = RaftLog._truncate
 
     def careless(self, index):
         in_flight = dict(self._in_flight)
         cut(self, index)
         self._in_flight = in_flight
 
-    patch.setattr(RaftLog, "_cut", careless)
+    patch.setattr(RaftLog, "_truncate", careless)
 
 
 USUAL = {"faults": ("crash", "cut", "cut one way", "isolate leader", "pause", "transfer", "slow disk")}

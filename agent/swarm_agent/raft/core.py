@@ -31,7 +31,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .errors import InvariantBroken, NotLeader
-from .leader import Leadership, Read
+from .leader import Leadership
 from .log import RaftLog
 from .messages import (
     NOBODY,
@@ -168,10 +168,11 @@ class RaftCore:
 
     def read(self, id_: int) -> None:
         """Ask for a linearizable read. The id must be new. Raises NotLeader if no leader is known."""
+        request = ReadRequest(self.id, self.leader, self.term, id_)
         if self.leadership is not None:
-            self.leadership.read(Read(self.id, id_))
+            self.leadership.on_read_request(request)
         elif self.leader != NOBODY:
-            self.send(ReadRequest(self.id, self.leader, self.term, id_))
+            self.send(request)
         else:
             raise NotLeader(NOBODY)
 
@@ -246,7 +247,7 @@ class RaftCore:
 
     def send(self, message: Message) -> None:
         """Queue a message. Messages that depend on durable state wait for the disk. Others go out at once."""
-        if self._promises(message):
+        if self._needs_persistence(message):
             self.next.after_persist.append(message)
         else:
             messages = self.next.messages
@@ -254,7 +255,7 @@ class RaftCore:
             if len(messages) > MAX_UNDELIVERED:
                 del messages[: MAX_UNDELIVERED // 2]
 
-    def _promises(self, message: Message) -> bool:
+    def _needs_persistence(self, message: Message) -> bool:
         """Whether a message asserts state that must survive a crash of the sender."""
         if isinstance(message, VoteRequest | VoteReply):
             return not message.pre
@@ -276,7 +277,7 @@ class RaftCore:
     def _newer_term(self, message: Message) -> bool:
         """Handle a message from a later term. False: ignore it."""
         if isinstance(message, VoteRequest):
-            if not message.transfer and self._hears_leader():
+            if not message.transfer and self._has_active_leader():
                 return False
             if message.pre:
                 return True  # a pre-vote request does not advance the term
@@ -292,7 +293,7 @@ class RaftCore:
         elif isinstance(message, VoteRequest) and message.pre:
             self.send(VoteReply(self.id, message.sender, self.term, True, False))
 
-    def _hears_leader(self) -> bool:
+    def _has_active_leader(self) -> bool:
         return self.leadership is not None or (self.leader != NOBODY and self._elapsed < self.election_ticks)
 
     # --- elections ---------------------------------------------------------------------------------------------------
@@ -312,24 +313,19 @@ class RaftCore:
             elif not pre:
                 self.send(VoteReply(self.id, self.id, term, False, True))  # counts once it is on disk
         if pre and self.id in voters:
-            self._poll(self.id, True)
+            self._poll(self.candidacy, self.id, True)
 
-    def _poll(self, voter: int, granted: bool) -> None:
-        assert self.candidacy is not None
-        self.candidacy.votes.setdefault(voter, granted)
-        won = tally(self.log.membership.voters, self.candidacy.votes)
-        if won:
-            if self.candidacy.pre:
-                self._campaign(pre=False)
-            else:
-                self._become_leader()
+    def _poll(self, candidacy: Candidacy, voter: int, granted: bool) -> None:
+        candidacy.votes.setdefault(voter, granted)
+        won = tally(self.log.membership.voters, candidacy.votes)
+        if won and candidacy.pre:
+            self._campaign(pre=False)
+        elif won:
+            self.candidacy = None
+            self.leader = self.id
+            self.leadership = Leadership(self)
         elif won is False:
             self.become_follower(self.term, NOBODY)
-
-    def _become_leader(self) -> None:
-        self.candidacy = None
-        self.leader = self.id
-        self.leadership = Leadership(self)
 
     def _on_vote_request(self, request: VoteRequest) -> None:
         free = (
@@ -350,7 +346,7 @@ class RaftCore:
             return
         if reply.pre and reply.granted and reply.term != self.term + 1:
             return
-        self._poll(reply.sender, reply.granted)
+        self._poll(self.candidacy, reply.sender, reply.granted)
 
     def _on_timeout_now(self, message: TimeoutNow) -> None:
         if self.leadership is None and self.promotable:
@@ -379,7 +375,7 @@ class RaftCore:
             log.commit_to(min(append.commit, agreed))
             self._reply_append(append.sender, agreed)
         else:
-            hint_index, hint_term = log.agreement(min(append.prev_index, log.last), append.prev_term)
+            hint_index, hint_term = log.find_conflict(append.prev_index, append.prev_term)
             self.send(AppendReply(self.id, append.sender, self.term, append.prev_index, True, hint_index, hint_term))
 
     def _on_heartbeat(self, heartbeat: RaftHeartbeat) -> None:

@@ -47,17 +47,8 @@ if TYPE_CHECKING:
 MAX_UNCOMMITTED_BYTES = 16 * 1024 * 1024
 """Proposals beyond this size are dropped. Otherwise a leader without a quorum would fill its memory."""
 
-
 MAX_READS = 10_000
 """Maximum number of reads queued at the leader. Further reads are dropped, and their callers retry."""
-
-
-@dataclass(frozen=True, slots=True)
-class Read:
-    """A read that `member` (maybe the leader itself) asked for, with that member's id for it."""
-
-    member: int
-    id: int
 
 
 @dataclass(slots=True)
@@ -66,11 +57,11 @@ class Reads:
 
     round: int = 0
     index: int = 0
-    waiting: list[Read] = field(default_factory=list)
-    opened: list[Read] = field(default_factory=list)
+    waiting: list[ReadRequest] = field(default_factory=list)
+    opened: list[ReadRequest] = field(default_factory=list)
     echoed: dict[int, int] = field(default_factory=dict)
 
-    def add(self, read: Read) -> None:
+    def add(self, read: ReadRequest) -> None:
         if len(self.waiting) < MAX_READS:
             self.waiting.append(read)
 
@@ -86,7 +77,7 @@ class Reads:
     def echo(self, member: int, number: int) -> None:
         self.echoed[member] = max(number, self.echoed.get(member, 0))
 
-    def confirmed(self, leader: int, voters: Iterable[int]) -> list[Read]:
+    def confirmed(self, leader: int, voters: Iterable[int]) -> list[ReadRequest]:
         """The reads of the open round if a majority, the leader included, has echoed it. They are safe at `index`."""
         if not self.opened or agreed(voters, {**self.echoed, leader: self.round}) < self.round:
             return []
@@ -102,7 +93,6 @@ class Leadership:
         self._core = core
         self._heartbeat_elapsed = 0
         self._quorum_elapsed = 0
-        self._transfer_elapsed = 0
         self.transferee = NOBODY
         self._reads = Reads()
         self._uncommitted = sum(
@@ -144,18 +134,12 @@ class Leadership:
             raise ChangeRefused("raft: members can only be changed one at a time, and one voter must remain")
         return self._append(EntryKind.MEMBERSHIP, encode_membership(membership))
 
-    def read(self, read: Read) -> None:
-        """Start confirming a read. The result is a `ReadReply`, or an item of `Ready.reads` for a local read."""
-        self._reads.add(read)
-        self._advance_reads()
-
     def transfer(self, to: int) -> None:
         """Transfer leadership to a voter once its log is up to date. Give up after an election timeout."""
         if to not in self._core.log.membership.voters or to == self._core.id:
             raise ChangeRefused(f"raft: leadership can only be handed to another voter, not to member {to:x}")
         self.transferee = to
-        self._transfer_elapsed = 0
-        self._quorum_elapsed = 0
+        self._quorum_elapsed = 0  # the next quorum check ends the transfer
         if self.progress[to].match == self._core.log.last:
             self._core.send(TimeoutNow(self._core.id, to, self._core.term))
         else:
@@ -164,12 +148,9 @@ class Leadership:
     def tick(self) -> None:
         self._heartbeat_elapsed += 1
         self._quorum_elapsed += 1
-        if self.transferee:
-            self._transfer_elapsed += 1
-            if self._transfer_elapsed >= self._core.election_ticks:
-                self.transferee = NOBODY
         if self._quorum_elapsed >= self._core.election_ticks:
             self._quorum_elapsed = 0
+            self.transferee = NOBODY
             if not self._quorum_active():
                 self._core.become_follower(self._core.term, NOBODY)
                 return
@@ -178,11 +159,11 @@ class Leadership:
 
     def _quorum_active(self) -> bool:
         voters = self._core.log.membership.voters
-        heard = sum(1 for id_ in voters if id_ == self._core.id or self.progress[id_].active)
+        active = sum(1 for id_ in voters if id_ == self._core.id or self.progress[id_].active)
         for progress in self.progress.values():
             progress.active = False
         # A leader that is removing itself is not a voter and does not count.
-        return heard >= majority(len(voters))
+        return active >= majority(len(voters))
 
     def _heartbeat(self) -> None:
         self._heartbeat_elapsed = 0
@@ -201,17 +182,17 @@ class Leadership:
         if reply.rejected:
             hint = reply.hint_index
             if reply.hint_term:
-                hint = core.log.agreement(reply.hint_index, reply.hint_term)[0]
+                hint = core.log.find_conflict(reply.hint_index, reply.hint_term)[0]
             if progress.rejected(reply.index, hint):
                 self._send_append(reply.sender, empty=True)
             return
         if reply.index > core.log.last:
             return  # the member's log diverges; its next rejection shows where
         was_paused = progress.paused
-        news = progress.accepted(reply.index)
+        advanced = progress.accepted(reply.index)
         if progress.state is SendState.SNAPSHOT and reply.index + 1 >= core.log.first:
             progress.become_probe()
-        if news:
+        if advanced:
             if self._commit():
                 if core.leadership is not self:
                     return
@@ -237,7 +218,9 @@ class Leadership:
         self._advance_reads()
 
     def on_read_request(self, request: ReadRequest) -> None:
-        self.read(Read(request.sender, request.id))
+        """Start confirming a read. The result is a `ReadReply`, or an item of `Ready.reads` for a local read."""
+        self._reads.add(request)
+        self._advance_reads()
 
     def on_snapshot_reply(self, reply: SnapshotReply) -> None:
         """Pass a member's reply to a snapshot part on to the driver."""
@@ -305,7 +288,7 @@ class Leadership:
             core.become_follower(core.term, NOBODY)
             return
         self._sync_progress()
-        if self.transferee and self.transferee not in core.log.membership.voters:
+        if self.transferee not in core.log.membership.voters:
             self.transferee = NOBODY
 
     def _broadcast(self) -> None:
@@ -327,7 +310,7 @@ class Leadership:
         if term is None:
             if not progress.active:
                 return False
-            progress.become_snapshot()
+            progress.become(SendState.SNAPSHOT)
             core.next.snapshots_wanted.append(to)
             return False
         entries = [] if paused else core.log.slice(progress.next, core.log.last, core.max_append_bytes)
@@ -346,9 +329,9 @@ class Leadership:
             self._heartbeat()
         confirmed = self._reads.confirmed(core.id, core.log.membership.voters)
         for read in confirmed:
-            if read.member == core.id:
+            if read.sender == core.id:
                 core.next.reads.append((read.id, self._reads.index))
             else:
-                core.send(ReadReply(core.id, read.member, core.term, read.id, self._reads.index))
+                core.send(ReadReply(core.id, read.sender, core.term, read.id, self._reads.index))
         if confirmed:
             self._advance_reads()

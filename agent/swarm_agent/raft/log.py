@@ -81,12 +81,10 @@ class RaftLog:
         return self.membership_at(self.committed)
 
     def membership_at(self, index: int) -> RaftMembership:
-        found = self._memberships[0][1]
-        for at, membership in self._memberships:
-            if at > index:
-                break
-            found = membership
-        return found
+        for at, membership in reversed(self._memberships):
+            if at <= index:
+                return membership
+        return self._memberships[0][1]
 
     def term(self, index: int) -> int | None:
         """The term of the entry at an index. None: compacted away, or not there yet."""
@@ -111,7 +109,7 @@ class RaftLog:
         """Whether a log with this last entry is at least as up to date as this one (Raft §5.4.1)."""
         return (last_term, last_index) >= (self.last_term, self.last)
 
-    def agreement(self, index: int, term: int) -> tuple[int, int]:
+    def find_conflict(self, index: int, term: int) -> tuple[int, int]:
         """The last (index, term) at or before `index` with a term of at most `term`: the latest possible match.
 
         This lets both sides skip a whole term at once when they search for the point where their logs diverge.
@@ -132,17 +130,15 @@ class RaftLog:
     def merge(self, entries: Sequence[LogEntry]) -> None:
         """Append a leader's entries, whose predecessor must be in the log. Truncate conflicting local entries."""
         for position, entry in enumerate(entries):
-            if entry.index <= self.last and self.term(entry.index) == entry.term:
-                continue
-            if entry.index <= self._base_index:
-                continue  # compacted, hence committed
+            if entry.index <= self._base_index or self.term(entry.index) == entry.term:
+                continue  # compacted (hence committed), or present
             if entry.index <= self.last:
-                self._cut(entry.index)
+                self._truncate(entry.index)
             for new in entries[position:]:
                 self.append(new)
             return
 
-    def _cut(self, index: int) -> None:
+    def _truncate(self, index: int) -> None:
         if index <= self.committed:
             raise InvariantBroken(
                 f"raft: a leader wants to replace entry {index}, but entries up to {self.committed} are committed; "

@@ -65,16 +65,15 @@ class Progress:
         """Record that the member's log matches up to `index`. Return whether `match` advanced."""
         while self.inflight and self.inflight[0][0] <= index:
             self.inflight_bytes -= self.inflight.popleft()[1]
-        news = index > self.match
-        if news:
-            self.match = index
+        advanced = index > self.match
+        self.match = max(self.match, index)
         self.next = max(self.next, index + 1)
         if self.state is SendState.PROBE:
             self.probing = False
             if index >= self.match:
-                self._enter(SendState.REPLICATE)
+                self.become(SendState.REPLICATE)
                 self.next = self.match + 1
-        return news
+        return advanced
 
     def rejected(self, index: int, hint: int) -> bool:
         """Record a mismatch at `index`; the logs match at most up to `hint`. Return False for a stale reply."""
@@ -93,14 +92,11 @@ class Progress:
 
     def become_probe(self, index: int = 0) -> None:
         """Search for the match point again. The member was sent everything up to `index`."""
-        self._enter(SendState.PROBE)
+        self.become(SendState.PROBE)
         self.next = max(self.match, index) + 1
 
-    def become_snapshot(self) -> None:
-        """Send no entries until the snapshot transfer ends."""
-        self._enter(SendState.SNAPSHOT)
-
-    def _enter(self, state: SendState) -> None:
+    def become(self, state: SendState) -> None:
+        """Enter a state with an empty window."""
         self.state = state
         self.probing = False
         self.inflight.clear()

@@ -8,7 +8,7 @@ from swarm_agent.raft import core as core_module
 from swarm_agent.raft import leader
 from swarm_agent.raft.core import RaftCore
 from swarm_agent.raft.errors import ChangeRefused, ProposalDropped
-from swarm_agent.raft.leader import Read, Reads
+from swarm_agent.raft.leader import Reads
 from swarm_agent.raft.log import RaftLog
 from swarm_agent.raft.messages import (
     EntryKind,
@@ -17,6 +17,7 @@ from swarm_agent.raft.messages import (
     RaftHeartbeat,
     RaftMember,
     RaftMembership,
+    ReadRequest,
     SnapshotMeta,
     VoteRequest,
     encode_membership,
@@ -63,7 +64,7 @@ def test_reads_beyond_the_limit_are_left_out(monkeypatch):
     monkeypatch.setattr(leader, "MAX_READS", 3)
     waiting = Reads()
     for id_ in range(10):
-        waiting.add(Read(1, id_))
+        waiting.add(ReadRequest(1, 1, 1, id_))
     assert waiting.begin(0) and [read.id for read in waiting.opened] == [0, 1, 2]
 
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarm_agent.raft.leader import Read, Reads
-from swarm_agent.raft.messages import RaftMembership, SnapshotChunk, SnapshotMeta, SnapshotReply
+from swarm_agent.raft.leader import Reads
+from swarm_agent.raft.messages import RaftMembership, ReadRequest, SnapshotChunk, SnapshotMeta, SnapshotReply
 from swarm_agent.raft.progress import (
     MAX_INFLIGHT,
     MAX_INFLIGHT_BYTES,
@@ -72,22 +72,22 @@ def test_old_rejections_are_ignored():
 
 def test_reads_that_come_during_a_round_wait_for_the_next_with_a_number_of_its_own():
     reads = Reads()
-    reads.add(Read(1, 100))
+    reads.add(ReadRequest(1, 1, 1, 100))
     assert reads.begin(commit=7) and reads.round == 1
-    reads.add(Read(1, 101))
+    reads.add(ReadRequest(1, 1, 1, 101))
     assert not reads.begin(commit=8)
     reads.echo(2, 1)
-    assert reads.confirmed(1, (1, 2, 3)) == [Read(1, 100)] and reads.index == 7
+    assert reads.confirmed(1, (1, 2, 3)) == [ReadRequest(1, 1, 1, 100)] and reads.index == 7
     assert reads.begin(commit=9) and reads.round == 2
     reads.echo(3, 1)  # late, of the first round
     assert reads.confirmed(1, (1, 2, 3)) == []
     reads.echo(3, 2)
-    assert reads.confirmed(1, (1, 2, 3)) == [Read(1, 101)] and reads.index == 9
+    assert reads.confirmed(1, (1, 2, 3)) == [ReadRequest(1, 1, 1, 101)] and reads.index == 9
 
 
 def test_learners_do_not_confirm_reads():
     reads = Reads()
-    reads.add(Read(1, 100))
+    reads.add(ReadRequest(1, 1, 1, 100))
     reads.begin(commit=7)
     reads.echo(9, 1)
     assert reads.confirmed(1, (1, 2, 3)) == []

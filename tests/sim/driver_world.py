@@ -197,7 +197,7 @@ class Host:
         self.incarnation += 1
         node, self.node = self.node, None
         if node is not None:
-            node._shut()
+            node._halt()
             for task in tuple(node._tasks):
                 task.cancel()
         self.files.effect = lambda: None
@@ -283,12 +283,12 @@ class DriverWorld:
 
     def carry(self, sender: int, to: int, data: bytes) -> None:
         if (sender, to) not in self.cuts and self.net.random() >= self.loss:
-            self.loop.call_later(self.net.expovariate(1 / self.delay), self._arrive, to, data)
+            self.loop.call_later(self.net.expovariate(1 / self.delay), self._arrive, sender, to, data)
 
-    def _arrive(self, to: int, data: bytes) -> None:
+    def _arrive(self, sender: int, to: int, data: bytes) -> None:
         host = self.hosts[to]
         if host.node is not None and not host.off:
-            host.node.deliver(data)
+            host.node.deliver(data, sender)
             self.observe(host)
 
     # --- clients ------------------------------------------------------------------------------------------------------

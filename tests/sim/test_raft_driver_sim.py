@@ -12,7 +12,6 @@ import pytest
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import DiskFailed
 from swarm_agent.raft.storage import Storage
-from swarm_agent.raft.waiting import Waiting
 from swarm_agent.raft.wal import WriteBatch
 from swarm_agent.raft.writing import Writer
 
@@ -57,8 +56,8 @@ def any_entry_at_the_index_is_the_answer(patch):
         if future is not None and not future.done():
             future.set_result(entry.index)
 
-    patch.setattr(Waiting, "entry_applied", trusting)
-    patch.setattr(Waiting, "leadership_lost", lambda self: None)
+    patch.setattr(RaftNode, "_resolve_proposal", trusting)
+    patch.setattr(RaftNode, "_fail_proposals", lambda self: None)
 
 
 def reads_do_not_wait_until_they_are_applied(patch):
@@ -74,7 +73,7 @@ def turning_keys_forgets_the_open_entries(patch):
 
 
 def callers_are_forgotten_when_the_node_stops(patch):
-    patch.setattr(Waiting, "leadership_lost", lambda self: None)
+    patch.setattr(RaftNode, "_fail_proposals", lambda self: None)
 
 
 BUGS = [

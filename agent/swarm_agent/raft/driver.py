@@ -14,16 +14,16 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 import random
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Protocol
+from typing import Any, Generic, Protocol, TypeVar
 
+from swarm_agent import background
 from swarm_agent.model.errors import NoLeader
 
 from .core import RaftCore, Ready
-from .errors import FatalError, InvariantBroken, NotLeader, Stopped
+from .errors import FatalError, InvariantBroken, LeadershipLost, NotLeader, Stopped
 from .files import OsFiles
 from .log import RaftLog, entry_size
 from .members import MemberChanges
@@ -31,10 +31,11 @@ from .messages import NOBODY, EntryKind, LogEntry, Message, RaftMembership, deco
 from .settings import RaftSettings, Status
 from .snapshotting import SnapshotWork
 from .storage import Loaded, StateMachine, Storage, boot
-from .waiting import Listeners, Waiting
 from .writing import DiskThread, Writer
 
 log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 
 class Transport(Protocol):
@@ -42,6 +43,31 @@ class Transport(Protocol):
 
     def send(self, member: int, data: bytes) -> None:
         """Send a message to a member, or drop it. Must not block. Addresses are in `RaftNode.membership`."""
+
+
+class Listeners(Generic[T]):
+    """Callbacks for one kind of event, named by `about`. A failing callback is logged and does not affect others."""
+
+    def __init__(self, about: str) -> None:
+        self._about = about
+        self._callbacks: list[Callable[[T], None]] = []
+
+    def add(self, callback: Callable[[T], None]) -> Callable[[], None]:
+        """Register a callback. Return a function that removes it."""
+
+        def unsubscribe() -> None:
+            if callback in self._callbacks:
+                self._callbacks.remove(callback)
+
+        self._callbacks.append(callback)
+        return unsubscribe
+
+    def notify(self, value: T) -> None:
+        for callback in tuple(self._callbacks):
+            try:
+                callback(value)
+            except Exception:
+                log.exception("a callback for raft %s failed", self._about)
 
 
 class RaftNode:
@@ -83,9 +109,10 @@ class RaftNode:
         self._tasks: set[asyncio.Task[Any]] = set()
         self.stopping = False  # also set after a failure
         self._pumping = False
-        self._leader_seen = NOBODY
+        self._known_leader = NOBODY
         self._changed = asyncio.Event()
-        self._waiting = Waiting(self._loop)
+        self._proposals: dict[int, tuple[int, asyncio.Future[int]]] = {}  # by index: the entry's term and its caller
+        self._reads: dict[int, asyncio.Future[int]] = {}  # by id; the result is the index at which the read is safe
         self._applied = asyncio.Event()  # set and replaced whenever entries are applied
         # A restarted member must not reuse read ids: old replies may still be in flight.
         self._read_id = rng.getrandbits(60)
@@ -145,11 +172,8 @@ class RaftNode:
 
     async def stop(self) -> None:
         """Stop without notifying other members (see `members.transfer_leadership`). Callers get LeadershipLost."""
-        self._shut()
-        tasks = tuple(task for task in self._tasks if task is not asyncio.current_task())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        self._halt()
+        await background.end(*(task for task in self._tasks if task is not asyncio.current_task()))
         # A call that runs in a thread cannot be cancelled. Close and unlock files only after it.
         await self.disk.stop()
         await self.files.stop()
@@ -166,20 +190,22 @@ class RaftNode:
         return self._core.log.membership
 
     def status(self) -> Status:
-        return Status.of(self._core, self.is_leader)
+        core = self._core
+        indexes = core.log.first, core.log.last, core.log.committed, core.log.applied
+        return Status(self.id, core.term, core.leader, self.is_leader, *indexes, self.members.status())
 
     def on_leadership(self, callback: Callable[[bool], None]) -> Callable[[], None]:
         """Call back on each leadership change, and now if this member leads. Return an unsubscribe function."""
-        end = self._on_leadership.add(callback)
+        unsubscribe = self._on_leadership.add(callback)
         if self.is_leader:
             callback(True)
-        return end
+        return unsubscribe
 
     def on_membership(self, callback: Callable[[RaftMembership], None]) -> Callable[[], None]:
         """Call back with the membership now and after every committed change. Return an unsubscribe function."""
-        end = self._on_membership.add(callback)
+        unsubscribe = self._on_membership.add(callback)
         callback(self._core.log.membership)
-        return end
+        return unsubscribe
 
     def next_index(self) -> int:
         """See `store.Proposer`."""
@@ -201,7 +227,7 @@ class RaftNode:
         while not self.stopping and (left := deadline - self._loop.time()) > 0:
             self._read_id += 1
             id_ = self._read_id
-            future = self._waiting.for_read(id_)
+            future = self._reads[id_] = self._loop.create_future()
             try:
                 self.input(self._core.read, id_)
                 async with asyncio.timeout(min(left, retry)):
@@ -213,14 +239,16 @@ class RaftNode:
             except TimeoutError:
                 continue  # the request or reply was lost, or the leader changed: retry
             finally:
-                self._waiting.forget_read(id_)
+                del self._reads[id_]
         raise NoLeader
 
     async def proposed(self, append: Callable[[], int]) -> int:
         """Append an entry and wait until it is applied here; see `propose`."""
         if self.stopping:
             raise NotLeader(NOBODY)
-        future = self._waiting.for_entry(append(), self._core.term)
+        index = append()
+        future: asyncio.Future[int] = self._loop.create_future()
+        self._proposals[index] = (self._core.term, future)
         self._pump()
         return await future
 
@@ -241,7 +269,7 @@ class RaftNode:
         if self.stopping:
             raise Stopped
 
-    def deliver(self, data: bytes, sender: int | None = None) -> None:
+    def deliver(self, data: bytes, sender: int) -> None:
         """Handle a message from the transport. Drop it if it is unreadable or its sender is not `sender`."""
         if self.stopping or self._writer.full:  # drop the message, as a network might
             return
@@ -250,7 +278,7 @@ class RaftNode:
         except ValueError as error:  # msgspec's errors are ValueErrors
             log.warning("dropped a raft message of %d bytes: %s", len(data), error)
             return
-        if sender not in (None, message.sender):
+        if message.sender != sender:
             log.warning("dropped a raft message that member %x sent in the name of %x", sender, message.sender)
             return
         self.input(self._core.step, message)
@@ -304,7 +332,7 @@ class RaftNode:
         try:
             while self._core.has_ready() and not self.stopping:
                 ready = self._core.ready()
-                self._carry_out(ready)
+                self._handle_ready(ready)
                 if ready.committed and self._core.has_ready():
                     self._loop.call_soon(self._pump)
                     break
@@ -315,7 +343,7 @@ class RaftNode:
             self._pumping = False
         self._observe()
 
-    def _carry_out(self, ready: Ready) -> None:
+    def _handle_ready(self, ready: Ready) -> None:
         for message in ready.messages:
             self.send(message)
         if ready.persists or not self._writer.idle:
@@ -324,14 +352,15 @@ class RaftNode:
             self._written((ready,))
         if ready.snapshot is not None:
             self._snapshots.install(ready.snapshot)
-            self._on_membership.tell(ready.snapshot.membership)
+            self._on_membership.notify(ready.snapshot.membership)
             self._after_apply()
         for entry in ready.committed:
             self._apply(entry)
         if ready.committed:
             self._after_apply()
         for id_, index in ready.reads:
-            self._waiting.read_confirmed(id_, index)
+            if id_ in self._reads and not self._reads[id_].done():
+                self._reads[id_].set_result(index)
         for member in ready.snapshots_wanted:
             self._snapshots.send_to(member)
         for reply in ready.snapshot_replies:
@@ -347,14 +376,30 @@ class RaftNode:
 
     def _apply(self, entry: LogEntry) -> None:
         if entry.kind is EntryKind.MEMBERSHIP:
-            self._on_membership.tell(self._core.log.membership_at(entry.index))
+            self._on_membership.notify(self._core.log.membership_at(entry.index))
         elif entry.data:
             try:
                 self._machine.apply(entry.index, entry.data)
             except Exception as error:
                 raise InvariantBroken(f"raft: entry {entry.index} could not be applied: {error!r}") from error
         self._snapshots.log_size += entry_size(entry)
-        self._waiting.entry_applied(entry)
+        self._resolve_proposal(entry)
+
+    def _resolve_proposal(self, entry: LogEntry) -> None:
+        term, future = self._proposals.pop(entry.index, (0, None))
+        if future is None or future.done():
+            return
+        if term == entry.term:
+            future.set_result(entry.index)
+        else:
+            future.set_exception(LeadershipLost())  # another leader's entry has replaced the proposal
+
+    def _fail_proposals(self) -> None:
+        """Fail all pending proposals with LeadershipLost. They may or may not be committed."""
+        for _, future in self._proposals.values():
+            if not future.done():
+                future.set_exception(LeadershipLost())
+        self._proposals.clear()
 
     def _after_apply(self) -> None:
         self._applied.set()
@@ -364,34 +409,29 @@ class RaftNode:
     def _observe(self) -> None:
         """Notify callers and listeners when the leader changes."""
         core = self._core
-        if core.leader != self._leader_seen:
-            self._leader_seen = core.leader
+        if core.leader != self._known_leader:
+            self._known_leader = core.leader
             self._changed.set()
             if core.leader != NOBODY:
                 log.info("raft member %x follows leader %x in term %d", self.id, core.leader, core.term)
         if core.leadership is None:
-            self._waiting.leadership_lost()
+            self._fail_proposals()
         if core.leads != self.is_leader:
             log.info("raft member %x %s in term %d", self.id, "leads" if core.leads else "leads no more", core.term)
-            self._tell_leadership(core.leads)
+            self._set_leading(core.leads)
 
-    def _tell_leadership(self, leads: bool) -> None:
+    def _set_leading(self, leads: bool) -> None:
         self.is_leader = leads
-        self._on_leadership.tell(leads)
+        self._on_leadership.notify(leads)
 
     def spawn(self, coroutine: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
         """Run a task. If it fails, the node stops."""
-        task = self._loop.create_task(coroutine, name=name)
-        self._tasks.add(task)
+        task = background.spawn(self._tasks, coroutine, name)
         task.add_done_callback(self._task_done)
         return task
 
     def _task_done(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if task.cancelled():
-            return
-        error = task.exception()
-        if error is not None:
+        if not task.cancelled() and (error := task.exception()) is not None:
             self._failed(error)
 
     def _failed(self, error: BaseException) -> None:
@@ -403,25 +443,23 @@ class RaftNode:
     async def changed(self, seconds: float) -> None:
         """Wait for the next tick or leader change, at most `seconds`."""
         self._changed.clear()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(max(0.0, seconds)):
-                await self._changed.wait()
+        await background.is_set_within(self._changed, max(0.0, seconds))
 
     def _die(self, error: FatalError) -> None:
         if self.error is not None:
             return
         self.error = error
         log.critical("raft member %x stops: %s", self.id, error)
-        self._shut()
+        self._halt()
         if self._fatal is not None:
             self._fatal(error)
 
-    def _shut(self) -> None:
+    def _halt(self) -> None:
         if self.stopping:
             return
         self.stopping = True
         self._writer.stop()
-        self._waiting.leadership_lost()
+        self._fail_proposals()
         self._changed.set()
         if self.is_leader:
-            self._tell_leadership(False)
+            self._set_leading(False)

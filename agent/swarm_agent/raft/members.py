@@ -7,12 +7,12 @@ member that lost its disk is a new member.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from .core import RaftCore
 from .errors import ChangeRefused, NotLeader, RequestTimeout
 from .messages import NOBODY, RaftMember, RaftMembership
+from .settings import MemberStatus
 
 if TYPE_CHECKING:
     from .driver import RaftNode
@@ -27,15 +27,26 @@ class MemberChanges:
         self._core = core
         self._loop = asyncio.get_running_loop()
 
+    def status(self) -> tuple[MemberStatus, ...]:
+        """The members as this one sees them. Any member can call this."""
+        core = self._core
+        progress = core.leadership.progress if core.leadership is not None else {}
+        return tuple(
+            MemberStatus(
+                member.id,
+                member.address,
+                member.voter,
+                member.id == core.id or (member.id in progress and progress[member.id].active),
+                progress[member.id].match if member.id in progress else 0,
+            )
+            for member in core.log.membership.members
+        )
+
     async def add_learner(self, member_id: int, address: str) -> int:
         """Add a member that receives the log but does not vote yet."""
-
-        def edit(before: RaftMembership) -> Iterable[RaftMember]:
-            if before.get(member_id) is not None:
-                raise ChangeRefused(f"raft: member {member_id:x} is a member already")
-            return [*before.members, RaftMember(member_id, address, False)]
-
-        return await self._change(edit)
+        if self._node.membership.get(member_id) is not None:
+            raise ChangeRefused(f"raft: member {member_id:x} is a member already")
+        return await self._change(member_id, RaftMember(member_id, address, False))
 
     async def promote(self, member_id: int, timeout: float = 20.0) -> int:
         """Make a learner a voter once it has nearly the whole log. An earlier promotion would endanger the quorum.
@@ -49,15 +60,15 @@ class MemberChanges:
             if self._node.stopping or self._core.leadership is None:
                 raise NotLeader(self._node.leader_id)
             await self._node.changed(deadline - self._loop.time())
-        return await self._replace(member_id, lambda member: [RaftMember(member_id, member.address, True)])
+        return await self._change(member_id, RaftMember(member_id, self._get(member_id).address, True))
 
     async def remove(self, member_id: int) -> int:
         """Remove a member permanently. A leader must transfer leadership before it removes itself."""
-        return await self._replace(member_id, lambda member: [])
+        return await self._change(self._get(member_id).id, None)
 
     async def set_address(self, member_id: int, address: str) -> int:
         """Change a member's address."""
-        return await self._replace(member_id, lambda member: [RaftMember(member_id, address, member.voter)])
+        return await self._change(member_id, RaftMember(member_id, address, self._get(member_id).voter))
 
     async def transfer_leadership(self, to: int = NOBODY) -> None:
         """Transfer leadership to a voter, by default the most up-to-date one. Return when another member leads.
@@ -82,23 +93,19 @@ class MemberChanges:
                 raise RequestTimeout
             await self._node.changed(left)
 
-    async def _replace(self, member_id: int, new: Callable[[RaftMember], list[RaftMember]]) -> int:
-        """Replace one member's record, or remove it."""
+    def _get(self, member_id: int) -> RaftMember:
+        member = self._node.membership.get(member_id)
+        if member is None:
+            raise ChangeRefused(f"raft: there is no member {member_id:x}")
+        return member
 
-        def edit(before: RaftMembership) -> Iterable[RaftMember]:
-            known = before.get(member_id)
-            if known is None:
-                raise ChangeRefused(f"raft: there is no member {member_id:x}")
-            return [*new(known), *(member for member in before.members if member.id != member_id)]
-
-        return await self._change(edit)
-
-    async def _change(self, edit: Callable[[RaftMembership], Iterable[RaftMember]]) -> int:
-        def propose() -> int:
-            members = sorted(edit(self._node.membership), key=lambda member: member.id)
-            return self._core.leading().propose_membership(RaftMembership(tuple(members)))
-
-        return await self._node.proposed(propose)
+    async def _change(self, member_id: int, new: RaftMember | None) -> int:
+        """Add or replace one member's record, or remove it if `new` is None."""
+        members = [member for member in self._node.membership.members if member.id != member_id]
+        if new is not None:
+            members.append(new)
+        membership = RaftMembership(tuple(sorted(members, key=lambda member: member.id)))
+        return await self._node.proposed(lambda: self._core.leading().propose_membership(membership))
 
     def _caught_up(self, member_id: int) -> bool:
         leadership = self._core.leadership

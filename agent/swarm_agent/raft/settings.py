@@ -3,13 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from .core import RaftCore
-
-SEGMENT_SIZE = 8 * 1024 * 1024
-"""Zero-filling a segment takes about 10 ms. Smaller segments pause writes more often, larger ones for longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +13,8 @@ class RaftSettings:
     on slow hosts. Followers count the time since the last heartbeat, so more heartbeats do not speed up detection; they
     only cost an idle leader CPU time. `snapshot_interval` and `keep_entries` count entries. A snapshot is also taken
     when the log exceeds both `snapshot_bytes` and the size of the last snapshot. This bounds memory use and startup
-    time. `stall`: seconds that a write may hang before the leader steps down.
+    time. `stall`: seconds that a write may hang before the leader steps down. Zero-filling a log segment takes about
+    10 ms: a smaller `segment_size` pauses writes more often, a larger one for longer.
     """
 
     tick: float = 0.1
@@ -30,7 +24,7 @@ class RaftSettings:
     snapshot_bytes: int = 8 * 1024 * 1024
     keep_entries: int = 500
     keep_snapshots: int = 0
-    segment_size: int = SEGMENT_SIZE
+    segment_size: int = 8 * 1024 * 1024
     stall: float = 10.0
 
 
@@ -58,18 +52,3 @@ class Status:
     committed: int
     applied: int
     members: tuple[MemberStatus, ...]
-
-    @classmethod
-    def of(cls, core: RaftCore, leads: bool) -> Status:
-        log, progress = core.log, core.leadership.progress if core.leadership is not None else {}
-        members = tuple(
-            MemberStatus(
-                member.id,
-                member.address,
-                member.voter,
-                member.id == core.id or (member.id in progress and progress[member.id].active),
-                progress[member.id].match if member.id in progress else 0,
-            )
-            for member in log.membership.members
-        )
-        return cls(core.id, core.term, core.leader, leads, log.first, log.last, log.committed, log.applied, members)

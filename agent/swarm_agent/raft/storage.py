@@ -23,7 +23,6 @@ from .messages import (
     SnapshotMeta,
     encode_membership,
 )
-from .settings import SEGMENT_SIZE
 from .snapshots import SnapshotReader, Snapshots
 from .wal import Recorded, Wal, WriteBatch
 
@@ -58,7 +57,7 @@ class Loaded:
 class Storage:
     """A member's directory. All methods block."""
 
-    def __init__(self, files: OsFiles, keys: Sequence[bytes], member: int, segment_size: int = SEGMENT_SIZE) -> None:
+    def __init__(self, files: OsFiles, keys: Sequence[bytes], member: int, segment_size: int) -> None:
         self._files = files
         self.path = files.path
         self.snapshots = Snapshots(files, keys)

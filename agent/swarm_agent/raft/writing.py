@@ -11,6 +11,7 @@ import contextlib
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from queue import SimpleQueue
 from typing import Any, TypeVar
 
@@ -89,22 +90,16 @@ class DiskThread:
             del item, call, done, result, failure  # hold no references while waiting for the next call
 
 
+@dataclass(slots=True)
 class Writer:
-    """Writes Readys to disk, then calls `written(readys)` or `failed(error)`. It stops writing after a failure."""
+    """Writes Readys to disk, then calls `_on_written(readys)` or `_failed(error)`. It stops after a failure."""
 
-    def __init__(
-        self,
-        worker: DiskThread,
-        storage: Storage,
-        written: Callable[[Sequence[Ready]], None],
-        failed: Callable[[BaseException], None],
-    ) -> None:
-        self._worker = worker
-        self._storage = storage
-        self._on_written = written
-        self._failed = failed
-        self._waiting: deque[Ready] = deque()
-        self._since: float | None = None  # when the current write began
+    _worker: DiskThread
+    _storage: Storage
+    _on_written: Callable[[Sequence[Ready]], None]
+    _failed: Callable[[BaseException], None]
+    _waiting: deque[Ready] = field(default_factory=deque)
+    _since: float | None = None  # when the current write began
 
     @property
     def idle(self) -> bool:

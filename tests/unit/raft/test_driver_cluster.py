@@ -87,7 +87,7 @@ class Link:
 
     def arrive(self, member, data):
         if member in self.cluster.nodes:
-            self.cluster.nodes[member].deliver(data)
+            self.cluster.nodes[member].deliver(data, self.sender)
 
 
 @pytest.fixture
@@ -251,6 +251,6 @@ async def test_after_the_quorum_is_lost_one_member_can_go_on_alone(cluster):
 async def test_rubbish_from_the_network_is_dropped(cluster):
     first = await three(cluster)
     for data in (b"", b"\x00", b"\xc1" * 40, b"\x93\x01\x02\x03"):
-        first.deliver(data)
+        first.deliver(data, 2)
     await cluster.create(1, "web")
     assert first.error is None

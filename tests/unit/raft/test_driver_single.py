@@ -288,7 +288,7 @@ async def test_while_a_disk_hangs_no_more_than_so_much_waits_for_it(tmp_path, mo
     await leading(node)
     files.go.clear()
     for round_ in range(500):  # of a leader whose term is not on this disk yet: each answer has to wait for it
-        node.deliver(encode_message(RaftHeartbeat(2, 1, 9, 0, round_)))
+        node.deliver(encode_message(RaftHeartbeat(2, 1, 9, 0, round_)), 2)
     assert 0 < len(node._writer._waiting) <= 20
     files.go.set()
     await leading(node)

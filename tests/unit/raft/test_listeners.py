@@ -1,15 +1,15 @@
 """Who listens to raft can cease to: parts that live as long as a leadership come and go many times."""
 
-from swarm_agent.raft.waiting import Listeners
+from swarm_agent.raft.driver import Listeners
 
 
 def test_who_has_ceased_to_listen_is_told_nothing():
     listeners, seen = Listeners("membership"), []
     end = listeners.add(seen.append)
-    listeners.tell(1)
+    listeners.notify(1)
     end()
     end()  # once more is harmless
-    listeners.tell(2)
+    listeners.notify(2)
     assert seen == [1]
 
 
@@ -21,5 +21,5 @@ def test_a_broken_listener_harms_nobody(caplog):
 
     listeners.add(broken)
     listeners.add(seen.append)
-    listeners.tell(True)
+    listeners.notify(True)
     assert seen == [True] and "a callback for raft leadership failed" in caplog.text

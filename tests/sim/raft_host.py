@@ -31,7 +31,7 @@ from swarm_agent.raft.messages import (
 )
 from swarm_agent.raft.snapshots import SnapshotReader, SnapshotWriter
 from swarm_agent.raft.storage import Storage
-from swarm_agent.raft.transfer import Incoming, Outgoing, Verdict
+from swarm_agent.raft.transfer import Incoming, Outgoing
 from swarm_agent.raft.wal import WriteBatch
 
 from .raft_disk import SimFiles
@@ -340,7 +340,7 @@ class Host:
             while self.core.leadership is not None and (number := outgoing.next_part()) is not None:
                 data = reader.chunk(number)
                 if data is None:
-                    outgoing.found_end(number)
+                    outgoing.parts = number
                     break
                 last = reader.chunk(number + 1) is None
                 self.send(SnapshotChunk(self.id, member, term, reader.meta, number, data, last))
@@ -349,13 +349,13 @@ class Host:
                 self.core.snapshot_ended(member, reader.meta.index if outgoing.delivered else 0)
 
     def _receive(self, chunk: SnapshotChunk) -> None:
-        verdict = self.incoming.judge(chunk)
+        accepted = self.incoming.accept(chunk)
         done = False
-        if verdict is Verdict.BEGIN:
+        if accepted and chunk.number == 0:
             if self.writer is not None:
                 self.writer.abort()
             self.writer = self.storage.snapshots.writer(chunk.meta, "received")
-        if verdict is not Verdict.SKIP and self.writer is not None:
+        if accepted and self.writer is not None:
             self.writer.add(chunk.data)
             if chunk.last:
                 done = True

@@ -20,12 +20,12 @@ class OsFiles:
     """A directory that is locked for one process. It is created with mode 0700 if missing."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
-        self._dir = Path(path)
-        with _guard("create the directory", self._dir):
-            self._dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._fd = os.open(self._dir, os.O_RDONLY | os.O_DIRECTORY)
-        with _guard("sync", self._dir.parent):  # else the new directory's name could be lost, and the log with it
-            parent = os.open(self._dir.parent, os.O_RDONLY | os.O_DIRECTORY)
+        self.path = Path(path)
+        with _guard("create the directory", self.path):
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            self._fd = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        with _guard("sync", self.path.parent):  # else the new directory's name could be lost, and the log with it
+            parent = os.open(self.path.parent, os.O_RDONLY | os.O_DIRECTORY)
             try:
                 os.fsync(parent)
             finally:
@@ -34,11 +34,7 @@ class OsFiles:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(self._fd)
-            raise FatalError(f"{self._dir} is in use by another process; only one may run on it") from None
-
-    @property
-    def path(self) -> str:
-        return str(self._dir)
+            raise FatalError(f"{self.path} is in use by another process; only one may run on it") from None
 
     def close(self) -> None:
         """Unlock the directory. A second call does nothing, because the descriptor may have been reused."""
@@ -47,31 +43,31 @@ class OsFiles:
             os.close(fd)
 
     def names(self) -> list[str]:
-        with _guard("list", self._dir):
-            return sorted(os.listdir(self._dir))
+        with _guard("list", self.path):
+            return sorted(os.listdir(self.path))
 
     def size(self, name: str) -> int:
-        with _guard("look at", self._dir / name):
-            return (self._dir / name).stat().st_size
+        with _guard("look at", self.path / name):
+            return (self.path / name).stat().st_size
 
     def create(self, name: str) -> OsFile:
         """Create a file that only its owner can read. An existing file is truncated."""
-        return OsFile(self._dir / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
+        return OsFile(self.path / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
 
     def open(self, name: str) -> OsFile:
-        return OsFile(self._dir / name, os.O_RDWR)
+        return OsFile(self.path / name, os.O_RDWR)
 
     def rename(self, old: str, new: str) -> None:
         """Give a file its final name, atomically."""
-        with _guard("rename", self._dir / old):
-            os.rename(self._dir / old, self._dir / new)
+        with _guard("rename", self.path / old):
+            os.rename(self.path / old, self.path / new)
 
     def remove(self, name: str) -> None:
-        with _guard("remove", self._dir / name):
-            (self._dir / name).unlink(missing_ok=True)
+        with _guard("remove", self.path / name):
+            (self.path / name).unlink(missing_ok=True)
 
     def sync_dir(self) -> None:
-        with _guard("sync", self._dir):
+        with _guard("sync", self.path):
             os.fsync(self._fd)
 
 

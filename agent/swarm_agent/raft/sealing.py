@@ -22,7 +22,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 MAGIC = b"SwR1"
-_PLACE = struct.Struct(">QQ")
+_POSITION = struct.Struct(">QQ")
 HEAD = 28  # bytes before the ciphertext
 TAG = 16
 MAX_RECORD = 1 << 30
@@ -48,26 +48,26 @@ class RecordSealer:
     def seal(self, plain: bytes, file: int, offset: int) -> bytes:
         """Encrypt `plain` into a record that is bound to this file number and offset."""
         nonce = os.urandom(12)
-        place = _PLACE.pack(file, offset)
-        rest = self._first + nonce + self._ciphers[self._first].encrypt(nonce, plain, place + self._first)
+        position = _POSITION.pack(file, offset)
+        rest = self._first + nonce + self._ciphers[self._first].encrypt(nonce, plain, position + self._first)
         return MAGIC + struct.pack(">II", len(rest), zlib.crc32(rest)) + rest
 
-    def open(self, data: bytes | memoryview, at: int, file: int, offset: int) -> tuple[bytes, int]:
+    def open(self, data: bytes, at: int, file: int, offset: int) -> tuple[bytes, int]:
         """The content of the record at `data[at:]`, and where it ends in `data`. Raises Damaged, WrongKey."""
         end = record_end(data, at)
-        key_id, nonce = bytes(data[at + 12 : at + 16]), bytes(data[at + 16 : at + HEAD])
+        key_id, nonce = data[at + 12 : at + 16], data[at + 16 : at + HEAD]
         cipher = self._ciphers.get(key_id)
         if cipher is None:
             raise WrongKey(f"it was written with key {key_id.hex()}, which is not among those given")
         try:
-            return cipher.decrypt(nonce, bytes(data[at + HEAD : end]), _PLACE.pack(file, offset) + key_id), end
+            return cipher.decrypt(nonce, data[at + HEAD : end], _POSITION.pack(file, offset) + key_id), end
         except InvalidTag:
             raise WrongKey("its content does not authenticate: it was moved or forged") from None
 
 
-def record_end(data: bytes | memoryview, at: int) -> int:
+def record_end(data: bytes, at: int) -> int:
     """Where the intact record at `data[at:]` ends. Raises Damaged if there is none."""
-    end = at + record_size(bytes(data[at : at + HEAD]))
+    end = at + record_size(data[at : at + HEAD])
     if end > len(data):
         raise Damaged(f"length {end - at - 12} does not fit")
     if zlib.crc32(data[at + 12 : end]) != int.from_bytes(data[at + 8 : at + 12], "big"):

@@ -17,16 +17,11 @@ from .messages import SnapshotMeta
 from .sealing import HEAD, Damaged, RecordSealer, WrongKey, record_size
 
 SUFFIX = ".snap"
-
-
-class _End(msgspec.Struct, frozen=True, array_like=True):
-    chunks: int
-
-
-_encoder = msgspec.msgpack.Encoder()
-_meta_decoder = msgspec.msgpack.Decoder(SnapshotMeta)
-_end_decoder = msgspec.msgpack.Decoder(_End)
 _CHUNK, _END = b"c", b"e"
+
+
+def _end_marker(chunks: int) -> bytes:
+    return _END + msgspec.msgpack.encode([chunks])
 
 
 class SnapshotWriter:
@@ -41,7 +36,7 @@ class SnapshotWriter:
         self._file = files.create(self._temporary)
         self.size = 0
         self.chunks = 0
-        self._write(_encoder.encode(meta))
+        self._write(msgspec.msgpack.encode(meta))
 
     def add(self, chunk: bytes) -> None:
         self._write(_CHUNK + chunk)
@@ -49,7 +44,7 @@ class SnapshotWriter:
 
     def finish(self) -> str:
         """Make it durable and visible. Returns its name."""
-        self._write(_END + _encoder.encode(_End(self.chunks)))
+        self._write(_end_marker(self.chunks))
         self._file.sync()
         self._file.close()
         self._files.rename(self._temporary, self._name)
@@ -77,14 +72,14 @@ class SnapshotReader:
         self._index = int(name.split("-")[0], 16)
         self._file = files.open(name)
         self._offsets = [0]
-        self.meta: SnapshotMeta = _meta_decoder.decode(self._record(0))
+        self.meta = msgspec.msgpack.decode(self._record(0), type=SnapshotMeta)
 
     def chunk(self, number: int) -> bytes | None:
         """Part `number` of the state. None after the last."""
         plain = self._record(number + 1)
         if plain[:1] == _CHUNK:
             return plain[1:]
-        if plain[:1] == _END and _end_decoder.decode(plain[1:]).chunks == number:
+        if plain == _end_marker(number):
             return None
         raise self._corrupt("it was cut short")
 
@@ -144,9 +139,3 @@ class Snapshots:
         """Remove all but the newest and `keep` older ones."""
         for name in self.names()[: -(keep + 1)]:
             self._files.remove(name)
-
-    def clean(self) -> None:
-        """Remove what an earlier process left unfinished."""
-        for name in self._files.names():
-            if SUFFIX in name and name.endswith(".tmp"):
-                self._files.remove(name)

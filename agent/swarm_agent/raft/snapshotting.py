@@ -8,19 +8,20 @@ installed, so installing it only swaps the state.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import logging
 from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from swarm_agent import background
+
 from .core import RaftCore
 from .errors import InvariantBroken
 from .messages import SnapshotChunk, SnapshotMeta, SnapshotReply
 from .snapshots import SnapshotReader, SnapshotWriter
 from .storage import StateMachine, Storage
-from .transfer import WINDOW, Incoming, Outgoing, Verdict
+from .transfer import WINDOW, Incoming, Outgoing
 
 if TYPE_CHECKING:
     from .driver import RaftNode
@@ -50,14 +51,14 @@ class SnapshotWork:
         self._outgoing: dict[int, tuple[Outgoing, asyncio.Event]] = {}
         self._incoming = Incoming()
         self._parts: deque[SnapshotChunk] = deque()
-        self._part_came = asyncio.Event()
+        self._part_queued = asyncio.Event()
         self._receiver: asyncio.Task[None] | None = None
         self._received: tuple[SnapshotMeta, Any] | None = None
 
     def make_if_due(self) -> None:
         """Start a snapshot if the log has grown enough."""
         settings, entries = self._node.settings, self._core.log.applied - self.index
-        if self._making is None and (
+        if (self._making is None or self._making.done()) and (
             entries >= settings.snapshot_interval
             or (entries > 0 and self.log_size >= max(settings.snapshot_bytes, self.size))
         ):
@@ -66,7 +67,7 @@ class SnapshotWork:
 
     async def rotate(self, keys: Sequence[bytes]) -> None:
         """Rewrite all data with the first of these keys, and remove data encrypted with other keys."""
-        while running := [task for task in (self._making, self._receiver) if task is not None]:
+        while running := [task for task in (self._making, self._receiver) if task is not None and not task.done()]:
             await asyncio.wait(running)
         if self._node.stopping:  # its threads take no more work, and the rotation would never end
             return
@@ -74,26 +75,20 @@ class SnapshotWork:
         await asyncio.wait([self._making])
 
     async def _rotate(self, keys: Sequence[bytes]) -> None:
-        try:
-            await self._node.disk.run(lambda: self._storage.snapshots.set_keys(keys))
-            index = await self._write()
-            log_ = self._core.log
-            # Include entries handed out for writing: they may be in the old key's segments, which are removed now.
-            rest = log_.slice(index + 1, log_.handed, 1 << 62) if log_.handed > index else []
-            await self._node.disk.run(lambda: self._storage.rotate(keys, rest))
-            log.info("raft data is encrypted with a new key from the snapshot at index %d on", index)
-        finally:
-            self._making = None
+        await self._node.disk.run(lambda: self._storage.snapshots.set_keys(keys))
+        index = await self._write()
+        log_ = self._core.log
+        # Include entries handed out for writing: they may be in the old key's segments, which are removed now.
+        rest = log_.slice(index + 1, log_.handed, 1 << 62) if log_.handed > index else []
+        await self._node.disk.run(lambda: self._storage.rotate(keys, rest))
+        log.info("raft data is encrypted with a new key from the snapshot at index %d on", index)
 
     async def _make(self) -> None:
         settings = self._node.settings
-        try:
-            index = await self._write()
-            unneeded = index - settings.keep_entries
-            self._core.log.compact(unneeded)
-            await self._node.disk.run(lambda: self._storage.compacted(unneeded, settings.keep_snapshots))
-        finally:
-            self._making = None
+        index = await self._write()
+        unneeded = index - settings.keep_entries
+        self._core.log.compact(unneeded)
+        await self._node.disk.run(lambda: self._storage.compacted(unneeded, settings.keep_snapshots))
 
     async def _write(self) -> int:
         log_ = self._core.log
@@ -148,14 +143,14 @@ class SnapshotWork:
                 continue
             data, is_last = await self._node.files.run(functools.partial(_part, reader, number))
             if data is None or is_last:
-                outgoing.found_end(number + (data is not None))
+                outgoing.parts = number + (data is not None)
             if data is not None:
                 self._node.send(SnapshotChunk(core.id, member, term, reader.meta, number, data, is_last))
 
     def on_chunks(self, chunks: Sequence[SnapshotChunk]) -> None:
         """Queue parts from the leader. Drop those that do not fit: the leader resends unacknowledged parts."""
         self._parts.extend(chunks[: MAX_PARTS - len(self._parts)])
-        self._part_came.set()
+        self._part_queued.set()
         if self._receiver is None and self._parts:
             self._receiver = self._node.spawn(self._receive(), "raft-snapshot-receiver")
 
@@ -176,10 +171,8 @@ class SnapshotWork:
                     writer = await self._receive_part(self._parts.popleft(), writer)
                 if writer is None:
                     return
-                self._part_came.clear()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(IDLE):
-                        await self._part_came.wait()
+                self._part_queued.clear()
+                await background.is_set_within(self._part_queued, IDLE)
                 if not self._parts:
                     return
         finally:
@@ -189,13 +182,13 @@ class SnapshotWork:
                 self._node.files.run(writer.abort)
 
     async def _receive_part(self, chunk: SnapshotChunk, writer: SnapshotWriter | None) -> SnapshotWriter | None:
-        verdict = self._incoming.judge(chunk)
+        accepted = self._incoming.accept(chunk)
         done = False
-        if verdict is Verdict.BEGIN:
+        if accepted and chunk.number == 0:
             if writer is not None:
                 await self._node.files.run(writer.abort)
             writer = await self._node.files.run(lambda: self._storage.snapshots.writer(chunk.meta, "received"))
-        if verdict is not Verdict.SKIP and writer is not None:
+        if accepted and writer is not None:
             await self._node.files.run(functools.partial(writer.add, chunk.data))
             if chunk.last:
                 complete, writer, done = writer, None, True

@@ -66,10 +66,12 @@ class Storage:
     def load(self) -> Loaded:
         """Read everything and repair what a crash left behind. Call this first. Raises LogCorrupt."""
         recorded = self.wal.load()
-        self.snapshots.clean()
+        for name in self._files.names():
+            if name.endswith(".tmp"):  # a segment or snapshot that an earlier process left unfinished
+                self._files.remove(name)
         reader = self.snapshots.newest()
         snapshot = reader.meta if reader is not None else SnapshotMeta()
-        entries = self._joined(snapshot, recorded)
+        entries = self._matching_entries(snapshot, recorded)
         return Loaded(recorded.hard_state, snapshot, entries, reader, recorded.empty and reader is None)
 
     def write(self, batches: Sequence[WriteBatch]) -> None:
@@ -93,7 +95,7 @@ class Storage:
         self.wal.close()
         self._files.close()
 
-    def _joined(self, snapshot: SnapshotMeta, recorded: Recorded) -> list[LogEntry]:
+    def _matching_entries(self, snapshot: SnapshotMeta, recorded: Recorded) -> list[LogEntry]:
         entries = recorded.entries
         if recorded.snapshot is not None and recorded.snapshot.index > snapshot.index:
             raise self._missing(recorded.snapshot.index)

@@ -7,7 +7,6 @@ reordered parts need no further rules.
 
 from __future__ import annotations
 
-import enum
 from dataclasses import dataclass
 
 from .messages import SnapshotChunk, SnapshotMeta, SnapshotReply
@@ -24,14 +23,14 @@ GIVE_UP_TICKS = 100
 
 @dataclass(slots=True)
 class Outgoing:
-    """The transfer of one snapshot to one member."""
+    """The transfer of one snapshot to one member. The sender sets `parts`, their total, when it finds the end."""
 
     meta: SnapshotMeta
     ended: bool = False
     delivered: bool = False
+    parts: int | None = None
     _acknowledged: int = 0
     _next: int = 0
-    _end: int | None = None
     _rewound: bool = False
     _silent: int = 0
 
@@ -39,15 +38,11 @@ class Outgoing:
         """The number of the part to send now, or None."""
         if self.ended or self._next >= self._acknowledged + WINDOW:
             return None
-        if self._end is not None and self._next >= self._end:
+        if self.parts is not None and self._next >= self.parts:
             return None
         number = self._next
         self._next += 1
         return number
-
-    def found_end(self, parts: int) -> None:
-        """Record the snapshot's total number of parts."""
-        self._end = parts
 
     def on_reply(self, reply: SnapshotReply) -> None:
         """Handle the receiver's acknowledgement."""
@@ -76,14 +71,6 @@ class Outgoing:
             self._rewound = False
 
 
-class Verdict(enum.Enum):
-    """What the receiver does with a part."""
-
-    BEGIN = "begin a new snapshot with it"
-    ADD = "add it"
-    SKIP = "not the one wanted next"
-
-
 @dataclass(slots=True)
 class Incoming:
     """The snapshot that is being received, if any. `next`: the number of the expected part.
@@ -94,17 +81,12 @@ class Incoming:
     source: tuple[SnapshotMeta, int, int] | None = None
     next: int = 0
 
-    def judge(self, chunk: SnapshotChunk) -> Verdict:
-        """Decide what to do with a part. Part 0 of another snapshot or sender aborts the current transfer."""
-        if self.source != _source(chunk):
-            if chunk.number:
-                return Verdict.SKIP
-            self.source, self.next = _source(chunk), 1
-            return Verdict.BEGIN
-        if chunk.number != self.next:
-            return Verdict.SKIP
-        self.next += 1
-        return Verdict.ADD
+    def accept(self, chunk: SnapshotChunk) -> bool:
+        """Whether to write this part. Part 0 of another snapshot or sender replaces the current transfer."""
+        if chunk.number != self.wanted(chunk):
+            return False
+        self.source, self.next = _source(chunk), chunk.number + 1
+        return True
 
     def wanted(self, chunk: SnapshotChunk) -> int:
         """The next part number expected for this chunk's snapshot."""

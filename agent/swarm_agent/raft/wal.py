@@ -80,18 +80,15 @@ class Wal:
 
     def load(self) -> Recorded:
         """Read all segments and repair the end. Raises LogCorrupt."""
-        files, segments = self._files, self._segments
+        segments = self._segments
         recorded = Recorded()
-        names = [name for name in files.names() if name.endswith(SUFFIX)]
-        for position, name in enumerate(names):
+        names = [name for name in self._files.names() if name.endswith(SUFFIX)]
+        for name in names:
             segment = _Segment(int(name.removesuffix(SUFFIX), 16))
             if segments and segment.number != segments[-1].number + 1:
-                raise _corrupt(files, name, 0, f"the segment before it is missing ({segments[-1].name} is there)")
+                raise self._corrupt(segment, 0, f"the segment before it is missing ({segments[-1].name} is there)")
             segments.append(segment)
-            self._read(segment, recorded, is_last=position == len(names) - 1)
-        for name in files.names():
-            if name.endswith(SUFFIX + ".tmp"):
-                files.remove(name)
+            self._read(segment, recorded, is_last=name == names[-1])
         self._hard_state = recorded.hard_state
         return recorded
 
@@ -102,9 +99,8 @@ class Wal:
                 self._hard_state = batch.hard_state
         size = sum(len(entry.data) + 64 for batch in batches for entry in batch.entries) + 4096
         if self._file is None or self._offset + size > self._end:
-            self._begin_segment(size)
+            self._file = self._begin_segment(size)
             batches = [WriteBatch(hard_state=self._hard_state, member=self._member), *batches]
-        assert self._file is not None
         segment = self._segments[-1]
         for batch in batches:
             if batch.entries:
@@ -135,17 +131,14 @@ class Wal:
         self.close()
         self.append([WriteBatch(entries=tuple(entries))])
         self.sync()
-        for segment in self._segments[:-1]:
-            self._files.remove(segment.name)
-        del self._segments[:-1]
-        self._files.sync_dir()
+        self.release(max(segment.last_index for segment in self._segments))
 
     def close(self) -> None:
         if self._file is not None:
             self._file.close()
             self._file = None
 
-    def _begin_segment(self, size: int) -> None:
+    def _begin_segment(self, size: int) -> OsFile:
         self.close()
         segment = _Segment(self._segments[-1].number + 1 if self._segments else 1)
         end = max(self._segment_size, _START + size + 4096)
@@ -159,7 +152,8 @@ class Wal:
         self._files.rename(temporary, segment.name)
         self._files.sync_dir()
         self._segments.append(segment)
-        self._file, self._offset, self._end = file, _START, end
+        self._offset, self._end = _START, end
+        return file
 
     def _read(self, segment: _Segment, recorded: Recorded, *, is_last: bool) -> None:
         size = self._files.size(segment.name)
@@ -167,7 +161,7 @@ class Wal:
         try:
             data = file.read(0, size)
             if not data.startswith(_HEADER):
-                raise _corrupt(self._files, segment.name, 0, "it does not begin as a log of this format")
+                raise self._corrupt(segment, 0, "it does not begin as a log of this format")
             offset = _START
             while offset < size:
                 try:
@@ -182,14 +176,13 @@ class Wal:
                         "Give the key that this manager's data was written with, or restore a backup"
                     ) from None
                 except msgspec.DecodeError as error:
-                    found = f"its content is not understood: {error}"
-                    raise _corrupt(self._files, segment.name, offset, found) from None
+                    raise self._corrupt(segment, offset, f"its content is not understood: {error}") from None
                 for batch in batches:
                     self._replay(segment, batch, recorded, offset)
                 recorded.empty = False
                 offset = end
             if is_last:
-                self._mend(file, data, offset)
+                self._zero_tail(file, data, offset)
                 self._file, self._offset, self._end = file, offset, size
         finally:
             if self._file is not file:
@@ -200,7 +193,7 @@ class Wal:
         if not data[offset : offset + 4096].strip(b"\0") and not data[offset:].strip(b"\0"):
             return
         if not is_last:
-            raise _corrupt(self._files, segment.name, offset, f"{damage}, and a later segment exists")
+            raise self._corrupt(segment, offset, f"{damage}, and a later segment exists")
         at = data.find(MAGIC, offset + 1)
         while at >= 0:
             try:
@@ -208,10 +201,9 @@ class Wal:
             except Damaged:
                 at = data.find(MAGIC, at + 1)
             else:
-                found = f"{damage}, and an intact record follows at byte {at}"
-                raise _corrupt(self._files, segment.name, offset, found)
+                raise self._corrupt(segment, offset, f"{damage}, and an intact record follows at byte {at}")
 
-    def _mend(self, file: OsFile, data: bytes, offset: int) -> None:
+    def _zero_tail(self, file: OsFile, data: bytes, offset: int) -> None:
         rest = data[offset:].rstrip(b"\0")
         if rest:
             file.write(offset, bytes(len(rest)))
@@ -239,13 +231,12 @@ class Wal:
         if before is None and recorded.snapshot is not None:
             before = recorded.snapshot.index
         if before is not None and first != before + 1 and not (not entries and first <= before):
-            raise _corrupt(self._files, segment.name, offset, f"entry {first} follows entry {before}")
+            raise self._corrupt(segment, offset, f"entry {first} follows entry {before}")
         entries.extend(batch.entries)
         segment.last_index = max(segment.last_index, batch.entries[-1].index)
 
-
-def _corrupt(files: OsFiles, name: str, offset: int, found: str) -> LogCorrupt:
-    return LogCorrupt(
-        f"the log in {files.path} is damaged in {name} at byte {offset}: {found}. What was acknowledged to other "
-        f"managers is lost, so this manager must not go on with it. {REJOIN}"
-    )
+    def _corrupt(self, segment: _Segment, offset: int, found: str) -> LogCorrupt:
+        return LogCorrupt(
+            f"the log in {self._files.path} is damaged in {segment.name} at byte {offset}: {found}. What was "
+            f"acknowledged to other managers is lost, so this manager must not go on with it. {REJOIN}"
+        )

@@ -17,7 +17,7 @@ from swarm_agent.raft.progress import (
     majority,
     tally,
 )
-from swarm_agent.raft.transfer import GIVE_UP_TICKS, REPEAT_TICKS, WINDOW, Incoming, Outgoing, Verdict
+from swarm_agent.raft.transfer import GIVE_UP_TICKS, REPEAT_TICKS, WINDOW, Incoming, Outgoing
 
 
 @pytest.mark.parametrize(("voters", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (7, 4)])
@@ -142,14 +142,14 @@ def test_parts_are_taken_in_order_from_one_sender_in_one_term():
 
     incoming = Incoming()
     script = [
-        (part(1), Verdict.SKIP, 0),
-        (part(0), Verdict.BEGIN, 1),
-        (part(0), Verdict.SKIP, 1),
-        (part(2), Verdict.SKIP, 1),
-        (part(1), Verdict.ADD, 2),
-        (part(2, sender=3, term=2), Verdict.SKIP, 0),
-        (part(0, sender=3, term=2), Verdict.BEGIN, 1),
-        (part(1, sender=3, term=2), Verdict.ADD, 2),
+        (part(1), False, 0),
+        (part(0), True, 1),
+        (part(0), False, 1),
+        (part(2), False, 1),
+        (part(1), True, 2),
+        (part(2, sender=3, term=2), False, 0),
+        (part(0, sender=3, term=2), True, 1),
+        (part(1, sender=3, term=2), True, 2),
     ]
-    for chunk, verdict, wanted in script:
-        assert (incoming.judge(chunk), incoming.wanted(chunk)) == (verdict, wanted)
+    for chunk, accepted, wanted in script:
+        assert (incoming.accept(chunk), incoming.wanted(chunk)) == (accepted, wanted)

@@ -8,8 +8,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from swarm_agent import background
 from swarm_agent.model import times
 from swarm_agent.model.errors import ClusterError
+from swarm_agent.store.errors import StoreError
 from swarm_agent.store.store import Store
 
 
@@ -53,9 +55,18 @@ class MemoryProposer:
             raise self.refusal
 
 
-def memory_store(*, clock: Callable[[], str] = times.now) -> Store:
+class MemoryStore(Store):
+    """A store that a test can close. In production, raft's stop fails the waiting writes."""
+
+    async def close(self) -> None:
+        """Refuse waiting writes and stop."""
+        await background.end(self._pump)
+        self._fail_queue(StoreError("the store is being closed"))
+
+
+def memory_store(*, clock: Callable[[], str] = times.now) -> MemoryStore:
     """A store ready for use, on a `MemoryProposer`."""
     proposer = MemoryProposer()
-    store = Store(proposer, clock=clock)
+    store = MemoryStore(proposer, clock=clock)
     proposer.attach(store.apply)
     return store

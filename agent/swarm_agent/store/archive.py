@@ -62,22 +62,17 @@ def write(head: ArchiveHead, parts: Iterable[bytes], secret: bytes) -> Iterator[
     """Yield the backup file in chunks."""
     data = msgspec.json.encode(head)
     cipher = _cipher(head.kdf, secret)
-    bound = hashlib.sha256(data).digest()
+    head_hash = hashlib.sha256(data).digest()
     yield MAGIC + _LENGTH.pack(len(data)) + data
     number = 0
     for part in parts:
-        yield _seal(cipher, bound, number, _PART + zlib.compress(part, 1))
+        yield _seal(cipher, head_hash, number, _PART + zlib.compress(part, 1))
         number += 1
-    yield _seal(cipher, bound, number, _END + _NUMBER.pack(number))
+    yield _seal(cipher, head_hash, number, _END + _NUMBER.pack(number))
 
 
 def read(file: BinaryIO, secret: bytes) -> tuple[ArchiveHead, Iterator[bytes]]:
     """Return the head and the parts. Raises ArchiveError, also during iteration: only a full read verifies the file."""
-    head, data = _head(file)
-    return head, _parts(file, _cipher(head.kdf, secret), hashlib.sha256(data).digest())
-
-
-def _head(file: BinaryIO) -> tuple[ArchiveHead, bytes]:
     if file.read(len(MAGIC)) != MAGIC:
         raise ArchiveError("this is not a snapshot of a cluster, or one of another version")
     data = _sized(file, MAX_HEAD)
@@ -85,15 +80,15 @@ def _head(file: BinaryIO) -> tuple[ArchiveHead, bytes]:
         head = msgspec.json.decode(data, type=ArchiveHead)
     except msgspec.MsgspecError as error:
         raise ArchiveError(f"the snapshot's head cannot be read: {error}") from None
-    return head, data
+    return head, _parts(file, _cipher(head.kdf, secret), hashlib.sha256(data).digest())
 
 
-def _parts(file: BinaryIO, cipher: AESGCM, bound: bytes) -> Iterator[bytes]:
+def _parts(file: BinaryIO, cipher: AESGCM, head_hash: bytes) -> Iterator[bytes]:
     number = 0
     while True:
         record = _sized(file, MAX_RECORD)
         try:
-            plain = cipher.decrypt(record[:_NONCE], record[_NONCE:], bound + _NUMBER.pack(number))
+            plain = cipher.decrypt(record[:_NONCE], record[_NONCE:], head_hash + _NUMBER.pack(number))
         except (InvalidTag, ValueError):
             if number == 0:
                 raise ArchiveError("cannot decrypt the snapshot: wrong passphrase or key, or damaged file") from None
@@ -106,16 +101,16 @@ def _parts(file: BinaryIO, cipher: AESGCM, bound: bytes) -> Iterator[bytes]:
         number += 1
 
 
-def _seal(cipher: AESGCM, bound: bytes, number: int, plain: bytes) -> bytes:
+def _seal(cipher: AESGCM, head_hash: bytes, number: int, plain: bytes) -> bytes:
     nonce = os.urandom(_NONCE)
-    record = nonce + cipher.encrypt(nonce, plain, bound + _NUMBER.pack(number))
+    record = nonce + cipher.encrypt(nonce, plain, head_hash + _NUMBER.pack(number))
     return _LENGTH.pack(len(record)) + record
 
 
-def _sized(file: BinaryIO, most: int) -> bytes:
+def _sized(file: BinaryIO, limit: int) -> bytes:
     prefix = file.read(_LENGTH.size)
     length = _LENGTH.unpack(prefix)[0] if len(prefix) == _LENGTH.size else 0
-    data = file.read(length) if length <= most else b""
+    data = file.read(length) if length <= limit else b""
     if not data or len(data) != length:
         raise ArchiveError("the snapshot was cut short, or is damaged")
     return data

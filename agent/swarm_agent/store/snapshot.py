@@ -14,7 +14,8 @@ from typing import Any
 
 import msgspec
 
-from .entry import decode_object, encode_object
+from swarm_agent.model.base import encode_stored
+
 from .tables import BY_NAME, Kind
 from .view import Tables
 
@@ -63,9 +64,9 @@ def _frames(index: int, content: list[tuple[Kind, list[Any]]]) -> Iterator[bytes
         chunk: list[msgspec.Raw] = []
         size = 0
         for obj in objects:
-            raw = encode_object(obj)
-            chunk.append(raw)
-            size += len(bytes(raw))
+            data = encode_stored(obj)
+            chunk.append(msgspec.Raw(data))
+            size += len(data)
             if size >= CHUNK:
                 yield _frame(Objects(kind.name, chunk))
                 chunk, size = [], 0
@@ -119,7 +120,7 @@ def load(chunks: Iterable[bytes]) -> Tables:
                 raise SnapshotError(f"store snapshot: unknown kind {frame.kind!r}; made by a newer version?")
             table = tables.tables[kind]
             for raw in frame.objects:
-                obj = tables.parts.share(decode_object(kind, raw))
+                obj = tables.parts.share(msgspec.json.decode(raw, type=kind.type))
                 table.put(obj.id, obj)
             count += len(frame.objects)
         else:

@@ -24,10 +24,9 @@ from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence
 
 from . import snapshot
-from .entry import decode_entry, decode_puts
 from .errors import StoreError, TooLarge
 from .tables import kind_of
-from .tx import Batch, BatchFull, Tx
+from .tx import Batch, BatchFull, Tx, decode_entry
 from .view import Change, Tables, View
 
 log = logging.getLogger(__name__)
@@ -161,13 +160,6 @@ class Store:
         if failure is not None:
             raise failure
 
-    async def close(self) -> None:
-        """Refuse waiting writes and stop."""
-        if self._pump is not None:
-            self._pump.cancel()
-            await asyncio.gather(self._pump, return_exceptions=True)
-        self._fail_queue(StoreError("the store is being closed"))
-
     @property
     def _proposer(self) -> Proposer:
         if self.proposer is None:
@@ -247,8 +239,7 @@ class Store:
             )
             self._skipped += 1
             return
-        changes = self._tables.apply(index, decode_puts(entry, index))
-        self._notify(changes)
+        self._notify(self._tables.apply(index, entry.objects(index)))
 
     def snapshot(self) -> Iterator[bytes]:
         """The whole state as a stream. Call it in the loop's thread, consume the iterator in any."""

@@ -25,13 +25,13 @@ NAME = "name"
 class Kind:
     """One kind of stored object.
 
-    `indexes` maps an index name to the function that gives an object's keys in it. With `taken`, names are unique: a
-    second object under the same key of the index `name` is refused with that text (`{}`: the name).
+    `indexes` maps an index name to the function that gives an object's keys in it. With `conflict`, names are unique:
+    a second object under the same key of the index `name` is refused with that text (`{}`: the name).
     """
 
     type: type[Stored]
     indexes: Mapping[str, Keys] = field(default_factory=dict)
-    taken: str = ""
+    conflict: str = ""
 
     @property
     def name(self) -> str:

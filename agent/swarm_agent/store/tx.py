@@ -6,6 +6,8 @@ version 7, the second gets "update out of sequence", even within one entry.
 
 A transaction's function may run twice, when its changes no longer fit into the batch. It must do nothing but read and
 write `tx`.
+
+An entry is JSON, in which each object has its stored encoding (internal fields included).
 """
 
 from __future__ import annotations
@@ -15,12 +17,12 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence
 from swarm_agent.model.objects import Declared
 
-from .entry import GONE, MAX_ENTRY, OVERHEAD, Put, encode_entry, encode_object, stamped
 from .errors import TooLarge
-from .tables import NAME, Kind, T, kind_of
+from .tables import BY_NAME, NAME, Kind, T, kind_of
 from .view import Overlay, Reader, Tables
 
 R = TypeVar("R")
@@ -28,6 +30,51 @@ R = TypeVar("R")
 MAX_CHANGES = 200
 """A batch with this many changes is closed (SwarmKit's figure): it bounds how long the event loop is held by one
 entry."""
+
+MAX_ENTRY = 1536 * 1024
+"""Maximum bytes of one entry (SwarmKit's transaction limit). It bounds what raft sends and keeps in memory."""
+
+OVERHEAD = 64
+"""Bytes that a `Put` adds to its object: kind, id and punctuation, rounded up."""
+
+REMOVED = msgspec.Raw(b"null")
+
+
+class Put(msgspec.Struct, frozen=True, array_like=True):
+    """One object's new state in its stored encoding, or `REMOVED`."""
+
+    kind: str
+    id: str
+    object: msgspec.Raw
+
+
+class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
+    """The changes of one log entry.
+
+    `base` is the log index of the last store entry that the leader's transactions were evaluated on. All members skip
+    an entry that is based on another state. That cannot happen with only one entry in flight (store.py); the check
+    turns a bug there into a refused write instead of a lost one.
+    """
+
+    base: int
+    puts: list[Put]
+
+    def objects(self, index: int) -> list[tuple[Kind, str, Any]]:
+        """The decoded objects (None: removed), stamped with the log index they are applied at."""
+        found = []
+        for put in self.puts:
+            kind = BY_NAME[put.kind]
+            obj = None
+            if put.object != REMOVED:
+                obj = msgspec.json.decode(put.object, type=kind.type)
+                if obj.version.index != index:
+                    obj = _stamped(obj, index)
+            found.append((kind, put.id, obj))
+        return found
+
+
+encode_entry = msgspec.json.Encoder().encode
+decode_entry = msgspec.json.Decoder(StoreEntry).decode
 
 
 class BatchFull(Exception):
@@ -73,16 +120,16 @@ class Tx(Reader):
 
     def _put(self, kind: Kind, given: T, old: Any) -> T:
         obj: Any = given
-        for key in kind.indexes[NAME](obj) if kind.taken else ():
+        for key in kind.indexes[NAME](obj) if kind.conflict else ():
             holder = self.by_name(kind.type, key)
             if holder is not None and holder.id != obj.id:
-                raise AlreadyExists(kind.taken.format(obj.spec.name))
+                raise AlreadyExists(kind.conflict.format(obj.spec.name))
         index = self._batch.index
         if isinstance(given, Declared):
             same = old is not None and (obj.spec is old.spec or obj.spec == old.spec)
             obj = msgspec.structs.replace(obj, spec_index=old.spec_index if same else index)
         created_at = self.now if old is None else old.created_at
-        new: T = stamped(obj, index, created_at=created_at, updated_at=self.now)
+        new: T = _stamped(obj, index, created_at=created_at, updated_at=self.now)
         self._batch.write(kind, new.id, new)
         return new
 
@@ -138,14 +185,14 @@ class Batch:
         puts = [
             put
             for (kind, id_), put in self._puts.items()
-            if put.object != GONE or id_ in self._tables.tables[kind].objects
+            if put.object != REMOVED or id_ in self._tables.tables[kind].objects
         ]
-        return encode_entry(self._tables.index, puts) if puts else None
+        return encode_entry(StoreEntry(self._tables.index, puts)) if puts else None
 
     def _put(self, key: tuple[Kind, str]) -> Put:
         kind, id_ = key
         obj = self.overlay[kind][id_]
-        return Put(kind.name, id_, GONE if obj is None else encode_object(obj))
+        return Put(kind.name, id_, REMOVED if obj is None else msgspec.Raw(encode_stored(obj)))
 
     def _roll_back(self) -> None:
         for (kind, id_), (was_there, old) in self._journal.items():
@@ -157,3 +204,8 @@ class Batch:
 
 def _size(put: Put) -> int:
     return OVERHEAD + len(bytes(put.object))
+
+
+def _stamped(obj: Any, index: int, **times: str) -> Any:
+    """The object with a new version (and times)."""
+    return msgspec.structs.replace(obj, version=msgspec.structs.replace(obj.version, index=index), **times)

@@ -16,9 +16,10 @@ import weakref
 from collections.abc import Iterable
 from typing import Any, NamedTuple, cast
 
-from swarm_agent.model.objects import Cluster
+from msgspec.structs import replace
 
-from .sharing import SharedParts, owners
+from swarm_agent.model.objects import Cluster, Task
+
 from .tables import KINDS, NAME, Kind, T, kind_of
 
 Overlay = dict[Kind, dict[str, Any]]
@@ -77,6 +78,44 @@ class Table:
         return old
 
 
+class SharedParts:
+    """Deduplicates equal parts of tasks in memory. `by_owner` holds the most recent parts, by owner id and part name.
+
+    The tasks of a service mostly hold the same template, labels and networks, but each task is decoded from its own
+    bytes. Using the equal parts of an earlier task more than halves the memory of many tasks. Objects are immutable,
+    so sharing is safe.
+    """
+
+    def __init__(self) -> None:
+        self.by_owner: dict[str, dict[str, Any]] = {}
+
+    def share(self, obj: Any) -> Any:
+        """Return a task with its common parts deduplicated. Other objects are returned unchanged."""
+        if not isinstance(obj, Task):
+            return obj
+        service = obj.service_id
+        return replace(
+            obj,
+            service_id=self._intern(service, "id", service),
+            node_id=self._intern(obj.node_id, "id", obj.node_id),
+            spec=self._intern(service, "spec", obj.spec),
+            service_name=self._intern(service, "name", obj.service_name),
+            service_labels=self._intern(service, "labels", obj.service_labels),
+            endpoint=self._intern(service, "endpoint", obj.endpoint),
+            networks_attachments=[
+                replace(each, network=self._intern(each.network.id, "network", each.network))
+                for each in obj.networks_attachments
+            ],
+        )
+
+    def _intern(self, owner: str, what: str, part: Any) -> Any:
+        """Return the cached part if it equals `part`. Otherwise cache and return `part`."""
+        known = self.by_owner.setdefault(owner, {})
+        if what not in known or known[what] != part:
+            known[what] = part
+        return known[what]
+
+
 class Tables:
     """The live state of the store: one `Table` per kind. `index` is the last applied log index."""
 
@@ -113,11 +152,14 @@ class Tables:
         self.index = index
         return changes
 
-    def _forget_parts(self, gone: Any) -> None:
+    def _forget_parts(self, removed: Any) -> None:
         """Drop the shared parts of owners that no longer exist. Tasks outlive their service, so each removal checks."""
-        for owner in owners(gone):
+        owners = [removed.id]
+        if isinstance(removed, Task):
+            owners = [removed.service_id, removed.node_id, *(each.network.id for each in removed.networks_attachments)]
+        for owner in owners:
             if not any(owner in table.objects for table in self.tables.values()):
-                self.parts.forget(owner)
+                self.parts.by_owner.pop(owner, None)
 
 
 class Reader:

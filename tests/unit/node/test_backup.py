@@ -89,7 +89,6 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
         assert store.view().all(Cluster)[0].blacklisted == {}
         assert own.version.index > head.index  # versions go on rising
     finally:
-        await store.close()
         await raft.stop()
 
 

@@ -48,7 +48,7 @@ async def test_nothing_else_changes():
 
 async def test_parts_go_with_the_last_task_that_has_them():
     store = await stored(Service(id="service", spec=ServiceSpec(name="web")), task("t1"), task("t2"))
-    parts = store._tables.parts
+    parts = store._tables.parts.by_owner
     assert len(parts) > 0
     await store.update(lambda tx: tx.delete(Service, "service"))
     await store.update(lambda tx: tx.update(replace(tx.get(Task, "t2"), desired_state=TaskState.REMOVE)))

@@ -12,11 +12,10 @@ from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Secret, Service, Task
 from swarm_agent.model.specs import SecretSpec, ServiceSpec
 from swarm_agent.store import store as store_module
-from swarm_agent.store.entry import MAX_ENTRY, encode_entry
 from swarm_agent.store.errors import StoreError, TooLarge
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
-from swarm_agent.store.tx import MAX_CHANGES
+from swarm_agent.store.tx import MAX_CHANGES, MAX_ENTRY, StoreEntry, encode_entry
 from tests.memory_store import MemoryProposer, memory_store
 
 
@@ -337,7 +336,7 @@ async def test_an_entry_made_on_another_state_is_skipped_by_all(clock):
         async def propose(self, data):
             if len(self.entries) == 1:
                 self.index += 1
-                self._apply(self.index, encode_entry(1, []))
+                self._apply(self.index, encode_entry(StoreEntry(1, [])))
             return await super().propose(data)
 
     proposer = Interfering()

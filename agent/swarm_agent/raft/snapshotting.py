@@ -120,7 +120,10 @@ class SnapshotWork:
 
     async def _send_to(self, member: int) -> None:
         reader: SnapshotReader | None = await self._node.disk.run(self._storage.snapshots.newest)
-        if reader is None or member in self._outgoing:
+        if reader is None:
+            return
+        if member in self._outgoing:
+            self._node.files.run(reader.close)
             return
         wake = asyncio.Event()
         outgoing = Outgoing(reader.meta)

@@ -17,6 +17,7 @@ from swarm_agent.raft.errors import DiskFailed, FatalError, LeadershipLost, LogC
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.messages import RaftHeartbeat, encode_message
 from swarm_agent.raft.settings import RaftSettings
+from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 
@@ -316,3 +317,17 @@ async def test_who_waits_for_a_change_is_cancelled_also_when_the_change_comes_at
     await node.stop()
     await asyncio.wait([follower], timeout=2)
     assert follower.cancelled()
+
+
+async def test_a_snapshot_that_is_requested_twice_at_once_leaves_no_file_open(tmp_path, monkeypatch):
+    path, closed, close = tmp_path / "raft", [], SnapshotReader.close
+    monkeypatch.setattr(SnapshotReader, "close", lambda reader: (close(reader), closed.append(reader)))
+    node, store = await start(path, settings=RaftSettings(tick=0.01, snapshot_interval=3), transport=Deaf())
+    await leading(node)
+    await create(store, "web")
+    await until(lambda: files(path, ".snap"))
+    node._snapshots.send_to(2)
+    node._snapshots.send_to(2)
+    await until(lambda: len(node._tasks) == 1 and node._snapshots._outgoing)  # the second request has ended
+    await node.stop()
+    assert len(closed) == 2

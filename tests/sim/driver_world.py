@@ -163,6 +163,7 @@ class Host:
     async def boot(self, bootstrap: str | None = None) -> None:
         world = self.world
         self.files.effect = lambda: None
+        self.files.failing = False  # a start syncs the log
         self.incarnation += 1
         self.died, self.slow, self.crash_in = False, 0.0, None
         self.machine = DriverMachine(world)

@@ -69,6 +69,7 @@ class Storage:
         for name in self._files.names():
             if name.endswith(".tmp"):  # a segment or snapshot that an earlier process left unfinished
                 self._files.remove(name)
+        self._files.sync_dir()  # a killed process may have renamed a file without this
         reader = self.snapshots.newest()
         snapshot = reader.meta if reader is not None else SnapshotMeta()
         entries = self._matching_entries(snapshot, recorded)

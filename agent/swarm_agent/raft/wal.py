@@ -182,7 +182,9 @@ class Wal:
                 recorded.empty = False
                 offset = end
             if is_last:
-                self._zero_tail(file, data, offset)
+                if torn := data[offset:].rstrip(b"\0"):
+                    file.write(offset, bytes(len(torn)))
+                file.sync()  # also when intact: a killed process may have left its last record in the page cache
                 self._file, self._offset, self._end = file, offset, size
         finally:
             if self._file is not file:
@@ -202,12 +204,6 @@ class Wal:
                 at = data.find(MAGIC, at + 1)
             else:
                 raise self._corrupt(segment, offset, f"{damage}, and an intact record follows at byte {at}")
-
-    def _zero_tail(self, file: OsFile, data: bytes, offset: int) -> None:
-        rest = data[offset:].rstrip(b"\0")
-        if rest:
-            file.write(offset, bytes(len(rest)))
-            file.sync()
 
     def _replay(self, segment: _Segment, batch: WriteBatch, recorded: Recorded, offset: int) -> None:
         if batch.member and batch.member != self._member:

@@ -1,6 +1,7 @@
 """The log and snapshots on a real disk: what is read back, what a crash may leave, and what is refused."""
 
 import os
+import random
 
 import pytest
 
@@ -10,6 +11,7 @@ from swarm_agent.raft.messages import EntryKind, HardState, LogEntry, RaftMember
 from swarm_agent.raft.sealing import HEAD, MAGIC, record_size
 from swarm_agent.raft.storage import Storage
 from swarm_agent.raft.wal import WriteBatch
+from tests.sim.raft_disk import SimFiles
 
 KEY, OTHER = b"k" * 32, b"o" * 32
 SEGMENT = 8192
@@ -249,3 +251,21 @@ def test_old_snapshots_are_kept_as_asked(disk):
         disk.snapshot(index)
     disk.storage.compacted(4, 1)
     assert [int(path.name[:16], 16) for path in sorted(disk.path.glob("*.snap"))] == [3, 4]
+
+
+@pytest.mark.parametrize("missed", ["the record's sync", "the directory's sync"])
+def test_what_is_loaded_after_a_kill_survives_a_power_loss(missed, monkeypatch):
+    """The new process reads the killed one's last write from the page cache, and may acknowledge it."""
+    for seed in range(20):
+        files = SimFiles(random.Random(seed))
+        killed = Storage(files, [KEY], 1, SEGMENT)
+        killed.load()
+        if missed == "the record's sync":
+            killed.wal.append([WriteBatch(entries=[entry(1)])])
+        else:
+            with monkeypatch.context() as patch:
+                patch.setattr(files, "sync_dir", lambda: None)
+                killed.write([WriteBatch(entries=[entry(1)])])
+        assert Storage(files, [KEY], 1, SEGMENT).load().entries == [entry(1)]
+        files.crash()
+        assert Storage(files, [KEY], 1, SEGMENT).load().entries == [entry(1)]

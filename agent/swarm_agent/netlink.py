@@ -7,15 +7,16 @@ Layout: linux/netlink.h, linux/genetlink.h. Blocking; runs in a worker thread.
 
 from __future__ import annotations
 
-import errno
 import os
 import socket
 import struct
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from types import TracebackType
 from typing import Self
 
+REPLACE, EXCLUSIVE, CREATE = 0x100, 0x200, 0x400  # flags of a message that creates something
+_NESTED = 0x8000
 _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _ERROR, _DONE = 2, 3
 _CONTROL_FAMILY, _GET_FAMILY = 16, 3
@@ -46,9 +47,7 @@ class NetlinkSocket:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
@@ -122,25 +121,23 @@ class GenericSocket(NetlinkSocket):
     def __init__(self) -> None:
         super().__init__()
         try:
-            self.number = self._find()
+            name = attribute(_FAMILY_NAME, self.family.encode() + b"\0")
+            [body] = self.ask(_generic(_CONTROL_FAMILY, _GET_FAMILY, name))
+            self._family_id = integer(attribute_map(body, 4)[_FAMILY_ID])
         except BaseException:
             self.close()
             raise
 
-    def _find(self) -> int:
-        head = struct.pack("=BBH", _GET_FAMILY, 1, 0)
-        name = attribute(_FAMILY_NAME, self.family.encode() + b"\0")
-        for body in self.ask(Message(_CONTROL_FAMILY, 0, head + name)):
-            found = dict(attributes(body, 4))
-            return int(struct.unpack("=H", found[_FAMILY_ID])[0])
-        raise FileNotFoundError(errno.ENOENT, f"this kernel offers no {self.family}")
-
-    def head(self, command: int) -> bytes:
-        """The generic netlink header that starts every message."""
-        return struct.pack("=BBH", command, 1, 0)
-
     def message(self, command: int, body: bytes) -> Message:
-        return Message(self.number, 0, self.head(command) + body)
+        return _generic(self._family_id, command, body)
+
+    def query(self, command: int, body: bytes = b"") -> Iterator[dict[int, bytes]]:
+        """Dump a table and yield the attributes of each reply. Raises OSError."""
+        return (attribute_map(reply, 4) for reply in self._answers(self.message(command, body), _DUMP))
+
+
+def _generic(family_id: int, command: int, body: bytes) -> Message:
+    return Message(family_id, 0, struct.pack("=BBH", command, 1, 0) + body)
 
 
 def split(data: bytes) -> Iterator[tuple[int, int, bytes]]:
@@ -160,5 +157,25 @@ def attributes(data: bytes, offset: int) -> Iterator[tuple[int, bytes]]:
         offset += (length + 3) & ~3 or 4
 
 
+def attribute_map(data: bytes, offset: int = 0) -> dict[int, bytes]:
+    """The payload of each attribute from `offset` on, by kind."""
+    return dict(attributes(data, offset))
+
+
+def integer(payload: bytes | None) -> int:
+    """The unsigned number in an attribute, in host byte order; 0 if the attribute is missing."""
+    return int.from_bytes(payload or b"", sys.byteorder)
+
+
 def attribute(kind: int, payload: bytes) -> bytes:
     return _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+
+
+def u32(kind: int, value: int) -> bytes:
+    """An attribute with a 32-bit number in host byte order."""
+    return attribute(kind, struct.pack("=I", value))
+
+
+def nested(kind: int, *parts: bytes) -> bytes:
+    """An attribute that contains other attributes."""
+    return attribute(kind | _NESTED, b"".join(parts))

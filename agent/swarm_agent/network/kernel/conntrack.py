@@ -17,11 +17,10 @@ import socket
 import struct
 from collections.abc import Iterable
 
-from swarm_agent.netlink import Message, NetfilterSocket, attribute, attributes
+from swarm_agent.netlink import Message, NetfilterSocket, attribute, attribute_map, attributes, nested, u32
 from swarm_agent.network.plan.state import RepliesFrom, Selection
 
 _GET, _DELETE = (1 << 8) | 1, (1 << 8) | 2  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET and _DELETE
-_NESTED = 0x8000
 _TUPLE_ORIG, _TUPLE_REPLY, _ID, _ZONE, _FILTER = 1, 2, 12, 18, 25
 _HEAD, _HEAD6 = struct.pack("BBH", socket.AF_INET, 0, 0), struct.pack("BBH", socket.AF_INET6, 0, 0)
 _TUPLE_IP, _TUPLE_PROTO = 1, 2
@@ -92,8 +91,7 @@ def selected(selection: Selection) -> bytes:
         flags, address_kind, port = _BY_IP_DST if selection.ip else 0, _IP_V4_DST, selection.port
     parts = b""
     if selection.ip:
-        address = attribute(address_kind, ipaddress.IPv4Address(selection.ip).packed)
-        parts += attribute(_TUPLE_IP | _NESTED, address)
+        parts += nested(_TUPLE_IP, attribute(address_kind, ipaddress.IPv4Address(selection.ip).packed))
     proto = b""
     if selection.protocol:
         flags |= _BY_PROTO
@@ -102,11 +100,10 @@ def selected(selection: Selection) -> bytes:
         flags |= _BY_DST_PORT
         proto += attribute(_PROTO_DST_PORT, struct.pack(">H", port))
     if proto:
-        parts += attribute(_TUPLE_PROTO | _NESTED, proto)
+        parts += nested(_TUPLE_PROTO, proto)
     # The kernel requires both flag words. A word of 0 adds no condition.
     words = {_FILTER_ORIG_FLAGS: 0, _FILTER_REPLY_FLAGS: 0, flags_kind: flags}
-    filters = b"".join(attribute(kind, struct.pack("=I", word)) for kind, word in words.items())
-    return _HEAD + attribute(direction | _NESTED, parts) + attribute(_FILTER | _NESTED, filters)
+    return _HEAD + nested(direction, parts) + nested(_FILTER, *(u32(kind, word) for kind, word in words.items()))
 
 
 def matches(selection: Selection, entry: bytes) -> bool:
@@ -149,6 +146,6 @@ def deletion(entry: bytes) -> Message:
     The client may have reused its port since the listing, for a connection to another task. That entry has the same
     original tuple and often the same id, which is a hash of this tuple and a memory address. Only the reply differs.
     """
-    parts = dict(attributes(entry, len(_HEAD)))
-    body = entry[: len(_HEAD)] + attribute(_TUPLE_REPLY | _NESTED, parts[_TUPLE_REPLY])
+    parts = attribute_map(entry, len(_HEAD))
+    body = entry[: len(_HEAD)] + nested(_TUPLE_REPLY, parts[_TUPLE_REPLY])
     return Message(_DELETE, 0, body + b"".join(attribute(kind, parts[kind]) for kind in (_ZONE, _ID) if kind in parts))

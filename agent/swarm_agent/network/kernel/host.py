@@ -14,8 +14,8 @@ from swarm_agent.network.plan.state import EngineNetwork, KernelState
 
 from . import ipvs, netlink, wireguard
 from .firewall import Firewall
+from .links import open_hairpins
 from .netlink import Failure
-from .rtnetlink import open_hairpins
 from .watch import Watch
 
 LOOK_PERIOD = 60.0  # seconds between full checks

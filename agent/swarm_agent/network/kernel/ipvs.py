@@ -13,14 +13,13 @@ import subprocess
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 
-from swarm_agent.netlink import GenericSocket, attribute, attributes
+from swarm_agent.netlink import GenericSocket, attribute, attribute_map, integer, nested, u32
 from swarm_agent.network.plan import operations as op
 from swarm_agent.network.plan.names import BALANCED_MASK, PUBLISHED_BIT, VIP_BIT
 from swarm_agent.network.plan.state import Destination, KernelState, Timeouts
 
 from .firewall import refusal
-from .netlink import Failure
-from .rtnetlink import ALREADY_GONE
+from .netlink import Failure, is_failure
 
 _NEW_SERVICE, _SET_SERVICE, _DEL_SERVICE, _GET_SERVICE = 1, 2, 3, 4
 _NEW_DEST, _SET_DEST, _DEL_DEST, _GET_DEST = 5, 6, 7, 8
@@ -29,7 +28,6 @@ _SERVICE, _DEST, _TIMEOUT_TCP, _TIMEOUT_TCP_FIN, _TIMEOUT_UDP = 1, 2, 4, 5, 6
 _S_FAMILY, _S_MARK, _S_SCHEDULER, _S_FLAGS, _S_TIMEOUT, _S_NETMASK = 1, 5, 6, 7, 8, 9
 _D_ADDRESS, _D_PORT, _D_METHOD, _D_WEIGHT, _D_UPPER, _D_LOWER, _D_ACTIVE, _D_INACTIVE = 1, 2, 3, 4, 5, 6, 7, 8
 _D_FAMILY = 11
-_NESTED = 0x8000
 _REPLACE_CODES = {_NEW_SERVICE: _SET_SERVICE, _NEW_DEST: _SET_DEST}
 TABLES = ("services", "destinations", "timeouts")  # fields of KernelState
 _TRIAL_MARK = VIP_BIT  # number 0, which no frontend has
@@ -40,27 +38,22 @@ def is_ours(mark: int) -> bool:
     return mark & ~BALANCED_MASK == 0 and bool(mark & (PUBLISHED_BIT | VIP_BIT))
 
 
-def _u32(value: int) -> bytes:
-    return struct.pack("=I", value)
-
-
 def _service(mark: int, scheduler: str = "") -> bytes:
-    body = attribute(_S_FAMILY, struct.pack("=H", socket.AF_INET)) + attribute(_S_MARK, _u32(mark))
+    body = attribute(_S_FAMILY, struct.pack("=H", socket.AF_INET)) + u32(_S_MARK, mark)
     if scheduler:
-        body += attribute(_S_SCHEDULER, scheduler.encode() + b"\0") + attribute(
-            _S_FLAGS, struct.pack("=II", 0, ~0 & 0xFFFFFFFF)
-        )
-        body += attribute(_S_TIMEOUT, _u32(0)) + attribute(_S_NETMASK, b"\xff" * 4)
-    return attribute(_SERVICE | _NESTED, body)
+        body += attribute(_S_SCHEDULER, scheduler.encode() + b"\0")
+        body += attribute(_S_FLAGS, struct.pack("=II", 0, 0xFFFFFFFF))  # flags and their mask
+        body += u32(_S_TIMEOUT, 0) + attribute(_S_NETMASK, b"\xff" * 4)
+    return nested(_SERVICE, body)
 
 
 def _destination(ip: str, port: int, weight: int = -1) -> bytes:
     body = attribute(_D_ADDRESS, socket.inet_aton(ip) + bytes(12)) + attribute(_D_PORT, struct.pack(">H", port))
     body += attribute(_D_FAMILY, struct.pack("=H", socket.AF_INET))
     if weight >= 0:
-        body += attribute(_D_METHOD, _u32(0)) + attribute(_D_WEIGHT, _u32(weight))  # 0: masquerading
-        body += attribute(_D_UPPER, _u32(0)) + attribute(_D_LOWER, _u32(0))
-    return attribute(_DEST | _NESTED, body)
+        body += u32(_D_METHOD, 0) + u32(_D_WEIGHT, weight)  # 0: masquerading
+        body += u32(_D_UPPER, 0) + u32(_D_LOWER, 0)
+    return nested(_DEST, body)
 
 
 def encoded(operation: op.Change) -> tuple[int, bytes]:
@@ -74,12 +67,8 @@ def encoded(operation: op.Change) -> tuple[int, bytes]:
             return _NEW_DEST, _service(mark) + _destination(ip, port, weight)
         case op.Remove(_, (mark, ip, port)):
             return _DEL_DEST, _service(mark) + _destination(ip, port)
-        case op.Set(_, _, timeouts):
-            return _SET_CONFIG, (
-                attribute(_TIMEOUT_TCP, _u32(timeouts.tcp))
-                + attribute(_TIMEOUT_TCP_FIN, _u32(timeouts.tcp_fin))
-                + attribute(_TIMEOUT_UDP, _u32(timeouts.udp))
-            )
+        case op.Set(_, _, Timeouts(tcp, tcp_fin, udp)):
+            return _SET_CONFIG, u32(_TIMEOUT_TCP, tcp) + u32(_TIMEOUT_TCP_FIN, tcp_fin) + u32(_TIMEOUT_UDP, udp)
     raise LookupError(f"{operation} is not for IPVS")
 
 
@@ -102,35 +91,31 @@ class IpvsSocket(GenericSocket):
             codes[position] = code
         return [
             Failure(operation, f"IPVS: {os.strerror(code)}")
-            for operation, (kind, _), code in zip(operations, commands, codes, strict=True)
-            if code and not (kind in (_DEL_SERVICE, _DEL_DEST) and code in ALREADY_GONE)
+            for operation, code in zip(operations, codes, strict=True)
+            if is_failure(operation, code)
         ]
 
     def services(self) -> dict[int, str]:
         """Our services: mark → scheduler."""
         found: dict[int, str] = {}
-        for body in self.dump(self.number, self.head(_GET_SERVICE)):
-            service = dict(attributes(dict(attributes(body, 4)).get(_SERVICE, b""), 0))
-            mark = struct.unpack("=I", service[_S_MARK])[0] if _S_MARK in service else 0
+        for reply in self.query(_GET_SERVICE):
+            service = attribute_map(reply.get(_SERVICE, b""))
+            mark = integer(service.get(_S_MARK))
             if is_ours(mark):
                 found[mark] = service.get(_S_SCHEDULER, b"").rstrip(b"\0").decode()
         return found
 
     def destinations(self, mark: int) -> Iterator[tuple[Destination, int, int]]:
         """The service's destinations: (destination, weight, connections)."""
-        for body in self.dump(self.number, self.head(_GET_DEST) + _service(mark)):
-            found = dict(attributes(dict(attributes(body, 4)).get(_DEST, b""), 0))
-            ip = socket.inet_ntoa(found[_D_ADDRESS][:4])
-            (port,) = struct.unpack(">H", found[_D_PORT])
-            weight, active, inactive = (
-                struct.unpack("=I", found[kind])[0] for kind in (_D_WEIGHT, _D_ACTIVE, _D_INACTIVE)
-            )
-            yield (mark, ip, port), weight, active + inactive
+        for reply in self.query(_GET_DEST, _service(mark)):
+            found = attribute_map(reply.get(_DEST, b""))
+            destination = (mark, socket.inet_ntoa(found[_D_ADDRESS][:4]), int.from_bytes(found[_D_PORT], "big"))
+            yield destination, integer(found[_D_WEIGHT]), integer(found[_D_ACTIVE]) + integer(found[_D_INACTIVE])
 
     def timeouts(self) -> Timeouts:
         for body in self.ask(self.message(_GET_CONFIG, b"")):
-            found = {kind: struct.unpack("=I", value[:4])[0] for kind, value in attributes(body, 4)}
-            return Timeouts(found[_TIMEOUT_TCP], found[_TIMEOUT_TCP_FIN], found[_TIMEOUT_UDP])
+            found = attribute_map(body, 4)
+            return Timeouts(*(integer(found[kind]) for kind in (_TIMEOUT_TCP, _TIMEOUT_TCP_FIN, _TIMEOUT_UDP)))
         raise OSError("cannot read the IPVS timeouts")
 
 
@@ -205,8 +190,6 @@ class IpvsWatch:
 def execute(operations: Iterable[op.Change]) -> list[Failure]:
     """Carry out operations in order; returns those that failed."""
     wanted = list(operations)
-    if not wanted:
-        return []
     try:
         with IpvsSocket() as ipvs:
             return ipvs.execute(wanted)

@@ -13,7 +13,7 @@ import socket
 import struct
 from collections.abc import Collection
 
-from swarm_agent.netlink import Message, NetfilterSocket, attributes, split
+from swarm_agent.netlink import Message, NetfilterSocket, attribute_map, integer, split
 from swarm_agent.network.plan.names import is_our_table
 
 _GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100  # links, neighbours, IPv4 addresses, routes, rules; IPv6 addresses
@@ -33,10 +33,8 @@ def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> b
         if kind in _OF_LINKS or kind in _OF_NEIGHBOURS:
             if struct.unpack_from("=i", body, _INDEX)[0] in (links if kind in _OF_LINKS else tunnels):
                 return True
-        elif kind in _OF_TABLES:
-            table = dict(attributes(body, _TABLE_HEADER)).get(_TABLE_ATTRIBUTE, bytes(4))
-            if is_our_table(struct.unpack("=I", table)[0]):
-                return True
+        elif kind in _OF_TABLES and is_our_table(integer(attribute_map(body, _TABLE_HEADER).get(_TABLE_ATTRIBUTE))):
+            return True
     return False
 
 
@@ -79,5 +77,5 @@ def firewall_generation() -> int | None:
             answers = link.ask(Message(_NFT_GET_GENERATION, 0, bytes(4)))
     except OSError:
         return None
-    found = dict(attributes(answers[0], 4)) if answers else {}
+    found = attribute_map(answers[0], 4) if answers else {}
     return int.from_bytes(found[1], "big") if 1 in found else None

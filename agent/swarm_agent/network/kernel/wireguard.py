@@ -20,23 +20,20 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from swarm_agent.netlink import GenericSocket, NetlinkSocket, attribute, attributes
+from swarm_agent.netlink import GenericSocket, NetlinkSocket, attribute, attribute_map, attributes, integer, nested, u32
 from swarm_agent.network.plan import operations as op
 from swarm_agent.network.plan.names import WIREGUARD_LINK
 from swarm_agent.network.plan.state import KernelState, WireGuard
 from swarm_agent.pki.files import write_private
 
 from . import links
-from .links import Address
-from .netlink import Failure
-from .rtnetlink import ALREADY_GONE
+from .netlink import Failure, is_failure
 
 _GET_DEVICE, _SET_DEVICE = 0, 1
 _IFNAME, _PRIVATE_KEY, _PUBLIC_KEY, _LISTEN_PORT, _PEERS = 2, 3, 4, 6, 8
 _PEER_KEY, _PEER_FLAGS, _PEER_ENDPOINT, _PEER_ALLOWED = 1, 3, 4, 9
 _ALLOWED_FAMILY, _ALLOWED_ADDRESS, _ALLOWED_LENGTH = 1, 2, 3
 _REMOVE, _REPLACE_ALLOWED = 1, 2
-_NESTED = 0x8000
 _TRIAL_LINK = "swseal-try"
 KEY_SIZE = 32
 
@@ -50,20 +47,19 @@ class WireGuardSocket(GenericSocket):
         """Raises OSError."""
         self.ask(self.message(_SET_DEVICE, _name(link) + body))
 
-    def get(self, link: str) -> tuple[str, int, dict[str, str]]:
-        """A link's public key, port and peers. Peers map a public key to its allowed address, or to "" unless there is
-        exactly one. Raises OSError."""
+    def get(self, link: str) -> tuple[str, int, dict[tuple[str, str], str]]:
+        """A link's public key, port and peers. Peers map (link, public key) to the allowed address, or to "" unless
+        there is exactly one. Raises OSError."""
         key, port = b"", 0
-        peers: dict[str, str] = {}
-        for answer in self.dump(self.number, self.head(_GET_DEVICE) + _name(link)):  # long peer lists are split
-            found = dict(attributes(answer, 4))
+        peers: dict[tuple[str, str], str] = {}
+        for found in self.query(_GET_DEVICE, _name(link)):  # long peer lists are split
             key = found.get(_PUBLIC_KEY, key)
-            (port,) = struct.unpack("=H", found[_LISTEN_PORT]) if _LISTEN_PORT in found else (port,)
+            port = integer(found[_LISTEN_PORT]) if _LISTEN_PORT in found else port
             for _, peer in attributes(found.get(_PEERS, b""), 0):
-                parts = dict(attributes(peer, 0))
-                allowed = [dict(attributes(item, 0)) for _, item in attributes(parts.get(_PEER_ALLOWED, b""), 0)]
+                parts = attribute_map(peer)
+                allowed = [attribute_map(item) for _, item in attributes(parts.get(_PEER_ALLOWED, b""), 0)]
                 only = allowed[0] if len(allowed) == 1 and allowed[0][_ALLOWED_LENGTH] == b"\x20" else None
-                peers[_text(parts[_PEER_KEY])] = socket.inet_ntoa(only[_ALLOWED_ADDRESS][:4]) if only else ""
+                peers[link, _text(parts[_PEER_KEY])] = socket.inet_ntoa(only[_ALLOWED_ADDRESS][:4]) if only else ""
         return _text(key), port, peers
 
 
@@ -100,7 +96,7 @@ def public_key(private: bytes) -> str:
 @functools.cache
 def available() -> str:
     """Why WireGuard is unusable, or "" if it works. Tests this once by creating and removing a link."""
-    if _number_of(WIREGUARD_LINK):
+    if links.index_of(WIREGUARD_LINK):
         return ""
     with NetlinkSocket() as kernel:
         try:
@@ -110,17 +106,9 @@ def available() -> str:
                 return "this host's kernel has no WireGuard"
             if error.errno != errno.EEXIST:
                 return f"WireGuard: {error.strerror}"
-        if index := _number_of(_TRIAL_LINK):
-            links.remove_link(kernel, index)
+        if links.index_of(_TRIAL_LINK):
+            links.remove_link(kernel, _TRIAL_LINK)
     return ""
-
-
-def _number_of(link: str) -> int:
-    """The link's index, or 0 if it does not exist."""
-    try:
-        return socket.if_nametoindex(link)
-    except OSError:
-        return 0
 
 
 # --- reading and writing ----------------------------------------------------------------------------------------------
@@ -128,7 +116,7 @@ def _number_of(link: str) -> int:
 
 def observe() -> KernelState:
     """Our WireGuard link and its peers. A link that is down or cannot be read has no key."""
-    index = _number_of(WIREGUARD_LINK)
+    index = links.index_of(WIREGUARD_LINK)
     if not index:
         return KernelState()
     with NetlinkSocket() as kernel:
@@ -140,8 +128,7 @@ def observe() -> KernelState:
     except OSError:
         key, port, peers = "", 0, {}
     found = WireGuard(key if link.up else "", port, link.mtu, next(iter(addresses), ""))
-    wireguard_peers = {(WIREGUARD_LINK, peer): underlay for peer, underlay in peers.items()}
-    return KernelState(wireguards={WIREGUARD_LINK: found}, wireguard_peers=wireguard_peers)
+    return KernelState(wireguards={WIREGUARD_LINK: found}, wireguard_peers=peers)
 
 
 def undisturbed(wanted: KernelState) -> bool:
@@ -149,10 +136,8 @@ def undisturbed(wanted: KernelState) -> bool:
     try:
         for link, planned in wanted.wireguards.items():
             with WireGuardSocket() as wireguard:
-                key, port, peers = wireguard.get(link)
-            there = {(link, peer): underlay for peer, underlay in peers.items()}
-            if (key, port, there) != (planned.key, planned.port, wanted.wireguard_peers):
-                return False
+                if wireguard.get(link) != (planned.key, planned.port, wanted.wireguard_peers):
+                    return False
     except OSError:
         return False
     return True
@@ -162,7 +147,7 @@ def encoded(operation: op.Change) -> bytes:
     """The attributes that carry out an operation on `wireguard_peers`."""
     peer = attribute(_PEER_KEY, base64.b64decode(operation.key[1]))
     if isinstance(operation, op.Remove):
-        peer += attribute(_PEER_FLAGS, struct.pack("=I", _REMOVE))
+        peer += u32(_PEER_FLAGS, _REMOVE)
     else:
         underlay, port = operation.value
         address = ipaddress.IPv4Address(underlay).packed
@@ -172,10 +157,10 @@ def encoded(operation: op.Change) -> bytes:
             + attribute(_ALLOWED_LENGTH, b"\x20")
         )
         endpoint = struct.pack("=H", socket.AF_INET) + struct.pack(">H", port) + address + bytes(8)
-        peer += attribute(_PEER_FLAGS, struct.pack("=I", _REPLACE_ALLOWED))
+        peer += u32(_PEER_FLAGS, _REPLACE_ALLOWED)
         peer += attribute(_PEER_ENDPOINT, endpoint)
-        peer += attribute(_PEER_ALLOWED | _NESTED, attribute(_NESTED, allowed))
-    return attribute(_PEERS | _NESTED, attribute(_NESTED, peer))
+        peer += nested(_PEER_ALLOWED, nested(0, allowed))
+    return nested(_PEERS, nested(0, peer))
 
 
 def execute(operations: Iterable[op.Change], private: bytes) -> list[Failure]:
@@ -189,7 +174,7 @@ def execute(operations: Iterable[op.Change], private: bytes) -> list[Failure]:
             with WireGuardSocket() as wireguards:
                 wireguards.set(operation.key[0], encoded(operation))
         except OSError as error:
-            if not (isinstance(operation, op.Remove) and error.errno in ALREADY_GONE):
+            if is_failure(operation, error.errno):
                 failures.append(Failure(operation, f"WireGuard: {error}"))
     return failures
 
@@ -200,5 +185,5 @@ def _add(name: str, wireguard: WireGuard, private: bytes) -> None:
         with WireGuardSocket() as link:
             port = attribute(_LISTEN_PORT, struct.pack("=H", wireguard.port))
             link.set(name, attribute(_PRIVATE_KEY, private) + port)
-        links.set_address(kernel, Address.parse(index, wireguard.address), scope=links.SCOPE_LINK)
+        links.set_address(kernel, index, wireguard.address, scope=links.SCOPE_LINK)
         links.set_link_up(kernel, index)

@@ -26,10 +26,14 @@ from swarm_agent.model.addresses import mac_of  # noqa: E402
 from swarm_agent.model.objects import Network, NetworkDriverState  # noqa: E402
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow  # noqa: E402
 from swarm_agent.model.specs import NetworkSpec  # noqa: E402
-from swarm_agent.network import NetworkManager, NetworkTables  # noqa: E402
 from swarm_agent.network.choice import choose  # noqa: E402
 from swarm_agent.network.plan.plan import plan  # noqa: E402
-from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts  # noqa: E402
+from swarm_agent.network.plan.tables import (  # noqa: E402
+    VNI_OPTION,
+    HostFacts,
+    NetworkTables,
+)
+from swarm_agent.network.reconciler import NetworkManager  # noqa: E402
 
 HOSTS = {"n1": "10.99.0.1", "n2": "10.99.0.2", "n3": "10.99.0.3"}
 NETWORK = Network(

@@ -27,9 +27,8 @@ from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow, PortRow
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
-from swarm_agent.network import NetworkTables, own_peer_rows
 from swarm_agent.network.plan.names import bridge_name
-from swarm_agent.network.plan.tables import VNI_OPTION
+from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, own_peer_rows
 
 HERE = Path(__file__).parent
 PATIENCE = int(os.environ.get("PATIENCE", "1"))  # how many times longer than usual things may take: emulated processors

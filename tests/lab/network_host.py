@@ -18,10 +18,11 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.network import NetworkManager, NetworkTables
 from swarm_agent.network import reconciler as driver
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
+from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.network.reconciler import NetworkManager
 
 
 class BridgeMaker:

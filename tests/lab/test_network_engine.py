@@ -21,7 +21,7 @@ from private_engine import IMAGE, PrivateEngine, missing
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
-from swarm_agent.network import NetworkTables
+from swarm_agent.network.plan.tables import NetworkTables
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing() or "-"), pytest.mark.timeout(180)]
 UNDERLAY = "10.98.0.1"

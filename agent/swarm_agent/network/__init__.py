@@ -3,8 +3,3 @@
 `plan/` computes the desired state. `kernel/` and `engine.py` read and change the actual state. `reconciler.py`
 drives both.
 """
-
-from .plan.tables import NetworkTables, NetworkUnavailable, own_peer_rows
-from .reconciler import NetworkManager
-
-__all__ = ["NetworkManager", "NetworkTables", "NetworkUnavailable", "own_peer_rows"]

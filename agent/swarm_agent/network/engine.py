@@ -84,18 +84,18 @@ class BridgeNetworks:
         self._engine = engine
         self._clock = clock
         self._postponed: dict[str, float] = {}  # see diff.postpone_name_conflicts
-        self.rests = 0.0  # do not call an unresponsive engine before this time
+        self.paused_until = 0.0  # do not call an unresponsive engine before this time
 
     async def create(self, wanted: KernelState, *, look: bool) -> tuple[list[str], list[op.NetworkOperation]]:
         """Create missing networks. Returns the failures, and the removals to run after the kernel is updated."""
         try:
-            if self._clock() < self.rests:
+            if self._clock() < self.paused_until:
                 raise EngineGone("the engine did not answer the previous request")
             if look:
                 self.networks = await self._engine.list()
         except EngineError as error:
             # The kernel forwards packets without the engine, so continue with the known networks.
-            self._rest()
+            self._pause()
             return [str(error)], []
         creations, removals = network_operations(KernelState(networks=self.networks), wanted)
         creations, self._postponed = postpone_name_conflicts(creations, self.networks, self._postponed, self._clock())
@@ -114,16 +114,16 @@ class BridgeNetworks:
                         await self._engine.remove(network, force)
                         self.networks.pop(network.network_id, None)
             except EngineGone as error:
-                self._rest()
+                self._pause()
                 return [*failures, str(error)]
             except EngineError as error:
                 failures.append(f"engine network {network.name}: {error}")
         return failures
 
-    def _rest(self) -> None:
+    def _pause(self) -> None:
         """Pause calls to the engine, because each call to a hung engine waits for the timeout."""
-        if self._clock() >= self.rests:
-            self.rests = self._clock() + PAUSE
+        if self._clock() >= self.paused_until:
+            self.paused_until = self._clock() + PAUSE
 
 
 def creation_request(network: EngineNetwork, name: str) -> dict[str, Any]:

@@ -173,7 +173,7 @@ class NetworkManager:
 
     async def remove_all(self) -> None:
         """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected."""
-        self._bridges.rests = 0.0
+        self._bridges.paused_until = 0.0
         generation = self.update(NetworkTables())
         self._memory.remove()
         if self._key_file is not None:

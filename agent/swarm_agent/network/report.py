@@ -104,12 +104,12 @@ def frontends(
         backends = [backend(owned, address, port.target, marks) for owned, address, port in entries]
         network = names.get(ingress, "")
         found.append(Frontend("port", name, network, _where(state, ("nat", chain), marks), _sorted(backends)))
-    for (network, vip), places in sorted(vips.items()):
-        marks = _marks(state, VIP_BIT, {(address.ip, 0) for _, address in places})
-        backends = [backend(owned, address, 0, marks) for owned, address in places]
+    for (network, vip), tasks in sorted(vips.items()):
+        marks = _marks(state, VIP_BIT, {(address.ip, 0) for _, address in tasks})
+        backends = [backend(owned, address, 0, marks) for owned, address in tasks]
         where = _where(state, ("nat", virtual_chain(vip)), marks)
         found.append(Frontend("vip", vip, network, where, _sorted(backends)))
-        dual = duals.get(places[0][1].network_id)
+        dual = duals.get(tasks[0][1].network_id)
         if dual is not None and (vip6 := dual.beside(vip)):
             backends = [
                 msgspec.structs.replace(one, address=dual.beside(one.address), connections=None) for one in backends

@@ -40,8 +40,15 @@ class SavedTables:
 
     def load(self) -> None:
         """Read the saved tables. Blocking."""
-        if self._path is not None:
-            self._old, self._settled = load(self._path), self._clock() + SETTLE
+        if self._path is None:
+            return
+        try:
+            self._old = msgspec.msgpack.decode(self._path.read_bytes(), type=NetworkTables)
+            self._settled = self._clock() + SETTLE
+        except FileNotFoundError:
+            pass
+        except (OSError, msgspec.DecodeError) as error:
+            log.warning("ignoring the saved network tables in %s: %s", self._path, error)
 
     def completed(self, tables: NetworkTables) -> NetworkTables:
         """The tables, plus the saved rows of hosts whose rows have not arrived yet."""
@@ -50,14 +57,14 @@ class SavedTables:
         if self._clock() >= self._settled or is_settled(tables, self._old):
             self._old = None
             return tables
-        return with_memory(tables, self._old)
+        return with_saved(tables, self._old)
 
     def save(self, tables: NetworkTables) -> None:
-        """Write the tables to the file if they changed. Blocking."""
+        """Write the tables to the file if they changed. Only root can read it: it shows where tasks run. Blocking."""
         if self._path is None or tables is self._saved or not tables.networks:
             return
         try:
-            save(self._path, tables)
+            write_private(self._path, msgspec.msgpack.encode(tables))
             self._saved = tables
         except OSError as error:
             log.warning("cannot save network tables to %s: %s", self._path, error)
@@ -69,40 +76,27 @@ class SavedTables:
             self._path.unlink(missing_ok=True)
 
 
-def with_memory(tables: NetworkTables, remembered: NetworkTables) -> NetworkTables:
+def with_saved(tables: NetworkTables, saved: NetworkTables) -> NetworkTables:
     """The tables, plus the saved rows of hosts that have no rows in them."""
-    heard = {owner for owner, _ in tables.endpoints} | {owner for owner, _ in tables.peers}
+    arrived = _owners(tables)
     known = {row.task_id for _, row in tables.endpoints}
     return replace(
         tables,
-        networks=tables.networks or remembered.networks,
-        own=tables.own or remembered.own,
-        hosts={**remembered.hosts, **tables.hosts},
+        networks=tables.networks or saved.networks,
+        own=tables.own or saved.own,
+        hosts={**saved.hosts, **tables.hosts},
         endpoints=[
             *tables.endpoints,
-            *(item for item in remembered.endpoints if item[0] not in heard and item[1].task_id not in known),
+            *(item for item in saved.endpoints if item[0] not in arrived and item[1].task_id not in known),
         ],
-        peers=[*tables.peers, *(item for item in remembered.peers if item[0] not in heard)],
+        peers=[*tables.peers, *(item for item in saved.peers if item[0] not in arrived)],
     )
 
 
-def is_settled(tables: NetworkTables, remembered: NetworkTables) -> bool:
+def is_settled(tables: NetworkTables, saved: NetworkTables) -> bool:
     """Whether rows have arrived from every saved host, so that the saved rows are no longer needed."""
-    heard = {owner for owner, _ in tables.endpoints} | {owner for owner, _ in tables.peers}
-    return heard.issuperset(owner for owner, _ in (*remembered.endpoints, *remembered.peers))
+    return _owners(tables) >= _owners(saved)
 
 
-def load(path: Path) -> NetworkTables | None:
-    """The saved tables, or None if the file is missing or unreadable."""
-    try:
-        return msgspec.msgpack.decode(path.read_bytes(), type=NetworkTables)
-    except FileNotFoundError:
-        return None
-    except (OSError, msgspec.DecodeError) as error:
-        log.warning("ignoring the saved network tables in %s: %s", path, error)
-        return None
-
-
-def save(path: Path, tables: NetworkTables) -> None:
-    """Replace the file. Only root can read it, because it shows which tasks run where."""
-    write_private(path, msgspec.msgpack.encode(tables))
+def _owners(tables: NetworkTables) -> set[str]:
+    return {owner for owner, _ in (*tables.endpoints, *tables.peers)}

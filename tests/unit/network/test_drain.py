@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
 from swarm_agent.network.plan.drain import LINGER, Draining, OwnedRow, advance, stale_connections
-from swarm_agent.network.plan.state import RepliesFrom, SentTo
+from swarm_agent.network.plan.state import RepliesFrom, Selection, SentTo
 
 HOSTS = {"a": "192.168.0.1", "b": "192.168.0.2"}
 
@@ -18,6 +18,10 @@ def row(task: str, ip: str = "10.0.0.5", vip: str = "", protocol: str = "udp") -
 
 def inactive(item: OwnedRow) -> OwnedRow:
     return item[0], msgspec.structs.replace(item[1], active=False)
+
+
+def stale(before: list[OwnedRow], after: list[OwnedRow], node_id: str = "") -> list[Selection]:
+    return stale_connections(before, after, {}, node_id)
 
 
 def test_a_withdrawn_row_stays_inactive_until_the_time_is_over() -> None:
@@ -63,22 +67,22 @@ def test_an_address_goes_to_its_next_task_at_once() -> None:
 
 def test_inactive_endpoints_lose_udp_and_removed_ones_all() -> None:
     item = ("a", row("t"))
-    assert stale_connections([item], [inactive(item)]) == [RepliesFrom("10.0.0.5", "udp")]
-    assert stale_connections([inactive(item)], []) == [RepliesFrom("10.0.0.5")]
-    assert stale_connections([item], []) == [RepliesFrom("10.0.0.5")]
-    assert stale_connections([item], [item]) == []
+    assert stale([item], [inactive(item)]) == [RepliesFrom("10.0.0.5", "udp")]
+    assert stale([inactive(item)], []) == [RepliesFrom("10.0.0.5")]
+    assert stale([item], []) == [RepliesFrom("10.0.0.5")]
+    assert stale([item], [item]) == []
 
 
 def test_an_address_that_goes_over_to_another_task_loses_all() -> None:
     old, new = ("a", row("old")), ("b", row("new"))
-    assert stale_connections([inactive(old)], [new]) == [RepliesFrom("10.0.0.5"), SentTo("udp", 5353)]
-    assert stale_connections([old], [inactive(new)]) == [RepliesFrom("10.0.0.5")]
-    assert stale_connections([inactive(old), new], [new]) == [], "its next task's connections stay"
+    assert stale([inactive(old)], [new]) == [RepliesFrom("10.0.0.5"), SentTo("udp", 5353)]
+    assert stale([old], [inactive(new)]) == [RepliesFrom("10.0.0.5")]
+    assert stale([inactive(old), new], [new]) == [], "its next task's connections stay"
 
 
 def test_first_endpoint_of_a_udp_port_or_vip_frees_those_who_asked_before() -> None:
-    assert stale_connections([], [("a", row("t", vip="10.0.0.9"))]) == [
+    assert stale([], [("a", row("t", vip="10.0.0.9"))]) == [
         SentTo("udp", 5353),
         SentTo("udp", ip="10.0.0.9"),
     ]
-    assert stale_connections([], [("a", row("t", protocol="tcp"))]) == []
+    assert stale([], [("a", row("t", protocol="tcp"))]) == []

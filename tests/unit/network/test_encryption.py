@@ -13,7 +13,6 @@ from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import PeerRow
 from swarm_agent.model.specs import Driver, NetworkSpec
 from swarm_agent.netlink import attributes
-from swarm_agent.network import NetworkManager, NetworkUnavailable
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.diff import kernel_operations
 from swarm_agent.network.plan.encryption import LACKING
@@ -22,7 +21,8 @@ from swarm_agent.network.plan.names import MESH_LINK, WIREGUARD_LINK, WIREGUARD_
 from swarm_agent.network.plan.operations import Remove, Set
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.state import KernelPlan, KernelState, Rule, WireGuard
-from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, own_peer_rows
+from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, NetworkUnavailable, own_peer_rows
+from swarm_agent.network.reconciler import NetworkManager
 
 
 def key(number: int) -> str:

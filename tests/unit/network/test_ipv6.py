@@ -150,14 +150,14 @@ def test_networks_without_ipv6_need_nothing_of_it() -> None:
 
 
 def test_connections_of_both_families_are_forgotten() -> None:
-    found = stale_connections(ROWS, [], duals_of([dual()]))
+    found = stale_connections(ROWS, [], duals_of([dual()]), "")
     assert found == [
         RepliesFrom("10.9.0.16"),
         RepliesFrom("10.9.0.17"),
         RepliesFrom("fd00:9::10"),
         RepliesFrom("fd00:9::11"),
     ]
-    assert SentTo("udp", ip="fd00:9::5") in stale_connections([], ROWS, duals_of([dual()]))
+    assert SentTo("udp", ip="fd00:9::5") in stale_connections([], ROWS, duals_of([dual()]), "")
 
 
 def test_the_report_has_the_vips_of_both_families() -> None:

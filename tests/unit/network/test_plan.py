@@ -12,7 +12,8 @@ from swarm_agent.network.plan.diff import kernel_operations
 from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.names import HOST_MASK, MESH_LINK, PUBLISH_TABLE, TABLE_BASE, host_indexes, mesh_mac
 from swarm_agent.network.plan.operations import Remove
-from swarm_agent.network.plan.plan import endpoint_fault, plan
+from swarm_agent.network.plan.plan import plan
+from swarm_agent.network.plan.plan_cache import endpoint_error
 from swarm_agent.network.plan.state import Bridge, KernelPlan, KernelState, Rule
 from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, own_peer_rows
 
@@ -150,7 +151,7 @@ def test_malformed_input_is_named_and_spoils_nothing_else() -> None:
     result = planned(good, *(("other", item) for item in bad), peers=[("other", PeerRow("n", "nowhere", "zz"))])
     assert result.state == planned(good).state
     assert len(result.problems) == 6
-    assert all(endpoint_fault(item) for item in bad)
+    assert all(endpoint_error(item) for item in bad)
 
 
 def test_every_other_host_has_a_mark_a_table_and_a_neighbour() -> None:
@@ -193,7 +194,7 @@ def test_a_port_bound_to_addresses_answers_on_these_alone_and_before_an_unbound_
 
 
 def test_addresses_of_a_port_that_are_none_are_a_fault() -> None:
-    assert "are not IPv4" in endpoint_fault(row(4, PortRow("tcp", 80, 8080, "ingress", "", ("-j ACCEPT",))))
+    assert "are not IPv4" in endpoint_error(row(4, PortRow("tcp", 80, 8080, "ingress", "", ("-j ACCEPT",))))
 
 
 def test_a_bridge_that_outlived_its_network_is_removed_and_no_other() -> None:

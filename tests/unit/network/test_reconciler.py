@@ -6,11 +6,11 @@ import pytest
 
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.network import NetworkManager, NetworkTables, NetworkUnavailable
 from swarm_agent.network.engine import BridgeNetworks
 from swarm_agent.network.plan.diff import NAME_TIMEOUT
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
-from swarm_agent.network.plan.tables import VNI_OPTION
+from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, NetworkUnavailable
+from swarm_agent.network.reconciler import NetworkManager
 
 OVERLAY = Network(
     id="n1", spec=NetworkSpec(name="back"), driver_state=NetworkDriverState("overlay", {VNI_OPTION: "5000"})

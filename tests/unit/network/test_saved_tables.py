@@ -7,7 +7,7 @@ from pathlib import Path
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 from swarm_agent.network.plan.tables import NetworkTables
-from swarm_agent.network.saved_tables import is_settled, load, save, with_memory
+from swarm_agent.network.saved_tables import SavedTables, is_settled, with_saved
 
 
 def row(task: str) -> EndpointRow:
@@ -24,16 +24,27 @@ OLD = NetworkTables(
 )
 
 
+def save(path: Path, tables: NetworkTables) -> None:
+    SavedTables(path, lambda: 0.0).save(tables)
+
+
+def load(path: Path) -> NetworkTables:
+    """The tables that a new agent plans with before any row has arrived."""
+    saved = SavedTables(path, lambda: 0.0)
+    saved.load()
+    return saved.completed(NetworkTables())
+
+
 def test_hosts_that_were_not_heard_keep_their_rows() -> None:
     now = NetworkTables(hosts={"a": "192.168.0.1", "b": "192.168.0.9"}, endpoints=[("a", row("a2"))], peers=[PEER_B])
-    merged = with_memory(now, OLD)
+    merged = with_saved(now, OLD)
     assert merged.endpoints == [("a", row("a2")), ("c", row("c1"))]
     assert merged.hosts == {"a": "192.168.0.1", "b": "192.168.0.9", "c": "192.168.0.3"}
     assert (merged.networks, merged.own) == (OLD.networks, OLD.own)
 
 
 def test_a_task_that_moved_is_not_doubled() -> None:
-    assert with_memory(NetworkTables(endpoints=[("a", row("c1"))]), OLD).endpoints == [
+    assert with_saved(NetworkTables(endpoints=[("a", row("c1"))]), OLD).endpoints == [
         ("a", row("c1")),
         ("b", row("b1")),
     ]
@@ -47,11 +58,11 @@ def test_settled_when_every_remembered_host_was_heard() -> None:
 
 def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
     path = tmp_path / "tables"
-    assert load(path) is None
+    assert load(path) == NetworkTables()
     save(path, OLD)
     assert load(path) == OLD
     path.write_bytes(b"\xc1 damaged")
-    assert load(path) is None
+    assert load(path) == NetworkTables()
 
 
 def test_only_root_reads_it_whoever_wrote_it_before(tmp_path: Path) -> None:

@@ -51,22 +51,22 @@ def test_several_jumps_of_one_chain_are_all_in_place() -> None:
 
 def test_fallback_is_used_where_the_parent_is_missing() -> None:
     jump = Jump("filter", "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD")
-    text = restore_text(Restore("filter", (("SWARM-FORWARD", ()),), jumps=(jump,)), parse_save(SAVED), [])
+    text = restore_text(Restore("filter", (("SWARM-FORWARD", ()),), jumps=(jump,)), parse_save(SAVED))
     assert "-I DOCKER-USER 1 -j SWARM-FORWARD" in text
     bare = parse_save("*filter\n:FORWARD DROP [0:0]\nCOMMIT\n")
-    text = restore_text(Restore("filter", (("SWARM-FORWARD", ()),), jumps=(jump,)), bare, [])
+    text = restore_text(Restore("filter", (("SWARM-FORWARD", ()),), jumps=(jump,)), bare)
     assert "-I FORWARD 1 -j SWARM-FORWARD" in text
 
 
 def test_a_displaced_jump_is_moved_to_the_front() -> None:
     jump = Jump("nat", "PREROUTING", "SWARM-PRE")
-    text = restore_text(Restore("nat", jumps=(jump,)), parse_save(SAVED), ["SWARM-PRE", "SWARM-OLD"])
+    text = restore_text(Restore("nat", jumps=(jump,)), parse_save(SAVED))
     assert text == "*nat\n-D PREROUTING 2\n-I PREROUTING 1 -j SWARM-PRE\nCOMMIT\n"
 
 
 def test_old_chains_go_after_what_led_to_them() -> None:
     change = Restore("nat", (("SWARM-PRE", ("-j SWARM-NEW",)), ("SWARM-NEW", ())), removed=("SWARM-OLD", "SWARM-GONE"))
-    text = restore_text(change, parse_save(SAVED), ["SWARM-PRE", "SWARM-OLD"])
+    text = restore_text(change, parse_save(SAVED))
     assert text.splitlines() == [
         "*nat",
         ":SWARM-PRE - [0:0]",
@@ -81,6 +81,6 @@ def test_old_chains_go_after_what_led_to_them() -> None:
 def test_all_jumps_of_a_target_are_removed_once() -> None:
     jumps = (Jump("nat", "PREROUTING", "SWARM-PRE"), Jump("nat", "OUTPUT", "SWARM-PRE"))
     change = Restore("nat", removed=("SWARM-PRE", "SWARM-OLD"), removed_jumps=jumps)
-    lines = restore_text(change, parse_save(SAVED), ["SWARM-PRE", "SWARM-OLD"]).splitlines()
+    lines = restore_text(change, parse_save(SAVED)).splitlines()
     assert lines[1:3] == ["-D PREROUTING 2", "-D OUTPUT 1"]
     assert lines[3:] == ["-F SWARM-PRE", "-F SWARM-OLD", "-X SWARM-PRE", "-X SWARM-OLD", "COMMIT"]

@@ -44,14 +44,16 @@ class Firewall:
         return self._compared and self._is_current()
 
     def _is_current(self) -> bool:
-        return self._current is not None and self._generation is not None and self._generation == self._count()
+        return (
+            self._current is not None and self._generation is not None and self._generation == self._read_generation()
+        )
 
     def observe(self, wanted: KernelState) -> KernelState:
         """Read our chains (`DAMAGED` if changed externally), the wanted jumps that are in place, and obsolete jumps."""
         self._needs_six = any(table.endswith(IPV6) for table, _ in wanted.chains)
         if self._needs_six:
             self._use_six()
-        printed = self._look()
+        printed = self._read()
         self._compared = True
         chains = {
             key: self._written.get(key, DAMAGED) if self._printed.get(key) == rules else DAMAGED
@@ -76,30 +78,29 @@ class Firewall:
         for operation in operations:
             if operation.table.endswith(IPV6):
                 self._use_six()
-            printed = self._look()
-            known = [chain for table, chain in ours(printed) if table == operation.table]
+            printed = self._read()
             before = self._generation
-            text = restore_text(operation, printed, known)
+            text = restore_text(operation, printed)
             _, reason = _run(f"{_program(operation.table)}-restore", "-w", "5", "--noflush", text=text)
             if reason:
                 failures.append(Failure(operation, reason))
                 self._current = None
                 continue
             small = len(operation.chains) <= FEW_CHAINS and not operation.jumps and not operation.removed_jumps
-            self._generation = self._count()
-            if before is None or self._generation != before + 1 or not small or not _reprint(operation, printed):
+            self._generation = self._read_generation()
+            if before is None or self._generation != before + 1 or not small or not _reread(operation, printed):
                 self._current = None  # an external or large change: reread everything
-            self._remember(operation, self._look())
+            self._remember(operation, self._read())
         return failures
 
     def _use_six(self) -> None:
         if not self._uses_six:
             self._uses_six, self._current = True, None
 
-    def _count(self) -> int | None:
+    def _read_generation(self) -> int | None:
         """The nftables generation (change counter), or None with iptables-legacy, which has none."""
-        counted = _is_counted("iptables") and (not self._uses_six or _is_counted("ip6tables"))
-        return firewall_generation() if counted else None
+        nftables = _uses_nftables("iptables") and (not self._uses_six or _uses_nftables("ip6tables"))
+        return firewall_generation() if nftables else None
 
     def _remember(self, operation: Restore, after: Printed) -> None:
         for chain, rules in operation.chains:
@@ -110,11 +111,11 @@ class Firewall:
             self._printed.pop((operation.table, chain), None)
             self._written.pop((operation.table, chain), None)
 
-    def _look(self) -> Printed:
+    def _read(self) -> Printed:
         """All current chains and rules. Raises OSError."""
         if self._current is None or not self._is_current():
             self._compared = False
-            self._generation = self._count()
+            self._generation = self._read_generation()
             output = _output("iptables-save")
             if output is None:
                 raise OSError("iptables-save failed; is iptables installed?")
@@ -134,12 +135,12 @@ def _program(table: str) -> str:
 
 
 @cache
-def _is_counted(program: str) -> bool:
+def _uses_nftables(program: str) -> bool:
     """Whether the program writes to nftables."""
     return "nf_tables" in (_output(program, "--version") or "")
 
 
-def _reprint(operation: Restore, printed: Printed) -> bool:
+def _reread(operation: Restore, printed: Printed) -> bool:
     """Update `printed` by rereading only the changed table or chains. Returns False on failure."""
     program, name = _program(operation.table), operation.table.removesuffix(IPV6)
     if sum(len(rules) for (table, _), rules in printed.items() if table == operation.table) <= FEW_RULES:

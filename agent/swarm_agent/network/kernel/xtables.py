@@ -6,7 +6,6 @@ The names of ip6tables tables have the suffix IPV6 ("6").
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
 
 from swarm_agent.network.plan.names import CHAIN_PREFIX
 from swarm_agent.network.plan.operations import Restore
@@ -46,11 +45,6 @@ def parent_of(jump: Jump, printed: Printed) -> str:
     return jump.fallback
 
 
-def _places(printed: Printed, jump: Jump) -> set[str]:
-    """Which of the jump's parent and fallback contain it. Other chains may jump to the same target and are ignored."""
-    return {jump.parent, jump.fallback} & jump_positions(printed, jump).keys()
-
-
 def jump_positions(printed: Printed, jump: Jump) -> dict[str, list[int]]:
     """Foreign chain → positions (from 0) of its rules that jump to the target."""
     found: dict[str, list[int]] = defaultdict(list)
@@ -65,20 +59,22 @@ def jump_positions(printed: Printed, jump: Jump) -> dict[str, list[int]]:
 def is_first(printed: Printed, jump: Jump) -> bool:
     """Whether the jump exists exactly once, in the right chain, with only our other jumps before it."""
     parent = parent_of(jump, printed)
-    positions = jump_positions(printed, jump)[parent]
-    if _places(printed, jump) != {parent} or len(positions) != 1:
+    positions = jump_positions(printed, jump)
+    # Other chains than these two may jump to the same target and are ignored.
+    if positions.keys() & {jump.parent, jump.fallback} != {parent} or len(positions[parent]) != 1:
         return False
-    return all(f"-j {CHAIN_PREFIX}" in rule for rule in printed[jump.table, parent][: positions[0]])
+    return all(f"-j {CHAIN_PREFIX}" in rule for rule in printed[jump.table, parent][: positions[parent][0]])
 
 
-def restore_text(operation: Restore, printed: Printed, known: Iterable[str]) -> str:
-    """The input of `iptables-restore --noflush` for one table. `known`: our existing chains.
+def restore_text(operation: Restore, printed: Printed) -> str:
+    """The input of `iptables-restore --noflush` for one table.
 
     All chains are declared first, which also empties them, so that rules can jump to any of them.
     """
+    present = {chain for table, chain in ours(printed) if table == operation.table}
     lines = [f"*{operation.table.removesuffix(IPV6)}"]
     lines += [f":{chain} - [0:0]" for chain, _ in operation.chains]
-    missing = {jump.target for jump in operation.jumps} - {chain for chain, _ in operation.chains} - set(known)
+    missing = {jump.target for jump in operation.jumps} - {chain for chain, _ in operation.chains} - present
     lines += [f":{chain} - [0:0]" for chain in sorted(missing)]
     for chain, rules in operation.chains:
         lines += [f"-A {chain} {rule}" for rule in rules]
@@ -86,13 +82,12 @@ def restore_text(operation: Restore, printed: Printed, known: Iterable[str]) -> 
         (chain, position)
         for jump in (*operation.jumps, *operation.removed_jumps)
         for chain, positions in jump_positions(printed, jump).items()
-        if jump in operation.removed_jumps or chain in _places(printed, jump)
+        if jump in operation.removed_jumps or chain in (jump.parent, jump.fallback)
         for position in positions
     }
     # Delete from last to first, because a deletion renumbers the rules after it.
     lines += [f"-D {chain} {position + 1}" for chain, position in sorted(doomed, reverse=True)]
     lines += [f"-I {parent_of(jump, printed)} 1 -j {jump.target}" for jump in operation.jumps]
-    present = set(known)
     gone = [chain for chain in operation.removed if chain in present]
     lines += [f"-F {chain}" for chain in gone]
     lines += [f"-X {chain}" for chain in gone]

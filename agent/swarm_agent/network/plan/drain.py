@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from types import MappingProxyType
 
 import msgspec
 
@@ -19,8 +18,6 @@ from swarm_agent.model.rows import EndpointRow
 from .state import RepliesFrom, Selection, SentTo
 
 LINGER = 30.0  # seconds; with a longer stop grace period, other hosts cut the remaining connections early
-
-NO_DUALS: Mapping[str, DualStack] = MappingProxyType({})
 
 OwnedRow = tuple[str, EndpointRow]
 
@@ -61,7 +58,7 @@ def advance(
 
 
 def stale_connections(
-    before: Sequence[OwnedRow], after: Sequence[OwnedRow], duals: Mapping[str, DualStack] = NO_DUALS, node_id: str = ""
+    before: Sequence[OwnedRow], after: Sequence[OwnedRow], duals: Mapping[str, DualStack], node_id: str
 ) -> list[Selection]:
     """Connection tracking entries to drop when the planned rows change.
 
@@ -83,7 +80,7 @@ def stale_connections(
     if not duals:
         return selections
     ips = {one.ip for one in selections if one.ip}
-    beside = {
+    ipv6 = {
         ip: duals[address.network_id].beside(ip)
         for _, row in (*before, *after)
         for address in row.addresses
@@ -91,7 +88,7 @@ def stale_connections(
         for ip in (address.ip, address.vip)
         if ip in ips
     }
-    return [*selections, *(replace(one, ip=beside[one.ip]) for one in selections if beside.get(one.ip))]
+    return [*selections, *(replace(one, ip=ipv6[one.ip]) for one in selections if ipv6.get(one.ip))]
 
 
 class _Served:

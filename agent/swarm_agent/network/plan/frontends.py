@@ -79,7 +79,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-def kept(make: Callable[Concatenate[F, P], R]) -> Callable[Concatenate[F, P], R]:
+def cached(make: Callable[Concatenate[F, P], R]) -> Callable[Concatenate[F, P], R]:
     """Cache the last result for each frontend.
 
     A frontend stays the same object while its service does not change (plan_cache.py), so most need no new rules.
@@ -87,13 +87,13 @@ def kept(make: Callable[Concatenate[F, P], R]) -> Callable[Concatenate[F, P], R]
     results: WeakKeyDictionary[F, tuple[object, R]] = WeakKeyDictionary()
 
     @wraps(make)
-    def keep(frontend: F, /, *args: P.args, **options: P.kwargs) -> R:
+    def lookup(frontend: F, /, *args: P.args, **options: P.kwargs) -> R:
         found = results.get(frontend)
         if found is None or found[0] != (args, options):
             found = results[frontend] = ((args, options), make(frontend, *args, **options))
         return found[1]
 
-    return keep
+    return lookup
 
 
 class Balancer(Protocol):

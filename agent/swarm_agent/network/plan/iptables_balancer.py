@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from .frontends import Published, Target, VirtualAddress, kept
+from .frontends import Published, Target, VirtualAddress, cached
 from .names import PUBLISHED_BIT, VIP_BIT, chain_name
 from .state import Chain, ChainKey, KernelPlan, KernelState
 
@@ -69,7 +69,7 @@ class IptablesBalancer:
         return KernelPlan(KernelState(chains=chains | virtual_chains(virtual, subnets)))
 
 
-@kept
+@cached
 def _port_rules(port: Published) -> tuple[Chain, Chain]:
     """The rules that jump to the port's chain, and the rules in that chain."""
     jumps = tuple(f"{match} -j {port.chain('P')}" for match in port.matches)
@@ -105,7 +105,7 @@ def virtual_chain(vip: str) -> str:
     return chain_name("V", vip) if ":" in vip else f"SWARM-V-{vip}"
 
 
-@kept
+@cached
 def _vip_rules(vip: VirtualAddress) -> Chain:
     """Mark only the connection. A packet mark would be copied to the outer VXLAN packet, and a host that balances IPv4
     VIPs with IPVS would then route that packet to itself."""

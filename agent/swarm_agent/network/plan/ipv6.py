@@ -9,15 +9,15 @@ decide what may reach a network (rules.guard).
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from swarm_agent.model.dualstack import DualStack
 
-from .frontends import Target, VirtualAddress, kept
+from .frontends import Target, VirtualAddress, cached
 from .iptables_balancer import REFUSE_CHAIN, virtual_chains
 from .names import MESH_LINK, VIP_MARK, vxlan_name
 from .rules import guard
-from .state import IPV6, EngineNetwork, Jump, KernelState
+from .state import IPV6, EngineNetwork, Jump, KernelPlan, KernelState
 from .tables import Ipv6Limitations
 
 NAT, FILTER = f"nat{IPV6}", f"filter{IPV6}"
@@ -34,21 +34,20 @@ VIP_JUMPS = frozenset(
 
 def virtual_addresses(virtual: Iterable[VirtualAddress], duals: Mapping[str, DualStack]) -> list[VirtualAddress]:
     """The IPv6 VIPs that match these IPv4 VIPs, on networks with IPv6."""
-    found = (_beside(vip, duals[vip.network_id]) for vip in virtual if vip.network_id in duals)
+    found = (_ipv6_vip(vip, duals[vip.network_id]) for vip in virtual if vip.network_id in duals)
     return [vip for vip in found if vip.vip]
 
 
-@kept
-def _beside(vip: VirtualAddress, dual: DualStack) -> VirtualAddress:
+@cached
+def _ipv6_vip(vip: VirtualAddress, dual: DualStack) -> VirtualAddress:
     targets = tuple(Target(six) for target in vip.targets if (six := dual.beside(target.ip)))
     return VirtualAddress(vip.network_id, dual.beside(vip.vip), targets)
 
 
-def additions(
-    networks: Collection[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Ipv6Limitations
-) -> KernelState:
+def plan_ipv6(
+    networks: Sequence[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Ipv6Limitations
+) -> KernelPlan:
     """The sysctls and rules for these IPv6 networks, limited to what the host supports."""
-    overlays = sorted(networks, key=lambda network: network.bridge)
     sysctls = {} if lacking.ipv6 else {f"net/ipv6/conf/{MESH_LINK}/disable_ipv6": "1"}
     for network in networks:
         sysctls |= {
@@ -58,12 +57,21 @@ def additions(
             # The tunnel answers neighbour solicitations only if IPv6 is enabled on it.
             f"net/ipv6/conf/{vxlan_name(network.network_id)}/disable_ipv6": "0",
         }
-    if not overlays or lacking.rules:
-        return KernelState(sysctls=sysctls)
+    problems = []
+    if networks and lacking.vips:
+        names = ", ".join(network.name for network in networks)
+        problems.append(f"VIPs of IPv6 on {names}: {lacking.vips}; there names have tasks' addresses of IPv6 alone")
+    rules = _rules(networks, virtual, lacking) if networks and not lacking.rules else KernelState()
+    return KernelPlan(KernelState(sysctls=sysctls) | rules, tuple(problems))
+
+
+def _rules(
+    networks: Iterable[EngineNetwork], virtual: Iterable[VirtualAddress], lacking: Ipv6Limitations
+) -> KernelState:
+    overlays = sorted(networks, key=lambda network: network.bridge)
     forward = guard(overlays)
     if lacking.vips:
-        chains = {(FILTER, "SWARM-FORWARD"): forward}
-        return KernelState(sysctls=sysctls, chains=chains, jumps=frozenset({FORWARD_JUMP}))
+        return KernelState(chains={(FILTER, "SWARM-FORWARD"): forward}, jumps=frozenset({FORWARD_JUMP}))
     chains = virtual_chains(virtual, {network.network_id: network.subnet6 for network in overlays}, IPV6)
     chains[NAT, "SWARM-PRE"] = ("-j SWARM-VIP",)
     chains[NAT, "SWARM-POST"] = tuple(
@@ -71,4 +79,4 @@ def additions(
         for network in overlays
     )
     chains[FILTER, "SWARM-FORWARD"] = (f"-j {REFUSE_CHAIN}", *forward)
-    return KernelState(sysctls=sysctls, chains=chains, jumps=VIP_JUMPS | {FORWARD_JUMP})
+    return KernelState(chains=chains, jumps=VIP_JUMPS | {FORWARD_JUMP})

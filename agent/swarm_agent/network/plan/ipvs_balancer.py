@@ -28,7 +28,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-from .frontends import Published, VirtualAddress, kept
+from .frontends import Published, VirtualAddress, cached
 from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, refusals, spread
 from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE, bridge_name, chain_name
 from .state import Chain, ChainKey, Destination, Jump, KernelPlan, KernelState, Rule, Timeouts
@@ -159,7 +159,7 @@ def _published(
     return problems
 
 
-@kept
+@cached
 def _port_part(port: Published, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
     """The port's destinations and marking rules, then the jumps and the chain for 127.0.0.1."""
     tasks = _weights(port, mark, udp=port.protocol == "udp")
@@ -200,7 +200,7 @@ def _virtual(
     return problems
 
 
-@kept
+@cached
 def _vip_part(vip: VirtualAddress, mark: int) -> tuple[dict[Destination, int], Chain]:
     """The VIP's destinations, and the rules that mark its packets."""
     udp_mark = mark | _UDP_BIT

@@ -9,7 +9,7 @@ import msgspec
 
 from .state import Chain, EngineNetwork, Jump
 
-NAMED = 12  # most links and chains to name in one log line
+MAX_NAMES = 12  # most links and chains to name in one log line
 
 
 class CreateNetwork(msgspec.Struct, frozen=True):
@@ -59,13 +59,13 @@ Operation = Change | Restore
 def summary(operations: list[Operation]) -> str:
     """Operations counted by kind, "Set vxlans 2, Set fdb 14", with the names of the first links and chains."""
     counts = Counter(f"{type(operation).__name__} {operation.table}" for operation in operations)
-    named: list[str] = []
+    names: list[str] = []
     for operation in operations:
         if isinstance(operation, Restore):
             chains = [*(name for name, _ in operation.chains), *(jump.parent for jump in operation.jumps)]
-            named += [f"{operation.table} {chain}" for chain in chains]
+            names += [f"{operation.table} {chain}" for chain in chains]
         elif isinstance(operation, Set) and operation.table in ("bridges", "vxlans", "wireguards"):
-            named.append(operation.key)
-    if len(named) > NAMED:
-        named[NAMED:] = [f"{len(named) - NAMED} more"]
-    return ", ".join(f"{kind} {count}" for kind, count in counts.items()) + (f" ({', '.join(named)})" if named else "")
+            names.append(operation.key)
+    if len(names) > MAX_NAMES:
+        names[MAX_NAMES:] = [f"{len(names) - MAX_NAMES} more"]
+    return ", ".join(f"{kind} {count}" for kind, count in counts.items()) + (f" ({', '.join(names)})" if names else "")

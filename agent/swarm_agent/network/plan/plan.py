@@ -13,11 +13,11 @@ from swarm_agent.model.addresses import is_ipv4, mac_of, reserved_range
 from swarm_agent.model.dualstack import dual_stack
 from swarm_agent.model.encryption import is_encrypted
 from swarm_agent.model.objects import Network
-from swarm_agent.model.rows import EndpointRow, PeerRow
+from swarm_agent.model.rows import PeerRow
 
 from .encryption import LACKING, plan_encryption
-from .frontends import Balancer
-from .ipv6 import additions, virtual_addresses
+from .frontends import Balancer, VirtualAddress
+from .ipv6 import plan_ipv6, virtual_addresses
 from .names import (
     HOST_MASK,
     MESH_ADDRESS,
@@ -26,22 +26,17 @@ from .names import (
     PUBLISH_TABLE,
     PUBLISHED_BIT,
     TABLE_BASE,
-    VXLAN_OVERHEAD,
-    WIREGUARD_OVERHEAD,
     bridge_name,
-    encrypted_vxlan_port,
     host_indexes,
     mesh_mac,
     vxlan_name,
 )
-from .plan_cache import ForwardingEntries, PlanCache, PlanContext, ServicePart, all_published, all_virtual
+from .plan_cache import MAC, ForwardingEntries, PlanCache, PlanContext, ServicePart, all_published, all_virtual
 from .rules import JUMPS, base_chains
 from .state import Bridge, EngineNetwork, KernelPlan, KernelState, Rule, Vxlan
 from .tables import HostFacts, NetworkTables, duals_of, mtu_of, vni_of
 
-_MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
-_PROTOCOLS = ("", "tcp", "udp", "sctp")
 
 
 def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: PlanCache | None = None) -> KernelPlan:
@@ -54,43 +49,29 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     problems: list[str] = []
     networks = _networks(tables, facts, problems)
     hosts = _hosts(tables, facts, problems)
-    peers = _usable_peers(tables, hosts, problems)
+    peers = [(owner, peer) for owner, peer in _usable_peers(tables, hosts, problems) if owner != facts.node_id]
     ingress_id = next((item.id for item in tables.networks if item.spec.ingress), "")
     encrypted = {item.id for item in tables.networks if item.is_overlay and is_encrypted(item)}
-    duals = {network_id: dual for network_id, dual in duals_of(tables.networks).items() if network_id in networks}
-    around = PlanContext(facts.node_id, ingress_id, hosts, frozenset(networks), duals)
-    parts = (cache or PlanCache()).parts(tables.endpoints, around, endpoint_fault)
-    for part in parts:
-        problems += part.problems
+    duals = duals_of(item for item in tables.networks if item.id in networks)
+    context = PlanContext(facts.node_id, ingress_id, hosts, frozenset(networks), duals)
+    parts = (cache or PlanCache()).parts(tables.endpoints, context)
 
-    places = [item for item in peers if item[0] != facts.node_id and item[1].network_id in networks]
+    gateways = [(owner, peer) for owner, peer in peers if peer.network_id in networks]
+    forwarding = _forwarding_entries(parts, gateways, context)
     encryption = KernelState()
     if encrypted:
-        encryption = plan_encryption(facts, [item for item in places if item[1].network_id in encrypted], hosts)
-    forwarding = _forwarding_entries(parts, places, around)
-    if encrypted:
-        _without_clear(forwarding, {vxlan_name(network_id) for network_id in encrypted}, encryption)
+        encryption = plan_encryption(facts, [item for item in gateways if item[1].network_id in encrypted], hosts)
+        _drop_unencrypted(forwarding, {vxlan_name(network_id) for network_id in encrypted}, encryption)
 
     virtual = all_virtual(parts)
     virtual6 = virtual_addresses(virtual, duals) if not facts.lacking.vips else []
-    if duals and facts.lacking.vips:
-        names = ", ".join(networks[network_id].name for network_id in sorted(duals))
-        problems.append(
-            f"VIPs of IPv6 on {names}: {facts.lacking.vips}; there names have tasks' addresses of IPv6 alone"
-        )
-    # The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address.
-    own = {network_id: (vxlan_name(network_id), mac_of(network.gateway)) for network_id, network in networks.items()}
-    for vip in (*virtual, *virtual6):
-        link, mac = own[vip.network_id]
-        forwarding.neighbours[link, vip.vip] = mac
+    _add_vip_neighbours(forwarding, networks, (*virtual, *virtual6))
+    ipv6 = plan_ipv6([networks[network_id] for network_id in sorted(duals)], virtual6, facts.lacking)
+    balanced = balancer.balance(all_published(parts), virtual, {key: item.subnet for key, item in networks.items()})
 
-    numbers = host_indexes(hosts.values())
-    others = {address: number for address, number in numbers.items() if address != facts.underlay}
+    others = {address: number for address, number in host_indexes(hosts.values()).items() if address != facts.underlay}
     task_ports = frozenset().union(*(part.task_ports for part in parts))
-    sources = {peer.source for owner, peer in peers if owner != facts.node_id and is_ipv4(peer.source)}
-    balanced = balancer.balance(
-        all_published(parts), virtual, {network_id: network.subnet for network_id, network in networks.items()}
-    )
+    sources = {peer.source for _, peer in peers if is_ipv4(peer.source)}
     state = KernelState(
         fdb=forwarding.fdb,
         port_fdb=frozenset(forwarding.fdb),
@@ -100,15 +81,10 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
         chains=base_chains(facts, others, networks.values(), task_ports, sources, encrypted=bool(encrypted)),
         jumps=JUMPS,
     )
-    for addition in (
-        _overlays(tables.networks, networks, facts),
-        _mesh(facts, others, encrypted=ingress_id in encrypted),
-        additions([networks[network_id] for network_id in duals], virtual6, facts.lacking),
-        encryption,
-        balanced.state,
-    ):
-        state |= addition
-    return KernelPlan(state, (*problems, *balanced.problems))
+    state |= _overlays(tables.networks, networks, facts)
+    state |= _mesh(facts, others, encrypted=ingress_id in encrypted)
+    problems += [problem for part in (*parts, ipv6, balanced) for problem in part.problems]
+    return KernelPlan(state | ipv6.state | encryption | balanced.state, tuple(problems))
 
 
 def _overlays(networks: Iterable[Network], made: Mapping[str, EngineNetwork], facts: HostFacts) -> KernelState:
@@ -127,7 +103,7 @@ def _overlays(networks: Iterable[Network], made: Mapping[str, EngineNetwork], fa
         vxlans={
             vxlan_name(network.id): Vxlan(
                 vni_of(network),
-                encrypted_vxlan_port(facts.port) if is_encrypted(network) else facts.port,
+                facts.tunnel_port(encrypted=is_encrypted(network)),
                 facts.source,
                 made[network.id].mtu,
                 bridge=made[network.id].bridge,
@@ -143,9 +119,9 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
     macs = {underlay: mesh_mac(underlay) for underlay in others}
     tunnel = Vxlan(
         MESH_VNI,
-        encrypted_vxlan_port(facts.port) if encrypted else facts.port,
+        facts.tunnel_port(encrypted=encrypted),
         facts.source,
-        facts.mtu - (WIREGUARD_OVERHEAD if encrypted else 0) - VXLAN_OVERHEAD,
+        facts.tunnel_mtu(encrypted=encrypted),
         mac=mesh_mac(facts.underlay),
         address=MESH_ADDRESS,
         proxy=False,
@@ -168,12 +144,12 @@ def _mesh(facts: HostFacts, others: Mapping[str, int], *, encrypted: bool) -> Ke
 
 
 def _forwarding_entries(
-    parts: Sequence[ServicePart], places: Iterable[tuple[str, PeerRow]], around: PlanContext
+    parts: Sequence[ServicePart], gateways: Iterable[tuple[str, PeerRow]], context: PlanContext
 ) -> ForwardingEntries:
-    """The forwarding entries, neighbours and routes for other hosts' gateways (`places`) and tasks."""
+    """The forwarding entries, neighbours and routes for other hosts' gateways and tasks."""
     forwarding = ForwardingEntries()
-    for owner, peer in places:
-        forwarding.remote(around, peer.network_id, peer.gateway, peer.mac, around.hosts[owner])
+    for owner, peer in gateways:
+        forwarding.remote(context, peer.network_id, peer.gateway, peer.mac, context.hosts[owner])
     for part in parts:
         forwarding.update(part.inactive)
     for part in parts:
@@ -181,7 +157,7 @@ def _forwarding_entries(
     return forwarding
 
 
-def _without_clear(forwarding: ForwardingEntries, links: set[str], encryption: KernelState) -> None:
+def _drop_unencrypted(forwarding: ForwardingEntries, links: set[str], encryption: KernelState) -> None:
     """Remove the entries of encrypted networks (`links`) that lead to hosts without a key."""
     known = set(encryption.wireguard_peers.values())
     for key in [key for key, underlay in forwarding.fdb.items() if key[0] in links and underlay not in known]:
@@ -190,6 +166,16 @@ def _without_clear(forwarding: ForwardingEntries, links: set[str], encryption: K
         key for key, mac in forwarding.neighbours.items() if key[0] in links and (key[0], mac) not in forwarding.fdb
     ]:
         del forwarding.neighbours[link, ip]
+
+
+def _add_vip_neighbours(
+    forwarding: ForwardingEntries, networks: Mapping[str, EngineNetwork], vips: Iterable[VirtualAddress]
+) -> None:
+    """The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address."""
+    own = {network_id: (vxlan_name(network_id), mac_of(network.gateway)) for network_id, network in networks.items()}
+    for vip in vips:
+        link, mac = own[vip.network_id]
+        forwarding.neighbours[link, vip.vip] = mac
 
 
 def _networks(tables: NetworkTables, facts: HostFacts, problems: list[str]) -> dict[str, EngineNetwork]:
@@ -234,7 +220,7 @@ def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwo
         subnet=str(interface.network),
         gateway=str(interface.ip),
         ip_range=str(reserved),
-        mtu=mtu_of(network) or facts.mtu - (WIREGUARD_OVERHEAD if is_encrypted(network) else 0) - VXLAN_OVERHEAD,
+        mtu=mtu_of(network) or facts.tunnel_mtu(encrypted=is_encrypted(network)),
         internal=network.spec.internal,
         **six,
     )
@@ -256,37 +242,11 @@ def _usable_peers(tables: NetworkTables, hosts: Mapping[str, str], problems: lis
     for owner, peer in tables.peers:
         if owner not in hosts:
             continue
-        if is_ipv4(peer.gateway) and _MAC.fullmatch(peer.mac) and _KEY.fullmatch(peer.key):
+        if is_ipv4(peer.gateway) and MAC.fullmatch(peer.mac) and _KEY.fullmatch(peer.key):
             found.append((owner, peer))
         else:
             problems.append(f"peer row of network {peer.network_id} from node {owner}: {peer.gateway!r}, {peer.mac!r}")
     return sorted(found, key=lambda item: (item[0], item[1].network_id))
-
-
-def endpoint_fault(row: EndpointRow) -> str:
-    """Why a gossiped row is invalid, or "". The check is strict because the values are inserted into rule text."""
-    for address in row.addresses:
-        if not is_ipv4(address.ip):
-            return f"address {address.ip!r} is not IPv4"
-        if address.vip and not is_ipv4(address.vip):
-            return f"VIP {address.vip!r} is not IPv4"
-        if address.mac and not _MAC.fullmatch(address.mac):
-            return f"MAC {address.mac!r} is malformed"
-    for port in row.ports:
-        if port.protocol not in _PROTOCOLS:
-            return f"protocol {port.protocol!r} is unknown"
-        if not (0 < port.target < 65536 and 0 <= port.published < 65536):
-            return f"port {port.published} to {port.target} is out of range"
-        if not all(map(_is_network, port.addresses)):
-            return f"addresses {port.addresses!r} of port {port.published} are not IPv4"
-    return ""
-
-
-def _is_network(text: str) -> bool:
-    try:
-        return str(ipaddress.IPv4Network(text)) == text
-    except ValueError:
-        return False
 
 
 def _sysctls(links: list[str]) -> dict[str, str]:

@@ -5,11 +5,13 @@ The cache never changes a plan. A property test compares with plans made from sc
 
 from __future__ import annotations
 
+import ipaddress
+import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from swarm_agent.model.addresses import mac_of
+from swarm_agent.model.addresses import is_ipv4, mac_of
 from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.rows import EndpointRow
 
@@ -27,6 +29,9 @@ from .frontends import (
     virtual_addresses,
 )
 from .names import MESH_LINK, PUBLISH_TABLE, vxlan_name
+
+MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
+_PROTOCOLS = ("", "tcp", "udp", "sctp")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,12 +53,12 @@ class ForwardingEntries:
     neighbours: dict[tuple[str, str], str] = field(default_factory=dict)
     routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)
 
-    def remote(self, around: PlanContext, network_id: str, ip: str, mac: str, underlay: str) -> None:
+    def remote(self, context: PlanContext, network_id: str, ip: str, mac: str, underlay: str) -> None:
         """Add the entries for an address on the host at `underlay`."""
         link = vxlan_name(network_id)
         self.fdb[link, mac] = underlay
         self.neighbours[link, ip] = mac
-        dual = around.duals.get(network_id)
+        dual = context.duals.get(network_id)
         if dual is not None and (ip6 := dual.beside(ip)):
             self.neighbours[link, ip6] = mac
 
@@ -67,6 +72,7 @@ class ForwardingEntries:
 class ServicePart:
     """One service's part of the plan. Inactive rows are kept separate, so that an active row wins a shared address."""
 
+    errors: Mapping[EndpointRow, str]  # the result of `endpoint_error` for each row
     problems: tuple[str, ...]
     inactive: ForwardingEntries
     active: ForwardingEntries
@@ -79,60 +85,84 @@ class PlanCache:
     """The parts of the last plan. Not safe for concurrent use."""
 
     def __init__(self) -> None:
-        self._around: PlanContext | None = None
+        self._context: PlanContext | None = None
         self._rows: dict[str, list[OwnedRow]] = {}
         self._parts: dict[str, ServicePart] = {}
-        self._faults: dict[str, dict[EndpointRow, str]] = {}  # service id → row → validation error
 
-    def parts(
-        self, endpoints: Iterable[OwnedRow], around: PlanContext, fault: Callable[[EndpointRow], str]
-    ) -> list[ServicePart]:
-        """The parts of all services, ordered by the services' ids. `fault` returns why a row is invalid, or ""."""
+    def parts(self, endpoints: Iterable[OwnedRow], context: PlanContext) -> list[ServicePart]:
+        """The parts of all services, ordered by the services' ids."""
         rows: dict[str, list[OwnedRow]] = defaultdict(list)
         for item in endpoints:
             rows[item[1].service_id].append(item)
-        known = self._parts if around == self._around else {}
-        parts, faults = {}, {}
+        same_context = context == self._context
+        parts = {}
         for service_id in sorted(rows):
-            part, judged = known.get(service_id), self._faults.get(service_id, {})
-            if part is None or self._rows[service_id] != rows[service_id]:
-                judged = {row: judged[row] if row in judged else fault(row) for _, row in rows[service_id]}
-                part = _part(rows[service_id], around, judged)
-            parts[service_id], faults[service_id] = part, judged
-        self._around, self._rows, self._parts, self._faults = around, rows, parts, faults
+            part = self._parts.get(service_id)
+            if part is None or not same_context or self._rows[service_id] != rows[service_id]:
+                part = _part(rows[service_id], context, part.errors if part else {})
+            parts[service_id] = part
+        self._context, self._rows, self._parts = context, rows, parts
         return list(parts.values())
 
 
-def _part(owned: Sequence[OwnedRow], around: PlanContext, faults: Mapping[EndpointRow, str]) -> ServicePart:
+def _part(owned: Sequence[OwnedRow], context: PlanContext, checked: Mapping[EndpointRow, str]) -> ServicePart:
+    """`checked`: the errors of the service's previous part, so that no row is validated twice."""
+    errors = {row: checked[row] if row in checked else endpoint_error(row) for _, row in owned}
     usable, problems = [], []
     for owner, row in sorted(owned, key=lambda item: (item[1].active, item[1].task_id, item[0])):
-        if owner not in around.hosts:
+        if owner not in context.hosts:
             continue
-        reason = faults[row]
-        if reason:
+        if reason := errors[row]:
             problems.append(f"endpoint row of task {row.task_id} from node {owner}: {reason}")
         else:
             usable.append((owner, row))
     inactive, active = ForwardingEntries(), ForwardingEntries()
     for owner, row in usable:
-        if owner != around.node_id:
-            _add_remote(active if row.active else inactive, around, around.hosts[owner], row)
+        if owner != context.node_id:
+            _add_remote(active if row.active else inactive, context, context.hosts[owner], row)
     rows = [row for _, row in usable]
     return ServicePart(
+        errors,
         tuple(problems),
         inactive,
         active,
-        published_ports(rows, around.ingress_id),
-        virtual_addresses(rows, around.networks),
-        task_ports(row for owner, row in usable if owner == around.node_id),
+        published_ports(rows, context.ingress_id),
+        virtual_addresses(rows, context.networks),
+        task_ports(row for owner, row in usable if owner == context.node_id),
     )
 
 
-def _add_remote(forwarding: ForwardingEntries, around: PlanContext, underlay: str, row: EndpointRow) -> None:
+def endpoint_error(row: EndpointRow) -> str:
+    """Why a gossiped row is invalid, or "". The check is strict because the values are inserted into rule text."""
     for address in row.addresses:
-        if address.network_id in around.networks:
-            forwarding.remote(around, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
-    target = ingress_address(row, around.ingress_id)
+        if not is_ipv4(address.ip):
+            return f"address {address.ip!r} is not IPv4"
+        if address.vip and not is_ipv4(address.vip):
+            return f"VIP {address.vip!r} is not IPv4"
+        if address.mac and not MAC.fullmatch(address.mac):
+            return f"MAC {address.mac!r} is malformed"
+    for port in row.ports:
+        if port.protocol not in _PROTOCOLS:
+            return f"protocol {port.protocol!r} is unknown"
+        if not (0 < port.target < 65536 and 0 <= port.published < 65536):
+            return f"port {port.published} to {port.target} is out of range"
+        if not all(map(_is_network, port.addresses)):
+            return f"addresses {port.addresses!r} of port {port.published} are not IPv4"
+    return ""
+
+
+def _is_network(text: str) -> bool:
+    try:
+        return str(ipaddress.IPv4Network(text)) == text
+    except ValueError:
+        return False
+
+
+def _add_remote(forwarding: ForwardingEntries, context: PlanContext, underlay: str, row: EndpointRow) -> None:
+    for address in row.addresses:
+        if address.network_id in context.networks:
+            forwarding.remote(context, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
+    target = ingress_address(row, context.ingress_id)
     if target and any(port.published and port.mode != "host" for port in row.ports):
         forwarding.routes[PUBLISH_TABLE, f"{target.ip}/32"] = (underlay, MESH_LINK)
 

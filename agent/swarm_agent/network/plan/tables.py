@@ -10,6 +10,8 @@ from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 
+from .names import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD, encrypted_vxlan_port
+
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 MTU_OPTION = "com.docker.network.driver.mtu"
 
@@ -61,6 +63,12 @@ class HostFacts:
     def source(self) -> str:
         """The source address of tunnels; "" leaves the choice to the kernel."""
         return "" if self.behind_nat else self.underlay
+
+    def tunnel_port(self, *, encrypted: bool) -> int:
+        return encrypted_vxlan_port(self.port) if encrypted else self.port
+
+    def tunnel_mtu(self, *, encrypted: bool) -> int:
+        return self.mtu - (WIREGUARD_OVERHEAD if encrypted else 0) - VXLAN_OVERHEAD
 
 
 def own_peer_rows(own: Mapping[str, str], key: str = "") -> list[PeerRow]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from dnslib import CLASS, EDNS0, OPCODE, QTYPE, RCODE, RR, SOA, DNSBuffer, DNSError, DNSHeader, DNSQuestion, DNSRecord
 
 HEADER = 12  # bytes
+MAX_QUESTION = 255 + 4  # bytes of the longest name (RFC 1035, 2.3.4), its type and its class
 PLAIN_SIZE = 512  # largest UDP answer to a client without EDNS
 LARGEST_SIZE = 1232  # with EDNS; avoids fragmentation on any path (DNS flag day 2020)
 STREAM_SIZE = 65535
@@ -59,6 +60,8 @@ def read_question(data: bytes) -> Question:
             raise DNSError(f"{header.q} questions")
         asked = DNSQuestion.parse(buffer)
         raw = data[HEADER : buffer.offset]
+        if len(raw) > MAX_QUESTION:
+            raise DNSError("name too long")
         edns, rcode = None, RCODE.NOERROR
         for option in (RR.parse(buffer) for _ in range(0 if header.a or header.auth else header.ar)):
             if option.rtype == QTYPE.OPT:

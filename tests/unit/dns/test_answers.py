@@ -122,6 +122,17 @@ def test_other_classes_operations_and_versions_are_turned_down():
     assert packet[-6] == 1  # the upper bits of BADVERS, 16
 
 
+def test_a_name_of_more_than_255_bytes_is_a_format_error():
+    def rcode(*lengths: int) -> int:
+        name = b"".join(bytes([length]) + b"a" * length for length in lengths) + b"\0"
+        data = b"id\1\0\0\1" + bytes(6) + name + b"\0\1\0\1"
+        return Responder(VIEW).answer(data, 0).packet(data[:2], random.Random(0))[3] & 15
+
+    assert rcode(*[63] * 9) == RCODE.FORMERR  # the question alone is larger than an answer may be
+    assert rcode(63, 63, 63, 62) == RCODE.FORMERR
+    assert rcode(63, 63, 63, 61) == RCODE.REFUSED
+
+
 def test_an_answer_is_never_answered():
     data = bytearray(DNSRecord.question("web").pack())
     data[2] |= 0x80

@@ -55,6 +55,7 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     duals = duals_of(item for item in tables.networks if item.id in networks)
     context = PlanContext(facts.node_id, ingress_id, hosts, frozenset(networks), duals)
     parts = (cache or PlanCache()).parts(tables.endpoints, context)
+    problems += [problem for part in parts for problem in part.problems]
 
     gateways = [(owner, peer) for owner, peer in peers if peer.network_id in networks]
     forwarding = _forwarding_entries(parts, gateways, context)
@@ -83,8 +84,8 @@ def plan(tables: NetworkTables, facts: HostFacts, balancer: Balancer, cache: Pla
     )
     state |= _overlays(tables.networks, networks, facts)
     state |= _mesh(facts, others, encrypted=ingress_id in encrypted)
-    problems += [problem for part in (*parts, ipv6, balanced) for problem in part.problems]
-    return KernelPlan(state | ipv6.state | encryption | balanced.state, tuple(problems))
+    state = state | ipv6.state | encryption | balanced.state
+    return KernelPlan(state, (*problems, *ipv6.problems, *balanced.problems))
 
 
 def _overlays(networks: Iterable[Network], made: Mapping[str, EngineNetwork], facts: HostFacts) -> KernelState:

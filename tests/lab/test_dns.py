@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from swarm_agent.dns.resolvconf import nameservers
+from swarm_agent.dns.forward import nameservers
 from tests.lab.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
 from tests.lab.labkit import Host, Lab, eventually
 

@@ -25,7 +25,7 @@ class ZoneView:
     """The zones visible to a client. With `qualified`, only NAME.NETWORK resolves (for the loopback listener)."""
 
     def __init__(self, zones: tuple[Zone, ...], *, qualified: bool = False) -> None:
-        self.zones = zones
+        self._zones = zones
         self._by_name = {zone.name: zone for zone in zones}
         self._unqualified = () if qualified else zones
 
@@ -67,8 +67,8 @@ class ZoneView:
         # Network names and aliases may contain dots, so try to split the name at every dot.
         at = name.find(".")
         while at >= 0:
-            named = self._by_name.get(name[at + 1 :])
-            if named is not None and (found := named.get(key(name[:at]))) is not None:
+            network = self._by_name.get(name[at + 1 :])
+            if network is not None and (found := network.get(key(name[:at]))) is not None:
                 yield found
             at = name.find(".", at + 1)
 
@@ -76,7 +76,7 @@ class ZoneView:
         address = _reversed_address(name, count)
         if address is None:
             return None
-        inside = [zone for zone in self.zones if zone.contains(address)]
+        inside = [zone for zone in self._zones if zone.contains(address)]
         known = [found for zone in inside if (found := zone.get(address)) is not None]
         return known[0] if known else Records() if inside else None
 

@@ -10,12 +10,14 @@ Answers are cached for their TTL, up to a minute. Identical concurrent queries a
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import random
 import socket
 import struct
 import time
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from pathlib import Path
 
 from dnslib import RCODE
 
@@ -24,32 +26,56 @@ from swarm_agent.background import end
 from .messages import HEADER, MalformedMessage, Question, aged, lifetimes
 
 PORT = 53
+MAX_RESOLVERS = 3  # resolvers that are used, as in resolver(5)
 FAILOVER = 0.25  # seconds
 DEADLINE = 1.8  # seconds in total; clients are promised an answer within 2
 SHORT_DEADLINE = 0.5
 SUSPECT = 2
 COOLDOWN = 10.0  # seconds that an unresponsive resolver stays suspect
-LONGEST_KEPT = 60  # seconds
-LONGEST_DENIAL_KEPT = 10
-MOST_KEPT = 4096
-MOST_WAITING = 1024  # queries in flight; further ones fail at once
+MAX_TTL = 60  # seconds
+MAX_NEGATIVE_TTL = 10
+MAX_CACHED = 4096
+MAX_IN_FLIGHT = 1024  # further queries fail at once
 SIZE = 65535
 
 Key = tuple[bool, bytes]
 OpenSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
 
 
-@dataclass(frozen=True, slots=True)
-class _Kept:
+def nameservers(text: str) -> list[str]:
+    """The valid IP addresses on "nameserver" lines, without duplicates."""
+    found = []
+    for line in text.splitlines():
+        words = line.split()
+        if len(words) >= 2 and words[0] == "nameserver":
+            try:
+                ipaddress.ip_address(words[1])
+            except ValueError:
+                continue
+            found.append(words[1])
+    return list(dict.fromkeys(found))
+
+
+def host_resolvers(path: Path, own: Collection[str]) -> list[str]:
+    """The resolvers in a resolv.conf, which DHCP and VPNs rewrite at any time. `own` addresses would cause a loop."""
+    try:
+        text = path.read_text(errors="replace")
+    except OSError:
+        return []
+    return [server for server in nameservers(text) if server not in own][:MAX_RESOLVERS]
+
+
+@dataclass(slots=True)
+class _CacheEntry:
     packet: bytes  # as received
     since: float
     until: float
-    age: int  # seconds subtracted from the TTLs in `told`
-    told: bytes
+    aged: bytes  # `packet` with `age` seconds subtracted from its TTLs
+    age: int = 0
 
 
 class Forwarder:
-    """`resolvers` returns the current resolver addresses. `open_socket` creates sockets. `keeps` enables caching."""
+    """`resolvers` returns the current resolver addresses. `open_socket` creates the sockets to them."""
 
     def __init__(
         self,
@@ -59,74 +85,71 @@ class Forwarder:
         port: int = PORT,
         clock: Callable[[], float] = time.monotonic,
         open_socket: OpenSocket = socket.socket,
-        keeps: bool = True,
+        caching: bool = True,
     ) -> None:
         self._resolvers = resolvers
         self._rng = rng
         self._port = port
         self._clock = clock
         self._open = open_socket
-        self._keeps = keeps
-        self._kept: dict[Key, _Kept] = {}
-        self._under_way: dict[Key, asyncio.Task[bytes | None]] = {}
-        self._silent: dict[str, tuple[int, float]] = {}  # resolver → (timeouts in a row, end of cooldown)
+        self._caching = caching
+        self._cache: dict[Key, _CacheEntry] = {}
+        self._in_flight: dict[Key, asyncio.Task[bytes | None]] = {}
+        self._timeouts: dict[str, tuple[int, float]] = {}  # resolver → (timeouts in a row, end of cooldown)
 
     async def close(self) -> None:
         """Cancel all queries in flight."""
-        await end(*self._under_way.values())
+        await end(*self._in_flight.values())
 
-    def kept(self, data: bytes, *, stream: bool) -> bytes | None:
+    def cached(self, data: bytes, *, stream: bool) -> bytes | None:
         """The cached answer to a query, or None."""
         key = (stream, data[2:])
-        kept = self._kept.get(key)
-        if kept is None:
+        entry = self._cache.get(key)
+        if entry is None:
             return None
         now = self._clock()
-        if now >= kept.until:
-            del self._kept[key]
+        if now >= entry.until:
+            del self._cache[key]
             return None
-        age = int(now - kept.since)
-        if age != kept.age:
-            kept = self._kept[key] = replace(kept, age=age, told=aged(kept.packet, age))
-        return data[:2] + kept.told[2:]
+        age = int(now - entry.since)
+        if age != entry.age:
+            entry.age, entry.aged = age, aged(entry.packet, age)
+        return data[:2] + entry.aged[2:]
 
     async def ask(self, data: bytes, question: Question, *, stream: bool) -> bytes | int:
         """The answer to a query, or an rcode: NXDOMAIN if there are no resolvers, SERVFAIL if none answered in time or
         too many queries are in flight."""
-        if (known := self.kept(data, stream=stream)) is not None:
+        if (known := self.cached(data, stream=stream)) is not None:
             return known
         servers = self._resolvers()
         if not servers:
             return int(RCODE.NXDOMAIN)
         key = (stream, data[2:])
-        task = self._under_way.get(key)
+        task = self._in_flight.get(key)
         if task is None:
-            if len(self._under_way) >= MOST_WAITING:
+            if len(self._in_flight) >= MAX_IN_FLIGHT:
                 return int(RCODE.SERVFAIL)
-            task = asyncio.create_task(self._find(data, question, servers, key), name="dns-forward")
-            self._under_way[key] = task
-            task.add_done_callback(lambda done: self._under_way.pop(key, None))
+            task = asyncio.create_task(self._resolve(data, question, servers, key), name="dns-forward")
+            self._in_flight[key] = task
+            task.add_done_callback(lambda done: self._in_flight.pop(key, None))
         # Several clients share the task, so cancelling one of them must not cancel it.
         packet = await asyncio.shield(task)
         return int(RCODE.SERVFAIL) if packet is None else data[:2] + packet[2:]
 
-    async def _find(self, data: bytes, question: Question, servers: list[str], key: Key) -> bytes | None:
+    async def _resolve(self, data: bytes, question: Question, servers: list[str], key: Key) -> bytes | None:
         packet = await self._race(data, question, servers, stream=key[0])
-        if packet is not None and self._keeps:
-            self._keep(key, packet)
+        if packet is not None and self._caching and (seconds := _cache_seconds(packet)) > 0:
+            while len(self._cache) >= MAX_CACHED:
+                del self._cache[next(iter(self._cache))]
+            now = self._clock()
+            self._cache[key] = _CacheEntry(packet, now, now + seconds, packet)
         return packet
 
     # --- upstream queries --------------------------------------------------------------------------------------------
 
     def _suspect(self, server: str) -> bool:
-        count, until = self._silent.get(server, (0, 0.0))
+        count, until = self._timeouts.get(server, (0, 0.0))
         return count >= SUSPECT and self._clock() < until
-
-    def _heard(self, server: str, *, answered: bool) -> None:
-        if answered:
-            self._silent.pop(server, None)
-        else:
-            self._silent[server] = (self._silent.get(server, (0, 0.0))[0] + 1, self._clock() + COOLDOWN)
 
     async def _race(self, data: bytes, question: Question, servers: list[str], *, stream: bool) -> bytes | None:
         loop = asyncio.get_running_loop()
@@ -139,7 +162,7 @@ class Forwarder:
             while waiting or asked:
                 if waiting:
                     server = waiting.pop(0)
-                    ask = self._ask_stream if stream else self._ask_packet
+                    ask = self._ask_tcp if stream else self._ask_udp
                     asked[asyncio.create_task(ask(server, data, question))] = (server, loop.time())
                 pause = deadline - loop.time()
                 if waiting:
@@ -151,7 +174,7 @@ class Forwarder:
                     server, _ = asked.pop(task)
                     if task.exception() is not None:  # refused, unreachable or malformed: try the next one now
                         continue
-                    self._heard(server, answered=True)
+                    self._timeouts.pop(server, None)
                     packet = task.result()
                     if packet[3] & 15 not in (RCODE.SERVFAIL, RCODE.REFUSED):
                         return packet
@@ -161,30 +184,31 @@ class Forwarder:
             for task, (server, since) in asked.items():
                 task.cancel()
                 if loop.time() - since >= FAILOVER:
-                    self._heard(server, answered=False)
+                    count, _ = self._timeouts.get(server, (0, 0.0))
+                    self._timeouts[server] = (count + 1, self._clock() + COOLDOWN)
             await asyncio.gather(*asked, return_exceptions=True)
 
-    async def _ask_packet(self, server: str, data: bytes, question: Question) -> bytes:
+    async def _ask_udp(self, server: str, data: bytes, question: Question) -> bytes:
         loop = asyncio.get_running_loop()
         own_id = self._rng.getrandbits(16).to_bytes(2, "big")
-        with self._open(_family(server), socket.SOCK_DGRAM) as asker:
-            asker.setblocking(False)
-            asker.connect((server, self._port))
-            asker.send(own_id + data[2:])
+        with self._open(address_family(server), socket.SOCK_DGRAM) as link:
+            link.setblocking(False)
+            link.connect((server, self._port))
+            link.send(own_id + data[2:])
             while True:
-                packet = await loop.sock_recv(asker, SIZE)
+                packet = await loop.sock_recv(link, SIZE)
                 if _answers(packet, own_id, question):
                     return packet
 
-    async def _ask_stream(self, server: str, data: bytes, question: Question) -> bytes:
+    async def _ask_tcp(self, server: str, data: bytes, question: Question) -> bytes:
         own_id = self._rng.getrandbits(16).to_bytes(2, "big")
-        asker = self._open(_family(server), socket.SOCK_STREAM)
+        link = self._open(address_family(server), socket.SOCK_STREAM)
         try:
-            asker.setblocking(False)
-            await asyncio.get_running_loop().sock_connect(asker, (server, self._port))
-            reader, writer = await asyncio.open_connection(sock=asker)
+            link.setblocking(False)
+            await asyncio.get_running_loop().sock_connect(link, (server, self._port))
+            reader, writer = await asyncio.open_connection(sock=link)
         except BaseException:
-            asker.close()
+            link.close()
             raise
         try:
             writer.write(struct.pack(">H", len(data)) + own_id + data[2:])
@@ -195,19 +219,8 @@ class Forwarder:
             raise MalformedMessage(f"resolver {server} answered another question")
         return packet
 
-    # --- cache -------------------------------------------------------------------------------------------------------
 
-    def _keep(self, key: Key, packet: bytes) -> None:
-        seconds = _keepable(packet)
-        if seconds <= 0:
-            return
-        while len(self._kept) >= MOST_KEPT:
-            del self._kept[next(iter(self._kept))]
-        now = self._clock()
-        self._kept[key] = _Kept(packet, now, now + seconds, 0, packet)
-
-
-def _keepable(packet: bytes) -> int:
+def _cache_seconds(packet: bytes) -> int:
     """How many seconds an answer may be cached."""
     rcode, answers, truncated = packet[3] & 15, int.from_bytes(packet[6:8], "big"), packet[2] & 2
     if rcode not in (RCODE.NOERROR, RCODE.NXDOMAIN) or truncated:
@@ -218,8 +231,8 @@ def _keepable(packet: bytes) -> int:
             return 0
     except MalformedMessage:
         return 0
-    denial = rcode == RCODE.NXDOMAIN or not answers
-    return min(shortest, LONGEST_DENIAL_KEPT if denial else LONGEST_KEPT)
+    negative = rcode == RCODE.NXDOMAIN or not answers
+    return min(shortest, MAX_NEGATIVE_TTL if negative else MAX_TTL)
 
 
 def _answers(packet: bytes, message_id: bytes, question: Question) -> bool:
@@ -230,5 +243,5 @@ def _answers(packet: bytes, message_id: bytes, question: Question) -> bool:
     return asked.lower() == question.raw.lower() or (packet[4:6] == b"\0\0" and packet[3] & 15 != RCODE.NOERROR)
 
 
-def _family(address: str) -> socket.AddressFamily:
+def address_family(address: str) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in address else socket.AF_INET

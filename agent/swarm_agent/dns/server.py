@@ -20,44 +20,45 @@ from dnslib import RCODE
 from swarm_agent.background import end, spawn
 
 from .answers import ZoneView
-from .forward import Forwarder
+from .forward import Forwarder, address_family
 from .messages import STREAM_SIZE, Answer, MalformedMessage, Question, make_answer, read_question
 
 IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
 LARGEST_QUESTION = 4096
 DRAIN = 64  # datagrams per wake-up
 RECEIVE_BUFFER = 1 << 20
-MOST_ANSWERS = 4096  # cached per responder
-MOST_ASKERS = 4096  # clients cached per listener
-MOST_FORWARDED = 512  # queries per listener that wait for upstream resolvers
-MOST_STREAMS = 128
+MAX_ANSWERS = 4096  # cached per responder
+MAX_CLIENTS = 4096  # clients cached per listener
+MAX_FORWARDED = 512  # queries per listener that wait for upstream resolvers
+MAX_STREAMS = 128
 IDLE_STREAM = 5.0  # seconds
 
 UDP, TCP = 0, 1
 
 
-class Outside(NamedTuple):
+class UpstreamQuery(NamedTuple):
     """A query that must go to the upstream resolvers."""
 
     question: Question
     forwarder: Forwarder
+    limit: int  # bytes of the largest answer
 
 
 class Responder:
-    """Answers clients that see the same zones. If `view` is None, it refuses all queries.
+    """Answers clients that see the same zones.
 
-    Without a `forwarder`, it also refuses names outside the cluster.
+    Without a `forwarder`, it refuses names outside the cluster. Without a `view` as well, it refuses all queries.
     """
 
     def __init__(self, view: ZoneView | None, forwarder: Forwarder | None = None) -> None:
-        self.view = view
-        self.forwarder = forwarder
-        self.packed: tuple[dict[bytes, Answer], dict[bytes, Answer]] = ({}, {})
+        self._view = view
+        self._forwarder = forwarder
+        self._cache: tuple[dict[bytes, Answer], dict[bytes, Answer]] = ({}, {})
 
-    def answer(self, data: bytes, transport: int) -> Answer | Outside | None:
-        """The answer, or `Outside` to forward the query, or None to drop it."""
-        packed = self.packed[transport]
-        known = packed.get(data[2:])
+    def answer(self, data: bytes, transport: int) -> Answer | UpstreamQuery | None:
+        """The answer, or `UpstreamQuery` to forward the query, or None to drop it."""
+        cache = self._cache[transport]
+        known = cache.get(data[2:])
         if known is not None:
             return known
         try:
@@ -65,14 +66,14 @@ class Responder:
         except MalformedMessage:
             return None
         limit = question.limit if transport == UDP else STREAM_SIZE
-        found = self.view.answer(question, limit) if self.view is not None else None
+        found = self._view.answer(question, limit) if self._view is not None else None
         if found is None:
-            if self.forwarder is not None and self.view is not None:
-                return Outside(question, self.forwarder)
+            if self._forwarder is not None:
+                return UpstreamQuery(question, self._forwarder, limit)
             found = make_answer(question, limit, rcode=RCODE.REFUSED)
-        if len(packed) >= MOST_ANSWERS:
-            packed.clear()
-        packed[data[2:]] = found
+        if len(cache) >= MAX_ANSWERS:
+            cache.clear()
+        cache[data[2:]] = found
         return found
 
 
@@ -82,7 +83,7 @@ class Listener:
     def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder], rng: random.Random) -> None:
         self.address = address
         self.port = port
-        self._responder = lru_cache(MOST_ASKERS)(responder_for)
+        self._responder = lru_cache(MAX_CLIENTS)(responder_for)
         self._rng = rng
         self._packets: socket.socket | None = None
         self._server: asyncio.Server | None = None
@@ -93,12 +94,11 @@ class Listener:
         """Bind the UDP and TCP sockets. Raises an OSError that names the address."""
         try:
             self._packets = _bound(self.address, self.port, socket.SOCK_DGRAM)
-            self.port = self._packets.getsockname()[1]
             streams = _bound(self.address, self.port, socket.SOCK_STREAM)
         except OSError as error:
             await self.stop()
             raise OSError(error.errno, f"{self.address} port {self.port}: {error.strerror}") from None
-        asyncio.get_running_loop().add_reader(self._packets, self._readable)
+        asyncio.get_running_loop().add_reader(self._packets, self._readable, self._packets)
         # Start serving in a separate step, so that `stop` can close the server if that step is cancelled.
         self._server = await asyncio.start_server(
             self._accept, sock=streams, limit=LARGEST_QUESTION * 2, start_serving=False
@@ -120,11 +120,8 @@ class Listener:
 
     # --- UDP ---------------------------------------------------------------------------------------------------------
 
-    def _readable(self) -> None:
-        packets = self._packets
+    def _readable(self, packets: socket.socket) -> None:
         for _ in range(DRAIN):
-            if packets is None:
-                return
             try:
                 data, peer = packets.recvfrom(LARGEST_QUESTION)
             except BlockingIOError:
@@ -135,10 +132,10 @@ class Listener:
             if isinstance(answer, Answer):
                 self._send(answer.packet(data[:2], self._rng), peer)
             elif answer is not None:
-                known = answer.forwarder.kept(data, stream=False)
+                known = answer.forwarder.cached(data, stream=False)
                 if known is not None:
                     self._send(known, peer)
-                elif len(self._forwarding) < MOST_FORWARDED:
+                elif len(self._forwarding) < MAX_FORWARDED:
                     spawn(self._forwarding, self._forward(answer, data, peer), "dns-forward")
 
     def _send(self, packet: bytes, peer: tuple[str, int]) -> None:
@@ -146,21 +143,20 @@ class Listener:
             with contextlib.suppress(OSError):  # the client is gone or the send buffer is full; clients retry
                 self._packets.sendto(packet, peer)
 
-    async def _forward(self, outside: Outside, data: bytes, peer: tuple[str, int]) -> None:
-        self._send(await self._outside_answer(outside, data, UDP), peer)
+    async def _forward(self, query: UpstreamQuery, data: bytes, peer: tuple[str, int]) -> None:
+        self._send(await self._ask_upstream(query, data, UDP), peer)
 
-    async def _outside_answer(self, outside: Outside, data: bytes, transport: int) -> bytes:
-        question, forwarder = outside
+    async def _ask_upstream(self, query: UpstreamQuery, data: bytes, transport: int) -> bytes:
+        question, forwarder, limit = query
         found = await forwarder.ask(data, question, stream=transport == TCP)
         if isinstance(found, bytes):
             return found
-        limit = question.limit if transport == UDP else STREAM_SIZE
         return make_answer(question, limit, rcode=found).packet(data[:2], self._rng)
 
     # --- TCP ---------------------------------------------------------------------------------------------------------
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if len(self._streams) < MOST_STREAMS:
+        if len(self._streams) < MAX_STREAMS:
             task = spawn(self._streams, self._stream(reader, writer), "dns-stream")
             task.add_done_callback(lambda _: writer.close())
         else:
@@ -183,13 +179,13 @@ class Listener:
                 return None
             data = await reader.readexactly(length)
         answer = self._responder(source).answer(data, TCP)
-        if isinstance(answer, Outside):
-            return await self._outside_answer(answer, data, TCP)
+        if isinstance(answer, UpstreamQuery):
+            return await self._ask_upstream(answer, data, TCP)
         return answer.packet(data[:2], self._rng) if answer is not None else None
 
 
 def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
-    bound = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    bound = socket.socket(address_family(address), kind | socket.SOCK_NONBLOCK)
     try:
         bound.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         if kind is socket.SOCK_STREAM:

@@ -23,8 +23,7 @@ from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow
 
 from .answers import ZoneView
-from .forward import PORT, Forwarder, OpenSocket
-from .resolvconf import host_resolvers
+from .forward import PORT, Forwarder, OpenSocket, host_resolvers
 from .server import Listener, Responder
 from .zones import Directory, Zone, build
 
@@ -45,7 +44,7 @@ class CustomResolvers:
 
 
 class DnsService:
-    """`port` and `forward_port` differ from 53 only in tests. `loopback_port` 0 disables the loopback listener.
+    """`port`, ours and the resolvers', is 53 except in tests. `loopback_port` 0 disables the loopback listener.
 
     `others(address)` returns the DNS servers of the client at that address, or None to use the host's resolvers.
     """
@@ -55,19 +54,14 @@ class DnsService:
         *,
         loopback_port: int = LOOPBACK_PORT,
         port: int = PORT,
-        forward_port: int = PORT,
         resolv_conf: Path = Path("/etc/resolv.conf"),
-        rng: random.Random | None = None,
         others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
-        self._rng = rng or random.SystemRandom()
-        self._shuffle = random.Random(self._rng.getrandbits(64))  # fast; need not be secure
+        self._rng = random.SystemRandom()
+        self._shuffle = random.Random()  # fast; need not be secure
         self._port = port
         self._loopback_port = loopback_port
-        self._forward_port = forward_port
-        self._forwarder = Forwarder(
-            lambda: host_resolvers(resolv_conf, self._own.values()), rng=self._rng, port=forward_port
-        )
+        self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values()), rng=self._rng, port=port)
         self._others = others
         self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # for clients with custom resolvers
         self._directory = Directory()
@@ -77,7 +71,7 @@ class DnsService:
         self._listeners: dict[tuple[str, str], Listener] = {}  # (network id, address); loopback has no network
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._complaints: dict[tuple[str, str], str] = {}
+        self._bind_errors: dict[tuple[str, str], str] = {}
 
     def update(
         self,
@@ -92,9 +86,9 @@ class DnsService:
         self._directory = build(networks, endpoints, self._directory, vips6=vips6)
         zones = self._directory.zones
         self._responders = {
-            seen: responder
-            for seen, responder in self._responders.items()
-            if all(zones.get(zone.network_id) is zone for zone in seen)
+            visible: responder
+            for visible, responder in self._responders.items()
+            if all(zones.get(zone.network_id) is zone for zone in visible)
         }
         own = {network_id: ip_of(address) for network_id, address in own.items() if network_id in zones}
         for listener in self._listeners.values():
@@ -121,7 +115,7 @@ class DnsService:
 
     async def _run(self) -> None:
         while True:
-            await is_set_within(self._wake, RETRY if self._complaints else float("inf"))
+            await is_set_within(self._wake, RETRY if self._bind_errors else float("inf"))
             await self._reconcile()
 
     async def _reconcile(self) -> None:
@@ -131,19 +125,19 @@ class DnsService:
             wanted.add(("", LOOPBACK))
         for key in self._listeners.keys() - wanted:
             await self._listeners.pop(key).stop()
-        self._complaints = {key: text for key, text in self._complaints.items() if key in wanted}
+        self._bind_errors = {key: text for key, text in self._bind_errors.items() if key in wanted}
         for key in sorted(wanted - self._listeners.keys()):
             network_id, address = key
             port = self._port if network_id else self._loopback_port
             self._listeners[key] = Listener(address, port, partial(self._responder, network_id), self._shuffle)
             try:
                 await self._listeners[key].start()
-                self._complaints.pop(key, None)
+                self._bind_errors.pop(key, None)
             except OSError as error:
                 del self._listeners[key]
-                if self._complaints.get(key) != str(error):
+                if self._bind_errors.get(key) != str(error):
                     log.error("cannot serve DNS on %s; retrying", error)
-                self._complaints[key] = str(error)
+                self._bind_errors[key] = str(error)
 
     def _responder(self, network_id: str, source: str) -> Responder:
         """The responder for `source` on a network's listener, or on the loopback listener (network_id "")."""
@@ -152,19 +146,19 @@ class DnsService:
         zone = self._directory.zones.get(network_id)
         if zone is None or not zone.contains(ipaddress.ip_address(source).packed):
             return self._refusing
-        seen = self._directory.visible(network_id, source)
+        visible = self._directory.visible(network_id, source)
         others = self._others(source)
         if others is not None:
-            return Responder(ZoneView(seen), self._own_forwarder(others))
-        if seen not in self._responders:
-            self._responders[seen] = Responder(ZoneView(seen), self._forwarder)
-        return self._responders[seen]
+            return Responder(ZoneView(visible), self._own_forwarder(others))
+        if visible not in self._responders:
+            self._responders[visible] = Responder(ZoneView(visible), self._forwarder)
+        return self._responders[visible]
 
     def _own_forwarder(self, others: CustomResolvers) -> Forwarder:
         """A forwarder without a cache, because the engine's names change with each container."""
         servers = list(others.servers)
         forwarder = Forwarder(
-            lambda: servers, rng=self._rng, port=self._forward_port, open_socket=others.open_socket, keeps=False
+            lambda: servers, rng=self._rng, port=self._port, open_socket=others.open_socket, caching=False
         )
         self._own_forwarders.add(forwarder)
         return forwarder

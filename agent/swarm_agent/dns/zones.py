@@ -32,7 +32,7 @@ from swarm_agent.model.rows import AddressRow, EndpointRow
 
 SHORT_ID = 12  # length of a short container id
 Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
-Place = tuple[str, EndpointRow, AddressRow]  # a task on a network: its node's id, its row, and the row's address there
+Member = tuple[str, EndpointRow, AddressRow]  # a task on a network: its node's id, its row, and its address there
 
 
 class UnsignedName(NamedTuple):
@@ -72,7 +72,7 @@ class Records:
 class ZonePart:
     """The records that one service adds to a zone, and the tasks that they were built from."""
 
-    places: Sequence[Place]
+    members: Sequence[Member]
     found: Mapping[Key, Records]
 
 
@@ -128,14 +128,14 @@ def build(
     vips6: bool = True,
 ) -> Directory:
     """Build the directory. `vips6`: whether this host balances IPv6 VIPs; must be the same as for `previous`."""
-    named = {network.id: network for network in networks if not network.spec.ingress}
-    places: dict[str, dict[str, list[Place]]] = {network_id: defaultdict(list) for network_id in named}
+    by_id = {network.id: network for network in networks if not network.spec.ingress}
+    members: dict[str, dict[str, list[Member]]] = {network_id: defaultdict(list) for network_id in by_id}
     others: dict[str, dict[str, tuple[str, ...]]] = defaultdict(dict)
     plain: dict[str, list[AddressRow]] = defaultdict(list)  # a plain container has a row for each of its networks
     for owner, row in endpoints:
-        here = [address for address in row.addresses if address.network_id in named]
+        here = [address for address in row.addresses if address.network_id in by_id]
         for address in here:
-            places[address.network_id][row.service_id].append((owner, row, address))
+            members[address.network_id][row.service_id].append((owner, row, address))
         if not row.service_id:
             plain[row.container_id] += here
         elif len(here) > 1:
@@ -143,29 +143,29 @@ def build(
     for here in plain.values():
         _join(here, others)
     zones = {}
-    for network_id, network in named.items():
+    for network_id, network in by_id.items():
         empty = Zone(network_id, network.spec.name.lower(), _subnets(network), dual_stack(network))
         old = previous.zones.get(network_id, empty)
         if (old.name, old.subnets, old.dual) != (empty.name, empty.subnets, empty.dual):
             old = empty
-        zones[network_id] = _changed(old, places[network_id], vips6)
+        zones[network_id] = _changed(old, members[network_id], vips6)
     return Directory(zones, others)
 
 
-def _join(places: Sequence[AddressRow], others: dict[str, dict[str, tuple[str, ...]]]) -> None:
+def _join(addresses: Sequence[AddressRow], others: dict[str, dict[str, tuple[str, ...]]]) -> None:
     """Record the container's other networks under each of its addresses."""
-    for place in places:
-        further = dict.fromkeys(other.network_id for other in places if other.network_id != place.network_id)
+    for address in addresses:
+        further = dict.fromkeys(other.network_id for other in addresses if other.network_id != address.network_id)
         if further:
-            others[place.network_id][place.ip] = tuple(further)
+            others[address.network_id][address.ip] = tuple(further)
 
 
-def _changed(zone: Zone, places: Mapping[str, list[Place]], vips6: bool) -> Zone:
+def _changed(zone: Zone, members: Mapping[str, list[Member]], vips6: bool) -> Zone:
     """The zone updated to the current tasks. Returns the same object if nothing changed."""
-    for group in places.values():
-        group.sort(key=lambda place: (place[1].task_id, place[0], place[2].ip))
-    gone = [key for key, part in zone.parts.items() if places.get(key) != part.places]
-    new = [key for key in places if key not in zone.parts or places[key] != zone.parts[key].places]
+    for group in members.values():
+        group.sort(key=lambda member: (member[1].task_id, member[0], member[2].ip))
+    gone = [key for key, part in zone.parts.items() if members.get(key) != part.members]
+    new = [key for key in members if key not in zone.parts or members[key] != zone.parts[key].members]
     if not gone and not new:
         return zone
     parts, index = dict(zone.parts), dict(zone.index)
@@ -177,22 +177,22 @@ def _changed(zone: Zone, places: Mapping[str, list[Place]], vips6: bool) -> Zone
             else:
                 del index[key]
     for service_id in new:
-        parts[service_id] = part = part_of(zone.name, places[service_id], zone.dual, vips6)
+        parts[service_id] = part = _part(zone.name, members[service_id], zone.dual, vips6)
         for key, found in part.found.items():
             index[key] = (*index.get(key, ()), found)
     return replace(zone, parts=parts, index=index)
 
 
-def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None, vips6: bool = True) -> ZonePart:
+def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6: bool) -> ZonePart:
     """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
     hosts: dict[Key, set[bytes]] = defaultdict(set)
     pointers: dict[bytes, set[str]] = defaultdict(set)
     services: dict[Key, set[ServiceRecord]] = defaultdict(set)
-    for owner, row, place in places:
-        addresses = _both(place.ip, dual)
+    for owner, row, on_network in members:
+        addresses = _packed(on_network.ip, dual)
         if not addresses:
             continue
-        task = task_name(owner, row)
+        task = _task_name(owner, row)
         key = str if row.service_id else UnsignedName
         hosts[key(task.lower())].update(addresses)
         for name in (row.container_id[:SHORT_ID], row.hostname):
@@ -201,8 +201,8 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
         direct = f"{task}.{network}".lower()
         for address in addresses:
             pointers[address].add(direct)
-        shared = tuple(name.lower() for name in (row.service_name, *place.aliases) if name)
-        virtual = _both(place.vip, dual if vips6 else None) if place.vip else ()
+        shared = tuple(name.lower() for name in (row.service_name, *on_network.aliases) if name)
+        virtual = _packed(on_network.vip, dual if vips6 else None) if on_network.vip else ()
         for name in shared:
             # These lookups create the entries, so the names exist even if they get no addresses.
             balanced, tasks = hosts[key(name)], hosts[key(f"tasks.{name}")]
@@ -228,37 +228,30 @@ def part_of(network: str, places: Sequence[Place], dual: DualStack | None = None
     found.update((name, Records(addresses=tuple(sorted(items)))) for name, items in hosts.items())
     found.update((name, Records(services=tuple(sorted(items)))) for name, items in services.items())
     found.update((address, Records(names=tuple(sorted(items)))) for address, items in pointers.items())
-    return ZonePart(places, found)
+    return ZonePart(members, found)
 
 
-def task_name(owner: str, row: EndpointRow) -> str:
+def _task_name(owner: str, row: EndpointRow) -> str:
     """The name of the task and its container: SERVICE.SLOT.ID. A global service uses the node id as the slot."""
     if not row.service_name:
         return row.hostname
     return f"{row.service_name}.{row.slot or owner}.{row.task_id}"
 
 
-def _packed(ip: str) -> bytes | None:
-    """The packed address, or None if it is invalid (another agent version may have written it)."""
+def _packed(ip: str, dual: DualStack | None) -> tuple[bytes, ...]:
+    """The packed address and the matching IPv6 address, if any. Empty for an invalid address from another agent."""
     try:
-        return socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
+        packed = socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
     except OSError:
-        return None
-
-
-def _both(ip: str, dual: DualStack | None) -> tuple[bytes, ...]:
-    """The packed address, and the matching IPv6 address if there is one."""
-    packed = _packed(ip)
-    if packed is None:
         return ()
-    beside = _packed(dual.beside(ip)) if dual is not None and len(packed) == 4 else None
-    return (packed, beside) if beside is not None else (packed,)
+    ip6 = dual.beside(ip) if dual is not None and len(packed) == 4 else ""
+    return (packed, socket.inet_pton(socket.AF_INET6, ip6)) if ip6 else (packed,)
 
 
 def _subnets(network: Network) -> tuple[Subnet, ...]:
     configs = network.ipam_options.configs if network.ipam_options is not None else []
     found = []
-    for config in configs or []:
+    for config in configs:
         try:
             found.append(ipaddress.ip_network(config.subnet, strict=False))
         except ValueError:

@@ -18,7 +18,7 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
-from swarm_agent.dns.resolvconf import nameservers
+from swarm_agent.dns.forward import nameservers
 from swarm_agent.dns.service import ENGINE_RESOLVER, CustomResolvers
 from swarm_agent.model.addresses import ip_of, is_address, is_ipv4
 from swarm_agent.model.objects import Task

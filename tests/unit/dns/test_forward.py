@@ -10,9 +10,8 @@ import pytest
 from dnslib import RCODE, DNSRecord
 
 from swarm_agent.dns import forward
-from swarm_agent.dns.forward import Forwarder
+from swarm_agent.dns.forward import Forwarder, host_resolvers, nameservers
 from swarm_agent.dns.messages import read_question
-from swarm_agent.dns.resolvconf import host_resolvers, nameservers
 from tests.unit.dns.sockets import Resolver, saying, silent
 
 FIRST, SECOND, NOBODY = "127.0.54.1", "127.0.54.2", "127.0.54.3"
@@ -124,7 +123,7 @@ async def test_an_answer_is_kept_and_grows_old(outside):
     await asked(forwarder)
     clock.now += 20
     data = bytes(DNSRecord.question("example.com").pack())
-    assert DNSRecord.parse(forwarder.kept(data, stream=False)).rr[0].ttl == 10
+    assert DNSRecord.parse(forwarder.cached(data, stream=False)).rr[0].ttl == 10
     assert await asked(forwarder, message_id=8) == ["192.0.2.1"]
     assert len(first.heard) == 1
     clock.now += 11

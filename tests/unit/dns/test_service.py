@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import socket
 from collections.abc import Callable
 
@@ -58,9 +57,8 @@ async def dns(outside, tmp_path, others):
         free.bind(("127.0.0.1", 0))
         loopback_port = free.getsockname()[1]
     service = DnsService(
-        port=outside.port, forward_port=outside.port, loopback_port=loopback_port,
-        resolv_conf=tmp_path / "resolv.conf", rng=random.Random(1), others=others.get,
-    )  # fmt: skip
+        port=outside.port, loopback_port=loopback_port, resolv_conf=tmp_path / "resolv.conf", others=others.get
+    )
     service.update(NETWORKS, OWN, ROWS)
     await service.open()
     yield service

@@ -16,9 +16,8 @@ import msgspec
 import pytest
 from dnslib import DNSRecord
 
-from swarm_agent.dns.forward import Forwarder
+from swarm_agent.dns.forward import Forwarder, nameservers
 from swarm_agent.dns.messages import read_question
-from swarm_agent.dns.resolvconf import nameservers
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
 from swarm_agent.node.container_names import MARK, configure_container, configure_task, with_servers
@@ -162,7 +161,7 @@ def program() -> Iterator[subprocess.Popen[str]]:
 @pytest.mark.parametrize("stream", [False, True])
 async def test_the_engines_resolver_is_asked_inside_the_container(program: Any, stream: bool) -> None:
     opened = partial(socket_inside, program.pid)
-    forwarder = Forwarder(lambda: ["127.0.0.11"], rng=random.Random(1), open_socket=opened, keeps=False)
+    forwarder = Forwarder(lambda: ["127.0.0.11"], rng=random.Random(1), open_socket=opened, caching=False)
     data = bytes(DNSRecord.question("pal").pack())
     found = await forwarder.ask(data, read_question(data), stream=stream)
     assert isinstance(found, bytes) and DNSRecord.parse(found).header.rcode == 3

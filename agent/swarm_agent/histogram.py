@@ -20,10 +20,10 @@ class Histogram:
         self.total = 0.0
         self._counts = [0] * (len(bounds) + 1)
 
-    def note(self, value: float) -> None:
+    def observe(self, value: float) -> None:
         self._counts[bisect_left(self.bounds, value)] += 1
         self.total += value
 
-    def up_to(self) -> Iterator[int]:
+    def cumulative(self) -> Iterator[int]:
         """The cumulative count for each bound, followed by the total count."""
         return accumulate(self._counts)

@@ -45,6 +45,6 @@ class Counts:
 
     def _event(self, task: Task) -> None:
         if task.status.state is TaskState.RUNNING:
-            self.start_times.note(times.seconds_between(task.created_at, task.updated_at))
+            self.start_times.observe(times.seconds_between(task.created_at, task.updated_at))
         else:
             self.failures += 1

@@ -66,7 +66,7 @@ def counters(name: str, help: str, label: str, values: Mapping[str, float]) -> F
 def histogram(name: str, help: str, values: Histogram) -> Family:
     """A histogram. The bucket bounds use the unit that ends the metric's name."""
     bounds = (*(_number(bound) for bound in values.bounds), "+Inf")
-    counts = list(values.up_to())
+    counts = list(values.cumulative())
     samples: list[tuple[str, dict[str, str], float]] = [
         ("_bucket", {"le": bound}, count) for bound, count in zip(bounds, counts, strict=True)
     ]
@@ -110,7 +110,7 @@ class LoopLag:
 
     def note(self, late: float) -> None:
         """Record a delay, in seconds."""
-        self.delays.note(late)
+        self.delays.observe(late)
         self.worst = max(self.worst, late)
 
     def families(self) -> list[Family]:

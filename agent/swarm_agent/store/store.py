@@ -100,7 +100,7 @@ class Store:
         try:
             await self._proposer.barrier()
         finally:
-            self.read_times.note(time.monotonic() - began)
+            self.read_times.observe(time.monotonic() - began)
         return self._tables.view()
 
     def encoded(self, obj: Any) -> bytes:
@@ -136,7 +136,7 @@ class Store:
         try:
             return await future
         finally:
-            self.write_times.note(time.monotonic() - began)
+            self.write_times.observe(time.monotonic() - began)
 
     async def update_in_parts(self, items: Sequence[T], write: Callable[[Tx, Sequence[T]], None]) -> None:
         """Call `write(tx, part)` for all items, in order, with up to BATCH_SIZE items per transaction. Each part must
@@ -203,7 +203,7 @@ class Store:
                 await self._proposer.propose(entry)
             except BaseException as error:
                 failure = error
-            self.entry_times.note(time.monotonic() - began)
+            self.entry_times.observe(time.monotonic() - began)
             if failure is None and self._skipped != skipped:
                 failure = OutOfSequence()  # every member skipped the entry; the callers may retry
         for future, result, refusal in waiting:

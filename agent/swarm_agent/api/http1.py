@@ -130,7 +130,7 @@ def framing(head: RequestHead) -> Framing:
     if len(lengths) > 1:
         raise ProtocolError(400, "contradicting Content-Length headers")
     text = lengths.pop()
-    if not text.isascii() or not text.isdigit() or len(text) > 18:
+    if not text.isascii() or not text.isdecimal() or len(text) > 18:
         raise ProtocolError(400, "malformed Content-Length")
     return Framing(length=int(text))
 

@@ -56,11 +56,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     def object_version(self, kind: str, *, detailed: bool = True) -> int:
         """The required `version` parameter of an update. Raises BadRequest with Swarm's texts."""
         value = self.query.get("version", "")
-        if value.isascii() and value.isdigit() and int(value) < 2**64:
+        if value.isascii() and value.isdecimal() and int(value) < 2**64:
             return int(value)
         if not detailed:
             raise BadRequest(f"invalid {kind} version")
-        reason = "value out of range" if value.isascii() and value.isdigit() else "invalid syntax"
+        reason = "value out of range" if value.isascii() and value.isdecimal() else "invalid syntax"
         raise BadRequest(f"invalid {kind} version '{value}': strconv.ParseUint: parsing \"{value}\": {reason}")
 
 

@@ -33,7 +33,7 @@ def split_version(path: str) -> tuple[ApiVersion | None, str]:
 def parse_version(text: str) -> ApiVersion | None:
     """`1.41` as (1, 41); None for anything else."""
     major, dot, minor = text.partition(".")
-    if not dot or not major.isdigit() or not minor.isdigit():
+    if not dot or not major.isdecimal() or not minor.isdecimal():
         return None
     return int(major), int(minor)
 

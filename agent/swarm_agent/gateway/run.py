@@ -46,7 +46,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
     """Serve the page with TLS for everybody with a token, until stopped. `listen`: [ADDRESS]:PORT; `files`: certificate
     and key, else those of this host. Raises OSError and ValueError."""
     address, _, port = listen.rpartition(":")
-    if not port.isdigit():
+    if not port.isdecimal():
         raise ValueError("write [ADDRESS]:PORT, as :8443 or 10.0.0.5:8443")
     cert, key = files or certificate.files()
     context = certificate.context(cert, key)

@@ -102,7 +102,7 @@ class Gateway:
     def _cookie(self, request: web.Request) -> str:
         """The cookie's name. Browsers share cookies across ports, so it includes the port to keep tunnels apart."""
         port = request.host.rpartition(":")[2]
-        return f"{'' if self._local else '__Host-'}swarm-{port if port.isdigit() else 'page'}"
+        return f"{'' if self._local else '__Host-'}swarm-{port if port.isdecimal() else 'page'}"
 
     async def _user(self, request: web.Request) -> User | None:
         cookie = request.cookies.get(self._cookie(request), "")

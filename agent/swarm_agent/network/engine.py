@@ -160,7 +160,7 @@ def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
         subnet=own.get("Subnet", ""),
         gateway=own.get("Gateway", ""),
         ip_range=own.get("IPRange", ""),
-        mtu=int(mtu) if mtu.isdigit() else 0,
+        mtu=int(mtu) if mtu.isdecimal() else 0,
         internal=bool(entry.get("Internal")),
         subnet6=own6.get("Subnet", ""),
         gateway6=own6.get("Gateway", ""),

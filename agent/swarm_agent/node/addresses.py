@@ -157,7 +157,7 @@ def _split(text: str, default_port: int, bad: str) -> tuple[str, int]:
 def split_host_port(text: str) -> tuple[str, int]:
     """Split "10.0.0.1:2377" or "[fd00::1]:2377". Raises ValueError on anything else."""
     host, colon, port = text.rpartition(":")
-    if not colon or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536 or not host:
+    if not colon or not port.isascii() or not port.isdecimal() or not 0 < int(port) < 65536 or not host:
         raise ValueError(f"{text!r} is not HOST:PORT")
     return host.removeprefix("[").removesuffix("]"), int(port)
 

@@ -87,7 +87,7 @@ def view_of(container: engine.Container) -> ContainerView:
         exposed=frozenset(
             int(port)
             for port, _, protocol in (key.partition("/") for key in container.config.exposed_ports or {})
-            if protocol == "tcp" and port.isdigit()
+            if protocol == "tcp" and port.isdecimal()
         ),
         macs=tuple((one.ip_address, one.mac_address) for one in container.endpoints if one.mac_address),
     )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from swarm_agent.model.addresses import mac_of, reserved_range
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow, PortRow
@@ -65,15 +67,16 @@ def test_behind_nat_the_kernel_chooses_the_source_of_tunnels_and_the_others_know
     assert behind == replace(usual, vxlans={name: replace(link, local="") for name, link in usual.vxlans.items()})
 
 
-def test_the_users_mtu_wins_over_the_underlays() -> None:
-    options = {"com.docker.network.driver.mtu": "1300"}
+@pytest.mark.parametrize(("text", "mtu"), [("1300", 1300), ("large", 8950), ("1300²", 8950)])
+def test_a_valid_mtu_option_overrides_the_underlays_mtu(text: str, mtu: int) -> None:
+    options = {"com.docker.network.driver.mtu": text}
     network = Network(
         id="n", spec=NetworkSpec(name="n", driver_configuration=Driver("overlay", options)),
         driver_state=INGRESS.driver_state,
     )  # fmt: skip
     state = planned(networks=[network], own={"n": "10.0.0.2/24"}).state
-    assert state.networks["n"].mtu == 1300
-    assert state.vxlans["swv-n"].mtu == 1300
+    assert state.networks["n"].mtu == mtu
+    assert state.vxlans["swv-n"].mtu == mtu
 
 
 def test_remote_endpoints_get_entries_and_local_ones_none() -> None:

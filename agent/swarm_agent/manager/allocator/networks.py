@@ -26,12 +26,12 @@ def ipv4(network: Network) -> IPAMConfig | None:
 def vni(network: Network) -> int | None:
     """The network's VNI, once it is allocated."""
     text = network.driver_state.options.get(VXLAN_OPTION, "").partition(",")[0]
-    return int(text) if text.isdigit() else None
+    return int(text) if text.isdecimal() else None
 
 
 def read_vni(text: str) -> int | None:
     """Parse a user-supplied VNI. Returns None if it is invalid or reserved."""
-    number = int(text) if text.isascii() and text.isdigit() and len(text) < 9 else 0
+    number = int(text) if text.isascii() and text.isdecimal() and len(text) < 9 else 0
     usable = 0 < number <= LAST_VNI and number != MESH_VNI and str(number) == text  # clients compare the text
     return number if usable else None
 

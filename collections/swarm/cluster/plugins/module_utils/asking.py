@@ -29,7 +29,7 @@ print(body)
 def ssh_command(manager, socket, ssh_args, become, timeout):
     """Build the ssh command that runs ASK on a manager. Raises ValueError for an invalid address."""
     user_host, _colon, port = manager.removeprefix("ssh://").partition(":")
-    if not user_host or (port and not port.isdigit()):
+    if not user_host or (port and not port.isdecimal()):
         raise ValueError(f"{manager!r} is not ssh://[USER@]HOST[:PORT] or unix:///PATH")
     program = ["python3", "-", socket, str(timeout)]
     remote = shlex.join(["sudo", "-n", *program] if become else program)

@@ -115,7 +115,7 @@ def listening(ports):
                 if int(fields[1].rsplit(":", 1)[1], 16) == number and fields[3] == LISTENING[protocol]:
                     inodes[fields[9]] = f"{number}/{protocol}"
     found = dict.fromkeys(inodes.values(), "the kernel")
-    for pid in [entry for entry in os.listdir("/proc") if entry.isdigit()] if inodes else []:
+    for pid in [entry for entry in os.listdir("/proc") if entry.isdecimal()] if inodes else []:
         for link in open_files(pid):
             if link.startswith("socket:[") and link[8:-1] in inodes:
                 command = contents(f"/proc/{pid}/cmdline").replace("\0", " ")

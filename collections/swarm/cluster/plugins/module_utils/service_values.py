@@ -199,7 +199,7 @@ def generic_resources(wanted):
     result = []
     for kind, value in sorted(wanted.items()):
         for item in value if isinstance(value, list) else [value]:
-            counted = str(item).isdigit()
+            counted = str(item).isdecimal()
             key = "DiscreteResourceSpec" if counted else "NamedResourceSpec"
             result.append({key: {"Kind": kind, "Value": int(item) if counted else str(item)}})
     return result

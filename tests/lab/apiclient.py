@@ -1,7 +1,7 @@
-"""An asyncio client of the Engine API on a host's socket, for tests that ask many things at once.
+"""An asyncio client for the Engine API on a host's socket, for tests that send many concurrent requests.
 
-It speaks to the agent's socket or to a plain engine's, which is why the same cases can be driven on both. A host that
-was powered off and on has a new socket, so the path is asked for anew whenever the last one has failed.
+It works with the agent's socket and with a plain engine's, so the same cases can run against both. A host has a new
+socket after a power cycle, so the client looks up the path again after each connection failure.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ class ApiError(Exception):
 
 
 class Unanswered(Exception):
-    """No answer came: refused, cut, or too late. A change that was asked for may yet happen."""
+    """The connection was refused, was closed or timed out. A requested change may still take effect."""
 
 
 class Api:
-    """`socket` tells the path of the socket as it is now; it may raise while the host is off. `timeout` in seconds."""
+    """`socket` returns the current socket path and may raise while the host is off. `timeout` is in seconds."""
 
     def __init__(self, socket: Callable[[], Path], *, timeout: float = 10, connections: int = 100) -> None:
         self._socket = socket
@@ -62,7 +62,7 @@ class Api:
         return await self.call("DELETE", path, timeout=timeout)
 
     async def call(self, method: str, path: str, body: Any = None, timeout: float | None = None) -> Any:
-        """The decoded answer. Raises ApiError when it is a refusal, Unanswered when there is none."""
+        """Return the decoded response. Raises ApiError on an error status and Unanswered if there is no response."""
         limit = self._timeout if timeout is None else aiohttp.ClientTimeout(total=timeout)
         try:
             session = self._open()

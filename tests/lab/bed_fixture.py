@@ -1,4 +1,4 @@
-"""The fixture `bed`, by itself: in a virtual machine of `make test-kernel` there is nothing that the conftest needs."""
+"""The `bed` fixture. It has its own module because the VM of `make test-kernel` lacks the conftest's dependencies."""
 
 from __future__ import annotations
 
@@ -9,6 +9,6 @@ from tests.lab.network_bed import Bed
 
 @pytest.fixture
 def bed(made: Bed) -> Bed:
-    """Hosts in network namespaces without containers, for modules that say by a fixture `made` what hosts they want."""
+    """Hosts in network namespaces, without containers. The test module defines the hosts in a `made` fixture."""
     made.reset()
     return made

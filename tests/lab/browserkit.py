@@ -1,4 +1,4 @@
-"""The cluster's web page in a real browser, for tests: `swarmctl ui` at a lab host's socket, and Debian's Chromium."""
+"""Helpers that open the cluster's web page in Debian's Chromium, served by `swarmctl ui` from a lab host's socket."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from playwright.sync_api import Browser, Page, sync_playwright
 
 from tests.lab.labkit import ROOT, Host
 
-QUIET = ("background-networking", "component-update", "sync", "quic", "extensions")  # what would look for other hosts
+QUIET = ("background-networking", "component-update", "sync", "quic", "extensions")  # these contact other hosts
 PATIENCE = 30_000  # milliseconds that the page may take on a busy machine
 
 
 def chromium() -> str:
-    """The path of Debian's Chromium, installed if need be."""
+    """Return the path of Debian's Chromium. Install it if it is missing."""
     if not shutil.which("chromium"):
         for words in ("update", "install -y --no-install-recommends chromium"):
             subprocess.run(["apt-get", "-qq", *words.split()], check=True, capture_output=True, timeout=600)
@@ -36,7 +36,7 @@ def browser() -> Iterator[Browser]:
 
 @contextlib.contextmanager
 def served(host: Host, *options: str) -> Iterator[str]:
-    """The address of the page that `swarmctl ui` serves from this host's agent. It works once."""
+    """Run `swarmctl ui` against this host's agent and yield the page's single-use URL."""
     command = [sys.executable, "-m", "swarm_agent.cli.main", "--socket", str(host.socket()), "ui", "--port=0", *options]
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "agent"), "PYTHONUNBUFFERED": "1"}
     gateway = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
@@ -49,7 +49,7 @@ def served(host: Host, *options: str) -> Iterator[str]:
 
 
 def opened(browser: Browser, address: str) -> Page:
-    """The page, signed in. Its `faults` are script errors, dialogs, and requests to other hosts."""
+    """Open the page and sign in. `page.faults` collects script errors, dialogs and requests to other hosts."""
     page = browser.new_page(viewport={"width": 1280, "height": 900})
     page.set_default_timeout(PATIENCE)
     faults: list[str] = []

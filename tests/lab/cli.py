@@ -1,7 +1,7 @@
-"""`tests/lab/lab`: make hosts on this machine, and do to them what happens to hosts.
+"""`tests/lab/lab`: create hosts on this machine and inject faults into them.
 
-`up` runs playbooks/lab.yml, so the lab is made the way the rest of the project is. The other verbs are plain Python
-over the role's own modules, since a test that cuts a link should not wait for a playbook. Standard library only.
+`up` runs playbooks/lab.yml, so the lab uses Ansible like the rest of the project. The other verbs call the role's
+modules directly from Python, because a test that cuts a link should not wait for a playbook. Standard library only.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 
 
 def main(root: Path, argv: Sequence[str]) -> int:
-    """Run one verb; the exit code."""
+    """Run one verb and return the exit code."""
     arguments = _parser().parse_args(argv)
     try:
         return arguments.verb(Home(root), arguments) or 0
@@ -39,7 +39,11 @@ def main(root: Path, argv: Sequence[str]) -> int:
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Row:
-    """A line of `status`. `state` is the engine's word, or missing; `cut_from` names hosts it hears nothing from."""
+    """A line of `status`.
+
+    `state` is the container state from the engine, or "missing". `cut_from` lists the hosts whose frames cannot reach
+    this host.
+    """
 
     host: str
     state: str
@@ -53,7 +57,7 @@ class Row:
 
 
 def up(home: Home, arguments: argparse.Namespace) -> int:
-    """Make the hosts, or adopt those there are, and wait until they are ready."""
+    """Create the hosts or reuse existing ones, and wait until they are ready."""
     host_names(arguments.hosts)
     variables = {
         "lab_hosts": arguments.hosts,
@@ -72,7 +76,7 @@ def down(home: Home, _: argparse.Namespace) -> None:
         print("nothing to remove")
         return
     if not engine.answers():
-        engine.start(home)  # what is to be removed lives in the engine's data
+        engine.start(home)  # only a running engine can remove its containers and volumes
     found = hosts.remove_all(home)
     stopped = engine.stop(home)
     home.forget(keep="engine." if engine.owned(home) else "")
@@ -80,7 +84,7 @@ def down(home: Home, _: argparse.Namespace) -> None:
 
 
 def status(home: Home, arguments: argparse.Namespace) -> int:
-    """Print each host's state, address, and whether its engine and agent serve their sockets. Code 3: one is down."""
+    """Print each host's state, address, and whether its engine and agent are up. Exit with 3 if a host is down."""
     state = home.load()
     present = hosts.machines(home) if engine.answers() else {}
     rows = [_row(home, state, present, name) for name in state.hosts]
@@ -98,7 +102,7 @@ def status(home: Home, arguments: argparse.Namespace) -> int:
 
 
 def execute(home: Home, arguments: argparse.Namespace) -> int:
-    """Run a command on a host, with this terminal and the command's own exit code."""
+    """Run a command on a host, attached to this terminal, and return its exit code."""
     hosts.machine(home, arguments.host)
     tty = sys.stdin.isatty() and sys.stdout.isatty()
     return subprocess.run(hosts.command_in(home, arguments.host, arguments.command, tty=tty), check=False).returncode
@@ -117,12 +121,12 @@ def cut(home: Home, arguments: argparse.Namespace) -> None:
 
 
 def heal(home: Home, _: argparse.Namespace) -> None:
-    """Mend all links."""
+    """Restore all links."""
     hosts.set_cuts(home, lambda _: frozenset())
 
 
 def power(action: str) -> object:
-    """A verb that does one thing to each of the hosts named."""
+    """Return a verb that applies `action` to each named host."""
 
     def verb(home: Home, arguments: argparse.Namespace) -> None:
         for host in arguments.host:

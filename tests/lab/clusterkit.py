@@ -1,4 +1,4 @@
-"""What tests of a whole cluster share: hosts with the agent on them, in and out of a cluster."""
+"""Shared helpers for cluster tests: install the agent on hosts, and create, inspect and dissolve clusters."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ _with_agent: set[str] = set()
 """Hosts that got the agent in this test run."""
 
 BRIEFLY = "--update-monitor=1s"
-"""For `docker service create`: how long the CLI watches running tasks before it returns, then and when the service is
-scaled or updated. Its default is 5 s."""
+"""Option for `docker service create` that shortens how long the CLI monitors running tasks before it returns.
+
+It also applies when the service is scaled or updated later. The default is 5 s.
+"""
 
 
 def has_agent(host: Host) -> bool:
@@ -24,10 +26,10 @@ def has_agent(host: Host) -> bool:
 
 
 def with_agents(lab: Lab) -> Lab:
-    """The lab with this checkout's agent running on every host and all images loaded.
+    """Return the lab with this checkout's agent running on every host and all images loaded.
 
-    Agents are brought once in a test run. With LAB_DEPLOYED=1 in the environment the hosts are taken as they are: for
-    many runs while one writes a test.
+    Agents are installed once per test run. Set LAB_DEPLOYED=1 to skip the installation, which speeds up repeated runs
+    while you write a test.
     """
     if not os.environ.get("LAB_DEPLOYED"):
         lacking = [host.name for host in lab if not has_agent(host)]
@@ -39,7 +41,7 @@ def with_agents(lab: Lab) -> Lab:
 
 
 def outside(lab: Lab) -> None:
-    """Every host is in no cluster, and nothing is left of one."""
+    """Make every host leave its cluster, and check that no task containers remain."""
     with ThreadPoolExecutor(len(lab.hosts)) as pool:
         told = dict(zip(lab, pool.map(lambda host: host.docker("info").out, lab), strict=True))
         members = [host for host, text in told.items() if "Swarm: inactive" not in text]
@@ -53,7 +55,7 @@ def outside(lab: Lab) -> None:
 
 
 def cluster(lab: Lab) -> Host:
-    """A fresh cluster: host1 manages, the others work for it. Returns host1."""
+    """Create a new cluster with host1 as manager and the other hosts as workers. Return host1."""
     outside(lab)
     first = lab.host("host1")
     first.docker("swarm", "init", "--advertise-addr", first.address)
@@ -87,7 +89,7 @@ def tasks(host: Host, service: str) -> list[dict[str, str]]:
 
 
 def running(host: Host, service: str) -> list[dict[str, str]]:
-    """The tasks that run and shall run."""
+    """The tasks whose observed state and desired state are both Running."""
     return [
         task for task in tasks(host, service) if task["current"].startswith("Running") and task["desired"] == "Running"
     ]
@@ -100,7 +102,7 @@ def task_containers(host: Host, service: str) -> list[str]:
 
 
 def http(host: Host, port: int) -> Any:
-    """What a `whoami` says behind a published port of this host, or None when nobody answers."""
+    """The response of the `whoami` behind a published port of this host, or None if the request fails."""
     try:
         return host.http(port)
     except OSError:

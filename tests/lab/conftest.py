@@ -1,4 +1,4 @@
-"""Gives the tests of this folder the `lab` and `bed` fixtures, and tells at the end how long playbooks took."""
+"""Provides the `lab` and `bed` fixtures, and reports playbook durations at the end of the run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIRST = (
     "lab", "site", "beyond", "linearizability", "pki", "tutorial", "community_docker",
     "released_clients", "managers", "netcheck", "hostile_member", "failures", "moving",
 )  # fmt: skip
-"""Modules that take minutes. They begin first, so that labs side by side end together."""
+"""Modules that take minutes. They start first, so that parallel labs finish at about the same time."""
 
 
 def pytest_collection_modifyitems(items: list[Any]) -> None:

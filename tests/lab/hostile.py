@@ -1,10 +1,10 @@
-"""A member that lies: it has a worker's certificate and the gossip's key, and says what no honest node would.
+"""A malicious member: it has a valid worker certificate and the gossip key, and sends invalid messages.
 
     python -m tests.lab.hostile --manager 10.0.0.1:2377 --token SWMTKN-… --address 10.0.0.254 --messages 20000 --seed 1
 
-It joins as a worker does. Then it sends malformed messages, and well-formed ones that are false, of every kind: gossip
-packets and streams in its own name and in those of others, messages of its session, requests to the management plane.
-It prints how many of each it sent.
+It joins as a worker. Then it sends malformed messages and well-formed but false ones, of every kind: gossip packets and
+streams under its own id and those of other nodes, session messages, and requests to the management plane. It prints how
+many of each kind it sent.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ ROUTES = (
 
 
 class Liar:
-    """Makes messages. What it knows of the cluster, it uses: lies are better with some truth in them."""
+    """Generates messages. It mixes in real ids and addresses from the cluster to make them plausible."""
 
     def __init__(self, rng: random.Random, admission: Admission, address: str) -> None:
         self.rng = rng
@@ -74,7 +74,7 @@ class Liar:
         self.networks: list[str] = ["nosuchnetwork"]
 
     def learn(self, message: Welcome | Assignments) -> None:
-        """Take ids and addresses from what the leader tells a worker."""
+        """Collect ids and addresses from the leader's messages to a worker."""
         if isinstance(message, Welcome):
             self.nodes = sorted({self.own, *(peer.node_id for peer in message.managers)})
             self.hosts = sorted({self.address, *(seed.rpartition(":")[0] for seed in message.gossip_seeds)})
@@ -95,7 +95,7 @@ class Liar:
         return self.rng.choice((0, 1, self.rng.getrandbits(16), now, now + 60_000, now * 2, 2**62, 2**63 - 1))
 
     def value(self, kind: Any) -> Any:
-        """Something of a type, as far as that is known."""
+        """Return a random value of the given type. Only the types that messages use are supported."""
         origin, arguments = typing.get_origin(kind), typing.get_args(kind)
         if origin is typing.Annotated:
             return self.value(arguments[0])
@@ -115,7 +115,7 @@ class Liar:
         return made[kind]()
 
     def row(self) -> bytes:
-        """A row that claims what belongs to others."""
+        """A row that claims the addresses and ports of other nodes, or random bytes."""
         if self.rng.random() < 0.2:
             return self.rng.randbytes(self.rng.randrange(200))
         network = self.rng.choice(self.networks)
@@ -128,7 +128,7 @@ class Liar:
         return encode_row(EndpointRow(self.rng.choice(self.tasks), "s", "web", 1, "c", (place,), ports))
 
     def gossip(self) -> m.Message:
-        """A message of any kind; rows are in the tables that count."""
+        """A gossip message of a random kind. Rows go to the tables that agents use."""
         message = self.value(self.rng.choice(typing.get_args(m.Message)))
         if isinstance(message, m.Record):
             table = self.rng.choice((ENDPOINTS, PEERS))
@@ -138,7 +138,7 @@ class Liar:
         return typing.cast(m.Message, message)
 
     def payload(self, frame: int) -> bytes:
-        """Messages with a header in the name of any node, at times spoilt."""
+        """Messages with a header from a random node. Some payloads are corrupted."""
         header = m.Header(self.rng.choice(self.nodes), self.number(), self.number(), self.number(), self.number())
         said = m.pack(m.begin(header), [m.encode(self.gossip()) for _ in range(self.rng.randrange(1, 4))], frame)
         if self.rng.random() < 0.3:
@@ -147,7 +147,7 @@ class Liar:
         return said
 
     def session(self) -> bytes:
-        """A message of a node's session that can be read, mostly."""
+        """A session message. Most are well-formed; a few are truncated."""
         status = TaskStatus(
             timestamp=self.text(), state=self.rng.choice(list(TaskState)), message=self.text(), err="e" * 10_000
         )
@@ -178,7 +178,7 @@ class Member:
         self.sent: Counter[str] = Counter()
 
     async def attack(self, messages: int) -> None:
-        """Send so many messages in all, of every kind, at the same time."""
+        """Send `messages` messages in total, all kinds concurrently."""
         shares = {
             self._packets: 0.8, self._session: 0.1, self._requests: 0.07, self._streams: 0.02, self._images: 0.01,
         }  # fmt: skip
@@ -192,7 +192,7 @@ class Member:
         begun = loop.time()
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
             for number in range(count):
-                if number % 50 == 0:  # another session each time: one may speak for one sender alone
+                if number % 50 == 0:  # use a new session, because a session is bound to one sender
                     sealer = PacketSealer(self._label, Keyring(self._keys), os.urandom(SESSION_SIZE))
                     await asyncio.sleep(max(0.0, begun + number / PACKETS_A_SECOND - loop.time()))
                 packet = sealer.seal(self._liar.payload(m.PACKET_FRAME))
@@ -232,7 +232,7 @@ class Member:
             self.sent["image requests"] += 10
 
     async def _session(self, count: int) -> None:
-        """Say Hello as an honest node does, then lie until the leader ends the session, and come again."""
+        """Send a valid Hello, then false messages until the leader ends the session. Then reconnect."""
         async with aiohttp.ClientSession() as http:
             while self.sent["session messages"] < count:
                 try:
@@ -241,7 +241,7 @@ class Member:
                         await self._talk(link, count)
                 except (aiohttp.ClientError, OSError, TimeoutError):
                     self.sent["sessions refused"] += 1
-                    await asyncio.sleep(0.2)  # another manager leads, perhaps
+                    await asyncio.sleep(0.2)  # another manager may be the leader
 
     async def _talk(self, link: aiohttp.ClientWebSocketResponse, count: int) -> None:
         hello = Hello(

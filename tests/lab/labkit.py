@@ -1,4 +1,4 @@
-"""Lab hosts for tests: `lab` is a fixture, hosts are objects that run commands and meet with accidents.
+"""Lab hosts for tests: `lab` is a fixture, and hosts are objects that run commands and inject faults.
 
     from tests.lab.labkit import lab, eventually          # in a conftest.py: the fixture; in a test: the helpers
 
@@ -9,8 +9,8 @@
         lab.host("host3").kill()
         eventually(lambda: "host3" not in first.docker("service ps web -f desired-state=running").out)
 
-The docker CLI runs on this machine, unmodified, against the sockets in `.lab/`. A failing command raises with all that
-it printed, unless `check=False`. Nothing here sleeps for a fixed time: `eventually` asks until the answer is right.
+The unmodified docker CLI runs on this machine against the sockets in `.lab/`. A failing command raises an error with
+all its output, unless `check=False`. Nothing here sleeps for a fixed time: `eventually` polls until a condition holds.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ os.environ["LAB_NAME"] = (os.environ.get("LAB_NAME") or "test") + ("" if WORKER 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What a command left behind. `out` and `err` are what it printed, without the last line end."""
+    """The result of a command. `out` and `err` are its output, without trailing newlines."""
 
     command: str
     code: int
@@ -70,9 +70,10 @@ class Result:
 
 
 def eventually(question: Callable[[], T], timeout: float = 60, every: float = 0.2) -> T:
-    """Ask until the answer is true, and return it. A failing assertion or lookup counts as not yet.
+    """Poll `question` until its result is true, and return it. A failed assertion or lookup counts as false.
 
-    Raises AssertionError with the last answer when `timeout` seconds are over; that is patience, not a measurement.
+    Raises AssertionError with the last result after `timeout` seconds. The timeout is a generous limit, not a
+    performance requirement.
     """
     deadline = time.monotonic() + timeout
     while True:
@@ -123,29 +124,29 @@ class Host:
         return f"<{self.name} {self.address}>"
 
     def socket(self, kind: str = "docker.sock") -> Path:
-        """The socket of the agent (`docker.sock`) or the plain engine (`engine.sock`), for the host as it runs now."""
+        """The current path of the agent's socket (`docker.sock`) or the plain engine's (`engine.sock`)."""
         return hosts.socket_target(self._home, self.name, kind)
 
     def docker(self, *arguments: str, **options: Any) -> Result:
-        """The docker CLI at the agent's socket. One string is split as a shell does; several are taken as they are."""
+        """Run the docker CLI on the agent's socket. A single string is split as in a shell; several are not split."""
         return self._cli("docker.sock", arguments, options)
 
     def engine(self, *arguments: str, **options: Any) -> Result:
-        """The docker CLI at the host's plain engine."""
+        """Run the docker CLI on the host's plain engine."""
         return self._cli("engine.sock", arguments, options)
 
     def exec(self, *command: str, **options: Any) -> Result:
-        """A command on the host itself. One string goes to a shell there; several are a program and its arguments."""
+        """Run a command on the host. A single string runs in a shell; several are a program and its arguments."""
         argv = ["sh", "-c", command[0]] if len(command) == 1 else list(command)
         try:
             pid = self.socket().parts[2]  # the socket's path is below /proc/PID/root
-        except LabError:  # the host does not run, and the engine says so
+        except LabError:  # the host is not running; let the engine report the error
             return run(hosts.command_in(self._home, self.name, argv), **options)
         # `docker exec` takes fifteen times as long, and tests run thousands of commands.
         return run(["nsenter", "--target", pid, "--all", "env", "--ignore-environment", *ON_HOSTS, *argv], **options)
 
     def http(self, port: int, path: str = "/", timeout: float = 3) -> Any:
-        """The JSON that a `whoami` behind a published port of this host tells, over a connection of its own."""
+        """The JSON response of the `whoami` behind a published port of this host. Uses a new connection."""
         with urllib.request.urlopen(f"http://{self.address}:{port}{path}", timeout=timeout) as response:
             return json.load(response)
 
@@ -158,11 +159,11 @@ class Host:
         hosts.start(self._home, self.name)
 
     def freeze(self) -> None:
-        """Stop all processes where they are."""
+        """Suspend all processes."""
         hosts.freeze(self._home, self.name)
 
     def thaw(self) -> None:
-        """Let them go on."""
+        """Resume all processes."""
         hosts.thaw(self._home, self.name)
 
     @property
@@ -184,7 +185,7 @@ class Lab:
 
     @classmethod
     def up(cls, count: int = 3) -> Lab:
-        """A lab with at least `count` hosts, all ready and all links whole; made or repaired when it is not so."""
+        """Return a lab with at least `count` ready hosts and no cut links. Create or repair it if necessary."""
         lab = cls()
         if not lab._whole(count):
             wanted = max(count, len(lab.hosts))
@@ -194,11 +195,11 @@ class Lab:
         return lab
 
     def grow(self, count: int) -> Lab:
-        """The same hosts and more of them, without the agent on the new ones. Until `shrink` this lab is the larger."""
+        """Add hosts up to `count` and return the larger lab. New hosts have no agent and stay until `shrink`."""
         return Lab.up(count)
 
     def shrink(self, count: int) -> None:
-        """Remove the hosts beyond so many."""
+        """Remove all but the first `count` hosts."""
         if len(self.hosts) > count:
             run([str(ROOT / "tests" / "lab" / "lab"), "up", "--hosts", str(count)], timeout=1800)
 
@@ -222,7 +223,7 @@ class Lab:
         hosts.set_cuts(self.home, lambda state: state.cuts | cut)
 
     def heal(self) -> None:
-        """Mend all links."""
+        """Restore all links."""
         hosts.set_cuts(self.home, lambda _: frozenset())
 
     def images(self, *names: str, on: Sequence[str] = ()) -> None:
@@ -231,14 +232,14 @@ class Lab:
         tiny.load_all(self.home, on or self.hosts, archives)
 
     def registry(self, *names: str) -> str:
-        """A running registry that has these tiny images; the address that goes before their names."""
+        """Start the registry, push these tiny images, and return the address that prefixes their names."""
         registry.start(self.home)
         for archive in tiny.build(self.home, self.home.load().image, names):
             registry.push(self.home, archive)
         return registry.ADDRESS
 
     def restore(self) -> None:
-        """Undo accidents: links whole, frozen hosts thawed, hosts that are off started."""
+        """Undo injected faults: restore links, thaw frozen hosts and start stopped hosts."""
         self.heal()
         for host in self:
             if host.state == "paused":
@@ -261,5 +262,5 @@ def lab() -> Iterator[Lab]:
     if WORKER != "gw0":
         run([str(ROOT / "tests" / "lab" / "lab"), "down"], timeout=300)
         return
-    Lab().restore()  # the hosts that there are now
+    Lab().restore()  # reload, because tests may have added or removed hosts
     registry.stop(lab.home)

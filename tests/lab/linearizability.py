@@ -1,16 +1,16 @@
 """A linearizability checker: did a set of concurrent operations happen as if each took effect at one moment?
 
-Wing and Gong's search (1993) with Lowe's memoisation (2017): walk the calls and returns in the order of time; take any
-call whose operation the model allows next, as if it took effect now, and go on with the rest; when an operation returns
-that has not been taken yet, the last choice was wrong. A pair (operations taken, state) that was met before cannot lead
-anywhere new, so it is not tried again. Keys are independent of each other and are checked apart: a history is
-linearizable exactly when that of each key is (Herlihy and Wing 1990, locality), and short histories are cheap.
+The algorithm is Wing and Gong's search (1993) with Lowe's memoisation (2017). Walk the calls and returns in time order.
+Take any call that the model allows next, apply it, and continue with the rest. On reaching the return of an operation
+that was not taken yet, backtrack. Skip any pair (operations taken, state) that was visited before. Each key is checked
+separately, because short histories are cheap: a history is linearizable if and only if the history of each key is
+(Herlihy and Wing 1990, locality).
 
-An operation whose outcome nobody learnt (no answer in time) may have taken effect at any moment after its call, or
-never. It has no return, and the search ends when all others are placed. Such an operation is taken only where it
-changes the state: elsewhere it might as well not have happened, and trying would double the work for each of them.
+An operation with an unknown outcome (a timeout) may have taken effect at any time after its call, or never. It has no
+return, and the search ends when all other operations are placed. The search takes such an operation only where it
+changes the state. Elsewhere it has no visible effect, and trying it would double the work for each such operation.
 
-    check(history, Register())       None, or a Violation that tells how far the best attempt came
+    check(history, Register())       None, or a Violation with the longest valid order found
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from typing import Any, Protocol
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One call of one client. `called` and `returned` are of one clock; `returned` None: the outcome is unknown.
+    """One call by one client. All times use the same clock. `returned` is None if the outcome is unknown.
 
-    `action` is the model's word for what was asked and, when it is known, answered.
+    `action` is the model's representation of the request and, if known, the response.
     """
 
     client: str
@@ -36,18 +36,18 @@ class Operation:
 
 
 class Model(Protocol):
-    """What the system should be, as if it ran one operation at a time."""
+    """The sequential specification of the system: its behaviour with one operation at a time."""
 
     def initial(self, key: str) -> Hashable:
         """State of a key before all operations."""
 
     def step(self, state: Any, action: Any) -> Hashable | None:
-        """The state after the action, or None when the action cannot have been answered so in this state."""
+        """The state after the action, or None if the action's result is impossible in this state."""
 
 
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """No order explains what the clients of this key saw: `placed` is the longest that does, `stuck` fits nowhere."""
+    """No order explains this key's history. `placed` is the longest valid order; `stuck` cannot be placed."""
 
     key: str
     placed: tuple[Operation, ...]
@@ -67,21 +67,21 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Someone read, and saw `value`."""
+    """A read that returned `value`."""
 
     value: str
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Someone wrote, whatever was there."""
+    """An unconditional write."""
 
     value: str
 
 
 @dataclass(frozen=True, slots=True)
 class Swap:
-    """Someone wrote `value` on condition that `expected` was there (an update with the version of what was read)."""
+    """A compare-and-swap from `expected` to `value` (an update with the version that was read)."""
 
     expected: str
     value: str
@@ -89,7 +89,7 @@ class Swap:
 
 @dataclass(frozen=True, slots=True)
 class Register:
-    """A value under each key. Leave out a `Swap` that was refused: it changed nothing, and says little of the value."""
+    """One value per key. Omit a rejected `Swap` from the history: it changed nothing and reveals little."""
 
     start: str = ""
 
@@ -159,7 +159,7 @@ def _check_key(key: str, operations: Sequence[Operation], model: Model) -> Viola
             else:
                 entry = entry.next
             continue
-        # A return of an operation that has not been placed: it ought to have been by now.
+        # This operation returned before it was placed, so backtrack.
         if best is None or len(stack) > best[0]:
             best = (len(stack), tuple(call.number for call, _ in stack), state, entry.number)
         if not stack:
@@ -176,7 +176,7 @@ def _check_key(key: str, operations: Sequence[Operation], model: Model) -> Viola
 def _linked(operations: Sequence[Operation]) -> tuple[_Entry, dict[_Entry, Operation]]:
     """Head of the list, and the operation of each entry that is a call.
 
-    At equal times calls come first: two operations that touch are concurrent, which accuses nobody wrongly.
+    At equal times, calls come first. Operations that touch then count as concurrent, which avoids false violations.
     """
     events: list[tuple[float, int, _Entry]] = []
     calls: dict[_Entry, Operation] = {}

@@ -1,13 +1,14 @@
-"""A load of HTTP requests that accounts for every single one: standard library only, so that it runs in containers too.
+"""An HTTP load generator that accounts for every request. Standard library only, so that it also runs in containers.
 
     python3 load.py [--keep-alive] [--connections 4] [--pause 0.002] http://HOST:PORT/PATH [URL...]
 
-Asks until standard input ends, then prints one JSON object: `answered`, `failed` (how many requests, by reason),
-`first_failures` (seconds since the start and reason of some of them), `by` (answers of each container).
-A request fails when it gets no complete answer with status 200: refused, reset, closed early, 15 s of silence. Without
-keep-alive each has a connection of its own. With it a connection is used until the server says `Connection: close`;
-an end of a connection that the server did not announce fails the request that was sent on it, even where a browser
-would quietly send it again.
+It sends requests until standard input ends, then prints one JSON object: `answered`, `failed` (request counts by
+reason), `first_failures` (seconds since the start and reason of the first failures), `by` (responses per container).
+
+A request fails unless it gets a complete response with status 200. Causes include a refused, reset or closed connection
+and a 15 s timeout. Without keep-alive, each request has its own connection. With keep-alive, a connection is reused
+until the server sends `Connection: close`. If the server closes it without that header, the request on it fails, even
+though a browser would silently retry.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import time
 from collections import Counter
 from urllib.parse import urlsplit
 
-PATIENCE = 15.0  # seconds; a busy machine is slow, which is no loss
+PATIENCE = 15.0  # seconds; a slow response on a busy machine is not a lost request
 
 
 class Load:

@@ -1,7 +1,7 @@
 """A test bed for the data plane: hosts, containers and clients as network namespaces, with the machine's real kernel.
 
-Hosts and clients hang on one switch (a bridge in a namespace of its own). A container is a namespace with a link into
-its host's bridge and a server that tells, on any port, its name and the peer's address.
+Hosts and clients are connected to one switch (a bridge in its own namespace). A container is a namespace with a link to
+its host's bridge. It runs a server that replies with its name and the peer's address on 80/tcp and 53/udp.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ from swarm_agent.network.plan.names import bridge_name
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, own_peer_rows
 
 HERE = Path(__file__).parent
-PATIENCE = int(os.environ.get("PATIENCE", "1"))  # how many times longer than usual things may take: emulated processors
+PATIENCE = int(os.environ.get("PATIENCE", "1"))  # timeout multiplier for emulated processors
 ROOT = HERE.parent.parent
-SAMPLE = 60  # so many random choices miss one of three tasks less than once in a billion runs
+SAMPLE = 60  # this many random choices miss one of three tasks less than once in a billion runs
 
 SERVER = """
 import socket, sys, threading
@@ -119,7 +119,7 @@ assert link.recv(1500)[0] == {answer}
 
 
 def run(command: str, check: bool = True, timeout: float = 60) -> str:
-    """Run a command; its output. Raises with what it printed when it fails."""
+    """Run a command and return its output. On failure, raises with its error output."""
     result = subprocess.run(command.split(), capture_output=True, text=True, timeout=timeout * PATIENCE, check=False)
     if check and result.returncode:
         raise RuntimeError(f"{command}: exit status {result.returncode}: {result.stderr.strip()}")
@@ -166,7 +166,7 @@ def make_network(
     encrypted: bool = False,
     subnets: Sequence[str] = (),
 ) -> Network:
-    """`subnets`: of IPv4 and IPv6, for a network that has both."""
+    """Return an overlay network. For a dual-stack network, `subnets` holds the IPv4 and the IPv6 subnet."""
     driver = Driver("overlay", {"encrypted": ""}) if encrypted else None
     return Network(
         id=network_id,
@@ -193,8 +193,8 @@ class Bed:
     def __init__(self, hosts: int = 3, balancer: str = "auto", encrypted: Sequence[str] = ()) -> None:
         self.balancer = balancer
         self.encrypted = encrypted
-        self.keys: dict[str, str] = {}  # what hosts say of their WireGuard key instead of the truth
-        # Runs of several checkouts stay out of each other's way, and so do the processes of `pytest -n`.
+        self.keys: dict[str, str] = {}  # overrides the WireGuard key that a host announces
+        # The prefix keeps different checkouts and the processes of `pytest -n` apart.
         worker = os.environ.get("PYTEST_XDIST_WORKER", "")
         self.prefix = f"swt{zlib.crc32(str(ROOT).encode()) & 0xFFF:03x}{worker}-"
         self.folder = tempfile.mkdtemp(prefix="swt")
@@ -249,7 +249,7 @@ class Bed:
         return Host(self, name, address, process, own)
 
     def reset(self) -> None:
-        """Back to hosts without containers and rows, all alive."""
+        """Remove all containers and rows, and mark all hosts as alive."""
         for name in list(self.containers):
             self.remove_container(name)
         self.rows.clear()
@@ -312,7 +312,7 @@ class Bed:
     # --- the cluster's side ---------------------------------------------------------------------------------------
 
     def update(self, hosts: Sequence[Host] | None = None, alive: Sequence[Host] | None = None) -> None:
-        """Give every host the tables as they are, and wait until they are in the kernels."""
+        """Send the current tables to every host, and wait until they are applied to the kernel."""
         alive = self.hosts if alive is None else alive
         peers: list[tuple[str, PeerRow]] = [
             (host.name, row)
@@ -369,7 +369,7 @@ class Bed:
         )
 
     def ping(self, name: str, address: str) -> None:
-        """An echo from a container to the address, answered; raises CalledProcessError."""
+        """Ping the address from a container. Raises CalledProcessError if there is no reply."""
         six = ":" in address
         self.inside(
             name, PING.format(address=address, family="AF_INET6" if six else "AF_INET", protocol=58 if six else 1,

@@ -1,8 +1,8 @@
 """One host of the network test bed: a NetworkManager in the network namespace that it is started in.
 
-Reads a line of base64 per command from standard input and answers each with a line on standard output. Without the
-socket of an engine, engine networks are made the way an engine does: a bridge with the gateway's address, and firewall
-rules that let containers out with the host's address.
+It reads one command per line from standard input and answers each with one line on standard output. Without an engine
+socket, it creates engine networks as an engine would: a bridge with the gateway address, and firewall rules that
+masquerade outgoing container traffic.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
 
 
 if __name__ == "__main__":
-    # On an emulated processor looking every second would be all that three hosts do.
+    # On an emulated processor, three hosts that check every second would use all the CPU time.
     driver.CHECK_PERIOD *= max(1.0, int(os.environ.get("PATIENCE", "1")) / 4)
     logging.basicConfig(format=f"{sys.argv[1]} %(message)s", level=logging.INFO)
     asyncio.run(main(*sys.argv[1:]))

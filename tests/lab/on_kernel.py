@@ -1,12 +1,12 @@
-"""Runs the data plane's tests on Debian's own kernel, which has what this machine's may lack (IPVS, WireGuard).
+"""Runs the data plane tests on Debian's kernel, which has features that this machine's may lack (IPVS, WireGuard).
 
-    python -m tests.lab.on_kernel [what pytest is to be told]
+    python -m tests.lab.on_kernel [pytest arguments]
 
-One virtual machine of the lab is booted (roles/lab, driver qemu), gets this tree and the packages that the tests need,
-runs pytest, and is taken away again. It has no network to install anything from, so packages are copied as they are in
-this environment; their compiled parts fit because the machine runs Debian bookworm's Python 3.11. These tests make
-their hosts from network namespaces and need no lab. An emulated processor is ten times slower and more: the tests are
-told to be patient, nothing else differs.
+The script boots one lab VM (roles/lab, driver qemu), copies this tree and the required packages to it, runs pytest and
+removes the VM. The VM cannot download anything, so the packages are copied from this environment. Their compiled parts
+are compatible because the VM runs Debian bookworm's Python 3.11. The tests build their hosts from network namespaces
+and need no lab. An emulated processor is at least ten times slower, so PATIENCE raises the timeouts. Nothing else
+differs.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ TESTS = (
     "test_conntrack.py",
     "test_network_ipv6.py",
 )
-PACKAGES = "usr/local/lib/python3.11/dist-packages"  # where Debian's Python looks without being told
+PACKAGES = "usr/local/lib/python3.11/dist-packages"  # on the default search path of Debian's Python
 PATIENCE = 20
 MINUTES = 60  # for all tests together
 
@@ -55,7 +55,7 @@ def ssh(command: str) -> list[str]:
 
 
 def distributions() -> Iterator[metadata.Distribution]:
-    """The needed packages and what they need in turn, as installed here."""
+    """The required packages and their transitive dependencies, as installed here."""
     waiting, seen = [Requirement(name) for name in NEEDED], set()
     while waiting:
         wanted = waiting.pop()

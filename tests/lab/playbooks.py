@@ -1,4 +1,4 @@
-"""Playbooks from tests, by ansible-runner: what they printed, and what its events say they did on which host."""
+"""Runs playbooks from tests with ansible-runner, and collects their output and per-host task counts."""
 
 from __future__ import annotations
 
@@ -24,13 +24,15 @@ CONTROLLER = frozenset(
         "include_tasks", "meta", "set_fact", "validate_argument_spec",
     )
 )  # fmt: skip
-"""What runs within Ansible itself and costs no trip to a host."""
+"""Actions that run on the controller and need no round trip to a host."""
 
 
 @dataclass(frozen=True, slots=True)
 class Played:
-    """A playbook's run. `changed` counts tasks by host, without the controller; `trips` those that were
-    carried out on the host itself."""
+    """The result of a playbook run.
+
+    `changed` counts the changed tasks per host, without the controller. `trips` counts the tasks that ran on each host.
+    """
 
     returncode: int
     stdout: str
@@ -41,7 +43,7 @@ class Played:
 
     @property
     def tasks(self) -> int:
-        """Module tasks of the host that had most of them."""
+        """The highest number of module tasks on any one host."""
         return max(self.trips.values(), default=0)
 
 
@@ -50,7 +52,7 @@ PLAYED: list[Played] = []
 
 
 def play(*arguments: str, check: bool = True, env: dict[str, str] | None = None) -> Played:
-    """Run a playbook on the lab: its file, then options as on the command line. With `check` it has to succeed."""
+    """Run a playbook on the lab. Pass its file, then command-line options. With `check`, it must succeed."""
     playbook, *options = arguments
     begun = time.monotonic()
     with tempfile.TemporaryDirectory() as folder:
@@ -83,7 +85,7 @@ def play(*arguments: str, check: bool = True, env: dict[str, str] | None = None)
 
 
 def trips(events: list[dict[str, Any]]) -> dict[str, int]:
-    """Tasks that were carried out on each host, loops counting once, from ansible-runner's events."""
+    """Count the tasks that ran on each host, from ansible-runner's events. A loop counts once."""
     found: Counter[str] = Counter()
     for event in events:
         about = event.get("event_data", {})

@@ -1,8 +1,8 @@
-"""A dockerd of our own for tests: own data, socket and network namespace, so that it meets nothing else on the machine.
+"""A private dockerd for tests, isolated by its own data directory, socket and network namespace.
 
-It can be killed and started again, which is what the worker has to survive. Its containerd is a process of its own, as
-on real hosts, and outlives it. Its one image is made from this machine's own `sh` and a few tools with the libraries
-they need, so no registry and no download is involved.
+Tests can kill and restart it, which the worker must survive. As on real hosts, containerd is a separate process that
+outlives dockerd. The only image is built from this machine's `sh`, a few tools and their libraries, so it needs no
+registry and no download.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def missing() -> str:
 
 
 class PrivateEngine:
-    """`start`, `stop`, `kill` as often as wanted, then `close`."""
+    """Call `start`, `stop` and `kill` any number of times, then `close`."""
 
     def __init__(self) -> None:
         # Not pytest's tmp_path: containerd's socket path below it would exceed 108 characters.
@@ -78,7 +78,7 @@ class PrivateEngine:
         self._process.send_signal(number)
 
     def stop(self, number: int = signal.SIGTERM) -> None:
-        """End the daemon; with SIGKILL its containers and containerd go on."""
+        """Stop the daemon. After SIGKILL, its containers and containerd keep running."""
         if self._process is not None and self._process.poll() is None:
             self._process.send_signal(number)
             self._process.wait(60)

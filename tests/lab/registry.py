@@ -1,8 +1,8 @@
-"""A registry beside the hosts, which they reach as registry.lab:5000, and a way to put tiny images into it.
+"""Runs a registry that the hosts reach as registry.lab:5000, and pushes tiny images to it.
 
-It is Debian's docker-registry, run from the host image in a container of its own on the lab's network, without TLS: an
-engine pulls from it when its `insecure-registries` has that name. Images go in over the registry's HTTP API from
-their archives, so an image can be in the registry and on no host.
+It is Debian's docker-registry from the host image, in its own container on the lab's network. It has no TLS, so an
+engine must list it in `insecure-registries`. Images are pushed from their archives through the registry's HTTP API, so
+an image can be in the registry without being on any host.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ ADDRESS = f"{REGISTRY_NAME}:{REGISTRY_PORT}"
 
 
 def start(home: Home) -> str:
-    """Run the registry, if it does not run, and wait until it answers; the name that hosts use."""
+    """Start the registry if necessary and wait until it responds. Return the address that hosts use."""
     with home.locked():
         state = home.load()
         if not state.hosts:
@@ -65,7 +65,7 @@ def stop(home: Home) -> None:
 
 
 def push(home: Home, archive: Archive) -> str:
-    """Put an image into the registry; the reference under which hosts pull it. Raises LabError when it is refused."""
+    """Push an image and return the reference that hosts pull. Raises LabError if the registry rejects it."""
     repository, tag = archive.name.split(":")
     config, layers = archive.members()
     with _connection(home) as connection:

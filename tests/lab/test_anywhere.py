@@ -17,7 +17,7 @@ SAY = "echo to-stdout $HOSTNAME; echo to-stderr >&2; exec sleep 1d"
 
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
-    """host1 leads, host2 follows, host3 works; `talk` runs once on each."""
+    """host1 is the leader, host2 a follower and host3 a worker. `talk` has one task on each."""
     outside(with_agents(lab))
     first, second, third = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
@@ -45,7 +45,7 @@ def log_lines(host: Host, *arguments: str) -> list[str]:
     return sorted([*said.lines, *said.err.splitlines()])
 
 
-def test_the_log_of_a_service_is_that_of_all_hosts(hosts):
+def test_service_logs_include_all_hosts(hosts):
     for host in hosts[:2]:
         lines = eventually(lambda host=host: len(found := log_lines(host, "talk")) == 6 and found)
         for where in hosts:
@@ -54,7 +54,7 @@ def test_the_log_of_a_service_is_that_of_all_hosts(hosts):
             assert sum(task["id"][:12] in line and "| to-stdout " in line for line in lines) == 1
 
 
-def test_the_log_of_a_task_and_its_details(hosts):
+def test_task_logs_log_options_and_errors(hosts):
     first, second, third = hosts
     task = task_on(first, third)
     assert [line.split("|")[-1].split()[0] for line in log_lines(second, task["id"])] == ["to-stderr", "to-stdout"]
@@ -93,7 +93,7 @@ def test_following_shows_new_lines_of_all_hosts_and_of_new_tasks(hosts, number):
         host.docker("service", "rm", name)
 
 
-def test_a_terminals_log_is_raw(hosts):
+def test_logs_of_a_tty_service_require_raw(hosts):
     hosts[1].docker(
         "service", "create", "--detach", "--name", "term", "--tty", "--constraint", "node.hostname==host3",
         "alpine", "sh", "-c", "echo on a terminal; sleep 1d",
@@ -105,7 +105,7 @@ def test_a_terminals_log_is_raw(hosts):
     hosts[1].docker("service rm term")
 
 
-def test_the_log_of_a_dead_task_stays_until_its_container_goes(hosts):
+def test_logs_of_a_failed_task_are_still_available(hosts):
     hosts[0].docker(
         "service", "create", "--detach", "--name", "once", "--restart-condition", "none", "alpine",
         "sh", "-c", "echo last words; exit 3",
@@ -116,7 +116,7 @@ def test_the_log_of_a_dead_task_stays_until_its_container_goes(hosts):
 
 
 @pytest.mark.parametrize("number", [0, 1])
-def test_exec_by_every_name_of_a_task_wherever_it_runs(hosts, number):
+def test_exec_accepts_every_name_of_a_task_on_any_host(hosts, number):
     host = hosts[number]
     for where in hosts:
         task = task_on(host, where)
@@ -130,7 +130,7 @@ def test_exec_by_every_name_of_a_task_wherever_it_runs(hosts, number):
         assert failed.code == 7
 
 
-def test_the_other_container_commands_reach_it_too(hosts, tmp_path):
+def test_other_container_commands_reach_a_remote_task(hosts, tmp_path):
     first, _, third = hosts
     task, container = task_on(first, third), container_on(third)
     assert first.docker("container", "inspect", "--format", "{{.Id}}", task["id"]).out == container
@@ -155,7 +155,7 @@ def test_a_worker_knows_its_own_containers_only(hosts):
     assert "No such container" in refused.err
 
 
-def test_what_is_on_a_lost_host_is_said(lab, hosts):
+def test_logs_and_exec_report_an_unavailable_node(lab, hosts):
     first, _, third = hosts
     lost = next(node["ID"] for node in nodes(first) if node["Hostname"] == third.name)
     task = task_on(first, third)

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(180)]
 
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
-    """A manager and two workers, an attachable network `open` and another, `closed`, each with a service on it."""
+    """A manager and two workers, an attachable network `open` with a service, and a non-attachable one, `closed`."""
 
     first = cluster(with_agents(lab))
     first.docker("network create --driver overlay --attachable open")
@@ -84,7 +84,7 @@ def test_tasks_reach_plain_containers_by_name(hosts):
     assert eventually(lambda: hosts[0].docker(*look, check=False).out) == address(hosts[2], "three")
 
 
-def test_the_place_lasts_while_the_container_does(hosts):
+def test_an_attachment_lasts_as_long_as_its_container(hosts):
     first, second, _ = hosts
     before = address(second, "two")
     assert len(places(first)) == 3
@@ -113,7 +113,7 @@ def test_connecting_and_disconnecting_a_running_container(hosts):
     second.docker("rm -f joiner")
 
 
-def test_a_container_that_is_connected_later_finds_the_clusters_names_and_keeps_its_own(hosts):
+def test_a_container_connected_later_resolves_cluster_and_local_names(hosts):
     _, second, _ = hosts
 
     def finds(name: str) -> bool:

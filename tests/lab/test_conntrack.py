@@ -1,4 +1,4 @@
-"""Tracked connections are dropped by what they are about, also on kernels that cannot delete by selection."""
+"""Conntrack entries are deleted by selector, even on kernels that do not support filtered deletion."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def namespace() -> Iterator[str]:
         )
     ],
 )
-def test_the_selected_entries_go_and_the_others_stay(namespace: str, call: str, left: set[str]) -> None:
+def test_only_the_selected_entries_are_deleted(namespace: str, call: str, left: set[str]) -> None:
     run = ["ip", "netns", "exec", namespace]
     answer = subprocess.run([*run, sys.executable, "-c", CODE, call], capture_output=True, text=True, check=True).stdout
     assert answer.strip() in ("None", "[]")
@@ -69,7 +69,9 @@ def test_the_selected_entries_go_and_the_others_stay(namespace: str, call: str, 
         (RepliesFrom("fd00::3"), {"5001", "5002"}),
     ],
 )
-def test_the_same_holds_for_ipv6_and_leaves_ipv4_alone(namespace: str, selection: object, left: set[str]) -> None:
+def test_ipv6_selectors_delete_only_the_selected_ipv6_entries(
+    namespace: str, selection: object, left: set[str]
+) -> None:
     run = ["ip", "netns", "exec", namespace]
     subprocess.run([*run, sys.executable, "-c", CODE, f"drop([{selection}])"], check=True)
     entries = subprocess.run([*run, "cat", "/proc/net/nf_conntrack"], capture_output=True, text=True, check=True).stdout
@@ -97,6 +99,6 @@ print(len(listed), open("/proc/net/nf_conntrack").read().count("ESTABLISHED"))
 """
 
 
-def test_a_listed_entry_does_not_take_a_new_connection_from_the_same_port_with_it(namespace: str) -> None:
+def test_deleting_a_stale_entry_keeps_a_new_connection_from_the_same_port(namespace: str) -> None:
     command = ["ip", "netns", "exec", namespace, sys.executable, "-c", REUSE]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout.split() == ["50", "50"]

@@ -1,4 +1,4 @@
-"""Forged VXLAN packets: what strangers, containers and other hosts can reach through the data path port."""
+"""Forged VXLAN packets: what outsiders, containers and other hosts can reach through the data path port."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ class Listener:
 
 @pytest.fixture
 def targets(bed: Bed) -> Iterator[dict[str, Listener]]:
-    """What nobody may reach through the tunnel: an unpublished port of a task on h2, and a port of h2 itself."""
+    """Ports that must be unreachable through the tunnel: an unpublished port of a task on h2, and a port of h2."""
     task = bed.container(bed.hosts[1], "c2", 22)
     bed.rows.append(("h2", bed.row("c2", 22)))
     bed.update()
@@ -107,29 +107,29 @@ def forge(
 
 
 def assert_closed(targets: dict[str, Listener]) -> None:
-    time.sleep(0.3 * PATIENCE)  # packets that arrive do so at once
+    time.sleep(0.3 * PATIENCE)  # a packet that gets through arrives immediately
     assert [address for address, listener in targets.items() if listener.heard()] == []
 
 
 @pytest.mark.parametrize("through", ["10.99.0.1", "10.99.0.2"])
 @pytest.mark.parametrize("source", ["10.0.1.31", "10.99.0.3", "10.99.0.1"], ids=["own", "of a host", "of its host"])
-def test_containers_cannot_speak_on_the_data_path(
+def test_containers_cannot_inject_packets_into_the_data_path(
     bed: Bed, targets: dict[str, Listener], through: str, source: str
 ) -> None:
-    """Neither to their own host nor to others, whatever source they claim."""
+    """This holds for their own host and for other hosts, with any source address."""
     evil = bed.container(bed.hosts[0], "evil", 31, ["net1"])
     for target in targets:
         forge(evil.namespace, source, through, target)
     assert_closed(targets)
 
 
-def test_strangers_cannot_speak_on_the_data_path(bed: Bed, targets: dict[str, Listener]) -> None:
+def test_outsiders_cannot_inject_packets_into_the_data_path(bed: Bed, targets: dict[str, Listener]) -> None:
     for target in targets:
         forge(bed.client, "10.99.0.100", "10.99.0.2", target)
     assert_closed(targets)
 
 
-def test_strangers_cannot_enter_overlay_networks(bed: Bed, targets: dict[str, Listener]) -> None:
+def test_outsiders_cannot_enter_overlay_networks(bed: Bed, targets: dict[str, Listener]) -> None:
     of_ingress = 4097
     forge(bed.client, "10.99.0.100", "10.99.0.2", "10.0.0.22", vni=of_ingress, mac=mac_of("10.0.0.22"))
     assert_closed(targets)
@@ -138,7 +138,7 @@ def test_strangers_cannot_enter_overlay_networks(bed: Bed, targets: dict[str, Li
 def test_hosts_reach_published_ports_through_the_tunnel_and_nothing_else(
     bed: Bed, targets: dict[str, Listener]
 ) -> None:
-    bed.rows[:] = [("h2", bed.row("c2", 22, active=False))]  # a task that starts or ends takes what is on its way
+    bed.rows[:] = [("h2", bed.row("c2", 22, active=False))]  # an inactive task still accepts packets in flight
     bed.update()
     for target in targets:
         forge(bed.hosts[2].namespace, "10.99.0.3", "10.99.0.2", target)
@@ -150,6 +150,6 @@ def test_hosts_reach_published_ports_through_the_tunnel_and_nothing_else(
 
 
 def packets(bed: Bed, rule: str) -> int:
-    """How many packets a rule of h2 saw."""
+    """The number of packets that matched a rule on h2."""
     lines = bed.hosts[1].run("iptables -t mangle -vS SWARM-DOORS").splitlines()
     return sum(int(line.split(" -c ")[1].split()[0]) for line in lines if rule.rpartition(" -j")[0] in line)

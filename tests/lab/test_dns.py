@@ -1,4 +1,4 @@
-"""Names of services and tasks, asked for from inside containers on three hosts."""
+"""Service and task names, resolved from inside containers on three hosts."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def python(host: Host, service: str, code: str, *arguments: str) -> str:
 
 
 def look_up(host: Host, service: str, *names: str) -> dict[str, list[str] | int]:
-    """What a container of the service on a host gets for names: addresses, or getaddrinfo's error."""
+    """Resolve names in the service's container on a host. Each result is a list of addresses or an error code."""
     return json.loads(python(host, service, LOOK_UP, *names))
 
 
@@ -88,13 +88,13 @@ def test_services_aliases_and_tasks_have_names_on_every_host(lab, host1):
         eventually(lambda host=host: look_up(host, "web", *expected) == expected)
 
 
-def test_without_a_vip_the_name_is_all_tasks(lab, host1):
+def test_a_service_without_a_vip_resolves_to_all_its_tasks(lab, host1):
     tasks = addresses(host1, "db", "back")
     for host in lab:
         eventually(lambda host=host: look_up(host, "db", "db", "tasks.db") == {"db": tasks, "tasks.db": tasks})
 
 
-def test_a_task_of_another_host_answers_by_name_hostname_and_pointer(lab, host1):
+def test_a_remote_task_resolves_by_name_hostname_and_reverse_lookup(lab, host1):
     here, there = lab.host("host1"), lab.host("host3")
     [container] = task_containers(there, "web")
     short = there.engine("inspect", "--format", "{{.Id}}", container).out[:12]
@@ -112,7 +112,7 @@ def test_requests_by_name_reach_every_task(lab, host1):
     eventually(lambda: len(answers()) > 1)
 
 
-def test_names_stay_on_their_networks(lab, host1):
+def test_names_resolve_only_on_their_own_networks(lab, host1):
     for host in lab:
         found = look_up(host, "web", "db", "db.back", "tasks.db")
         assert all(isinstance(one, int) for one in found.values()), found
@@ -122,7 +122,7 @@ def test_names_stay_on_their_networks(lab, host1):
         }
 
 
-def test_a_task_that_ends_leaves_its_service(lab, host1):
+def test_a_stopped_task_is_removed_from_dns(lab, host1):
     host1.docker(f"service create {BRIEFLY} --name short --network front --replicas 3 whoami", timeout=120)
     eventually(lambda: len(look_up(host1, "web", "tasks.short")["tasks.short"]) == 3)
     host1.docker("service scale --detach short=1")
@@ -135,7 +135,7 @@ def servers(host: Host, container: str) -> list[str]:
     return nameservers(host.engine("exec", container, "cat", "/etc/resolv.conf").out)
 
 
-def test_a_task_asks_its_host_directly_and_other_hosts_while_the_agent_is_away(lab, host1):
+def test_a_task_queries_its_own_host_and_falls_back_to_others_while_the_agent_is_down(lab, host1):
     host = lab.host("host3")
     [container] = task_containers(host, "web")
     gateway = host.engine("inspect", "--format", "{{.NetworkSettings.Networks.front.Gateway}}", container).out
@@ -150,7 +150,7 @@ def test_a_task_asks_its_host_directly_and_other_hosts_while_the_agent_is_away(l
         host1.docker("service rm late")
 
 
-def test_a_task_that_joins_a_network_of_the_engine_finds_the_names_there(lab, host1):
+def test_a_task_connected_to_an_engine_network_resolves_its_names(lab, host1):
     [container] = task_containers(host1, "both")
     host1.engine("network create near")
     host1.engine("run --detach --name neighbour --network near alpine sleep 1d")
@@ -172,13 +172,13 @@ def test_a_task_has_its_hostname_before_it_is_healthy(lab, host1):
         host1.docker("service rm slow")
 
 
-def test_the_host_itself_asks_with_swarmctl(lab, host1):
+def test_swarmctl_resolves_names_on_the_host(lab, host1):
     for host in lab:
         shown = host.exec("/opt/swarm-agent/current/bin/swarmctl dns web").lines
         assert shown[1].split() == ["web.front", "A", shown[1].split()[2], vip(host1, "web", "front")]
 
 
-def test_names_are_back_after_agent_bridge_and_engine_were_gone(lab, host1):
+def test_dns_recovers_after_agent_restart_engine_restart_and_bridge_address_loss(lab, host1):
     host, expected = lab.host("host2"), {"web": [vip(host1, "web", "front")]}
     host.exec("systemctl restart swarm-agent")
     eventually(lambda: look_up(host, "web", "web") == expected)
@@ -190,6 +190,6 @@ def test_names_are_back_after_agent_bridge_and_engine_were_gone(lab, host1):
     eventually(lambda: look_up(host, "web", "web") == expected)
 
 
-def test_a_name_of_nobody_fails_soon(lab, host1):
-    """Askers give up after 5 s; the host's resolvers, if any, may be silent in the lab."""
+def test_an_unknown_name_fails_to_resolve(lab, host1):
+    """Clients give up after 5 s. In the lab, the host's resolvers, if any, may not respond."""
     assert isinstance(look_up(host1, "web", "nobody.invalid")["nobody.invalid"], int)

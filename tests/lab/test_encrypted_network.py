@@ -25,7 +25,7 @@ LACKING = wireguard.available() if os.geteuid() == 0 else "network namespaces ne
 pytestmark = [pytest.mark.skipif(bool(LACKING), reason=LACKING), pytest.mark.timeout(180 * PATIENCE)]
 SECRET = b"the quick brown fox jumps over"
 WIREGUARD_PORT, VXLAN_PORT = 4790, 4788
-REKEY = 120  # seconds after which WireGuard agrees on new keys; from its protocol, cannot be set
+REKEY = 120  # seconds until WireGuard rekeys; fixed by its protocol
 
 
 @pytest.fixture(scope="module")
@@ -71,11 +71,11 @@ def between_hosts(wire: Wire) -> list[Frame]:
 
 
 def is_clear(frame: Frame) -> bool:
-    """Whether it is VXLAN of an encrypted network, or can be read."""
+    """Whether the frame is unencrypted VXLAN of an encrypted network, or contains the secret in clear text."""
     return (UDP in frame.outer and frame.outer[UDP].dport == VXLAN_PORT) or SECRET in bytes(frame.outer)
 
 
-def test_nothing_of_it_can_be_read_on_the_wire(bed: Bed, pair: tuple[Container, Container]) -> None:
+def test_ipv4_traffic_is_encrypted_on_the_wire(bed: Bed, pair: tuple[Container, Container]) -> None:
     with Wire(bed) as wire:
         assert speak(pair[0], "10.0.1.52") == str(len(SECRET) * 100)
     frames = between_hosts(wire)
@@ -85,7 +85,7 @@ def test_nothing_of_it_can_be_read_on_the_wire(bed: Bed, pair: tuple[Container, 
     assert max(frame.outer[IP].len for frame in frames) <= 1500
 
 
-def test_nor_what_goes_by_ipv6(bed: Bed) -> None:
+def test_ipv6_traffic_is_encrypted_on_the_wire(bed: Bed) -> None:
     first = bed.container(bed.hosts[0], "e1", 71, ["dual"])
     bed.container(bed.hosts[1], "e2", 72, ["dual"])
     bed.rows += [("h1", bed.row("e1", 71, ["dual"], ())), ("h2", bed.row("e2", 72, ["dual"], ()))]
@@ -100,8 +100,8 @@ def test_nor_what_goes_by_ipv6(bed: Bed) -> None:
     assert bed.ask(first.namespace, other, 80, payload=2_000_000) == [f"e2 {bed.DUAL.beside('10.0.2.71')} 2000000"]
 
 
-def test_the_same_talk_on_an_open_network_is_seen(bed: Bed) -> None:
-    """What shows that the test above would notice."""
+def test_traffic_of_an_unencrypted_network_is_readable_on_the_wire(bed: Bed) -> None:
+    """A control: it shows that the tests above would detect clear text."""
     first = bed.container(bed.hosts[0], "c1", 21)
     bed.container(bed.hosts[1], "c2", 22)
     bed.rows += [("h1", bed.row("c1", 21, ports=())), ("h2", bed.row("c2", 22, ports=()))]
@@ -123,7 +123,7 @@ def test_large_payloads_and_vips_pass(bed: Bed, pair: tuple[Container, Container
 def test_a_clear_packet_does_not_enter_an_encrypted_network(bed: Bed, pair: tuple[Container, Container]) -> None:
     opened = bed.container(bed.hosts[1], "c2", 22)
     before = dropped(bed.hosts[1])
-    forge(bed, 4789, 4097, "10.0.0.22")  # what it would do: see the open network
+    forge(bed, 4789, 4097, "10.0.0.22")  # control: this one reaches the unencrypted network
     forge(bed, 4789, 4098, "10.0.1.52")
     forge(bed, VXLAN_PORT, 4098, "10.0.1.52")
     assert eventually(lambda: (echoes(opened), dropped(bed.hosts[1])) == (1, before + 1))
@@ -131,7 +131,7 @@ def test_a_clear_packet_does_not_enter_an_encrypted_network(bed: Bed, pair: tupl
 
 
 def forge(bed: Bed, port: int, vni: int, target: str) -> None:
-    """Somebody in the hosts' network sends a frame with a ping to h2 as if it came from another host."""
+    """Send a forged VXLAN frame with a ping to h2, from an outsider on the hosts' network."""
     inner = Ether(dst=mac_of(target), src="02:42:00:00:00:01") / IP(src=target[:-2] + "99", dst=target) / ICMP()
     payload = bytes(VXLAN(vni=vni, flags=8) / inner)
     code = f"import socket; socket.socket(type=socket.SOCK_DGRAM).sendto({payload!r}, ('10.99.0.2', {port}))"
@@ -174,7 +174,9 @@ def test_a_host_without_key_gets_nothing_rather_than_clear_packets(bed: Bed, pai
         "iptables -t mangle -F",
     ],
 )
-def test_what_others_break_is_put_back(bed: Bed, pair: tuple[Container, Container], damage: str) -> None:
+def test_external_damage_is_repaired_without_leaking_clear_text(
+    bed: Bed, pair: tuple[Container, Container], damage: str
+) -> None:
     assert speak(pair[0], "10.0.1.52") == str(len(SECRET) * 100)
     with Wire(bed) as wire:
         bed.hosts[0].run(damage)
@@ -188,14 +190,14 @@ def guards(bed: Bed) -> str:
     return rules[0] if all(str(VXLAN_PORT) in text for text in rules) else ""
 
 
-def test_a_removed_peer_is_removed(bed: Bed, pair: tuple[Container, Container]) -> None:
+def test_a_removed_host_is_no_longer_a_wireguard_peer(bed: Bed, pair: tuple[Container, Container]) -> None:
     key = bed.key(bed.hosts[1])
     bed.update(hosts=[bed.hosts[0]], alive=[bed.hosts[0], bed.hosts[2]])
     peers = bed.hosts[0].command("wireguard-peers")
     assert key not in peers and bed.key(bed.hosts[2]) in peers
 
 
-def test_the_key_outlives_the_agent(bed: Bed, pair: tuple[Container, Container]) -> None:
+def test_the_key_survives_an_agent_restart(bed: Bed, pair: tuple[Container, Container]) -> None:
     before = bed.key(bed.hosts[0])
     bed.restart_agent(bed.hosts[0])
     bed.update()

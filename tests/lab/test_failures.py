@@ -1,4 +1,4 @@
-"""What must heal by itself: a task, an agent, an engine, a host, and the only manager, each lost without warning."""
+"""The cluster recovers by itself from the sudden loss of a task, an agent, an engine, a host or the only manager."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_a_killed_process_is_replaced_in_its_slot(lab, host1):
     host.exec(f"kill -9 {pid}")
 
     def replaced() -> bool:
-        present = running(host1, "web")  # one look: two could see the slot before and after the failure
+        present = running(host1, "web")  # query once: two queries could straddle the failure
         return len(present) == REPLICAS and victim["id"] not in {task["id"] for task in present}
 
     eventually(replaced)
@@ -92,7 +92,7 @@ def test_containers_survive_a_killed_engine(lab, host1):
     eventually(lambda: all_answer(lab))
 
 
-def test_tasks_of_a_host_without_power_run_elsewhere_and_it_comes_back_clean(lab, host1):
+def test_tasks_of_a_powered_off_host_move_and_the_host_returns_without_them(lab, host1):
     eventually(lambda: all_run(host1))
     lab.host("host3").kill()
     eventually(lambda: {n["Hostname"]: n["Status"] for n in nodes(host1)}["host3"] == "Down")
@@ -110,12 +110,12 @@ def state_of(host1: Host, name: str) -> str:
 
 
 def metric(host: Host, name: str) -> float:
-    """One value of the host's agent."""
+    """The value of one metric of the host's agent."""
     text = host.exec(SCRAPE).out
     return next(float(line.rpartition(" ")[2]) for line in text.splitlines() if line.rpartition(" ")[0] == name)
 
 
-def test_members_and_metrics_tell_what_is_so(lab, host1):
+def test_members_and_metrics_report_the_actual_state(lab, host1):
     eventually(lambda: all_run(host1))
     shown = host1.exec(f"COLUMNS=250 {CTL} members").out
     for host in lab:
@@ -138,7 +138,7 @@ def test_members_and_metrics_tell_what_is_so(lab, host1):
 
 
 def test_a_slow_host_is_not_declared_dead(lab, host1):
-    """Its agent stands still for half a second, again and again, as on a starved machine."""
+    """Its agent pauses repeatedly for half a second, as on an overloaded machine."""
     eventually(lambda: all_run(host1))
     deaths = [metric(lab.host(name), "swarm_gossip_deaths_total") for name in ("host1", "host3")]
     slow = lab.host("host2")
@@ -150,8 +150,8 @@ def test_a_slow_host_is_not_declared_dead(lab, host1):
     assert [metric(lab.host(name), "swarm_gossip_deaths_total") for name in ("host1", "host3")] == deaths
 
 
-def test_a_frozen_host_is_noticed_though_its_connections_live(lab, host1):
-    """No connection closes and its kernel acknowledges: Swarm takes such a host for well until its heartbeats' end."""
+def test_a_frozen_host_is_detected_although_its_connections_stay_open(lab, host1):
+    """Its kernel still acknowledges packets. Swarm considers such a host healthy until its heartbeat times out."""
     host1.docker("service scale --detach web=6")
     eventually(lambda: "host2" in {task["node"] for task in running(host1, "web")}, timeout=60)
     lost = next(task for task in running(host1, "web") if task["node"] == "host2")
@@ -169,7 +169,7 @@ def test_a_frozen_host_is_noticed_though_its_connections_live(lab, host1):
     eventually(lambda: all_run(host1) and all_answer(lab))
 
 
-def test_a_host_cut_off_and_healed_gives_up_what_runs_elsewhere_now(lab, host1):
+def test_a_reconnected_host_stops_the_tasks_that_were_rescheduled(lab, host1):
     host1.docker("service scale --detach web=6")
     eventually(lambda: "host3" in {task["node"] for task in running(host1, "web")})
     lab.cut("host3")
@@ -183,12 +183,12 @@ def test_a_host_cut_off_and_healed_gives_up_what_runs_elsewhere_now(lab, host1):
     eventually(lambda: all_answer(lab))
 
 
-def test_nothing_declared_is_lost_when_the_only_manager_loses_power(lab, host1):
+def test_specs_survive_a_power_loss_of_the_only_manager(lab, host1):
     host1.docker("node update --label-add zone=a host2")
     declared = host1.docker("service inspect web").json[0]
     elsewhere = {t["id"] for t in running(host1, "web") if t["node"] != "host1"}
     host1.kill()
-    # The others go on without it; first they have to notice which tasks are gone with it.
+    # The other hosts keep serving, once they have detected which tasks were lost with the manager.
     eventually(lambda: not elsewhere or all_answer(lab))
     host1.start()
     eventually(lambda: host1.docker("info", check=False).out.count("Swarm: active") == 1, timeout=60)

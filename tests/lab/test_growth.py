@@ -1,4 +1,4 @@
-"""The benchmark of growth at its smallest: real leader, real sessions, every step of it."""
+"""Runs every step of the growth benchmark at its smallest size, with a real leader and real sessions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A member sends thousands of malformed and forged messages of every kind, and the others notice nothing.
+"""A member sends thousands of malformed and forged messages of every kind, and the other nodes keep working.
 
 MESSAGES=200000 SEED=7 .venv/bin/pytest -s tests/lab/test_hostile_member.py
 """
@@ -36,11 +36,11 @@ def log_lines(host: Host) -> int:
 
 
 def all_ready(manager: Host, lab: Lab) -> bool:
-    """The honest ones; the hostile one changes its name."""
+    """Whether all honest nodes are ready. The hostile node is ignored, because it changes its name."""
     return {node["Hostname"] for node in nodes(manager) if node["Status"] == "Ready"} >= set(lab.hosts)
 
 
-def test_a_hostile_member_disturbs_nobody(lab: Lab) -> None:
+def test_a_hostile_member_does_not_disrupt_the_cluster(lab: Lab) -> None:
     first = cluster(with_agents(lab))
     first.docker("node promote host2 host3")
     first.docker(f"service create {BRIEFLY} --name honest --replicas 3 --publish 8080:80 whoami", timeout=120)

@@ -1,6 +1,7 @@
-"""An image goes from host to host, over real TLS and a real engine, while sources fail in all ways.
+"""Image transfer between hosts, with real TLS and a real engine, while sources fail in various ways.
 
-All "hosts" use one engine. The sources save the image first; then the engine forgets it and gets it back from them.
+All "hosts" share one engine. The sources save the image first. Then the test removes it from the engine and fetches it
+from the sources.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ SIZE = 30 * MEGABYTE
 
 
 class Cluster:
-    """The leader's part: certificates, tickets, and the list of sources."""
+    """Stands in for the leader: provides certificates, tickets and the list of sources."""
 
     def __init__(self, engine: PrivateEngine, folder: Path) -> None:
         self.engine = EngineHttp(str(engine.socket))
@@ -74,7 +75,7 @@ class Cluster:
 
     @contextlib.asynccontextmanager
     async def source(self, name: str, address: str, disturb: Callable[[LayerCache], LayerCache] = lambda cache: cache):
-        """A host that has saved the image and gives it, with gossip's listener in front of it."""
+        """A host that has saved the image and serves it through the gossip listener."""
         member = self.member(name)
         await member.start()
         for _ in member._cache.prepare(self.image):
@@ -106,8 +107,8 @@ def engine() -> Iterator[PrivateEngine]:
 
 @pytest.fixture
 async def cluster(engine: PrivateEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
-    """With the image app:1, which has one layer more than the engine's own image."""
-    # The engine will forget the image, so its store cannot give the layers.
+    """A cluster with the image app:1, which adds one layer to the engine's base image."""
+    # The test removes the image from the engine, so the layers cannot come from the engine's store.
     monkeypatch.setattr("swarm_agent.images.archive.find_layers", lambda root, image: (root / "no store").read_bytes())
     cluster = Cluster(engine, tmp_path)
     build = tmp_path / "build"
@@ -123,7 +124,7 @@ async def cluster(engine: PrivateEngine, tmp_path: Path, monkeypatch: pytest.Mon
 
 
 class Disturbed(LayerCache):
-    """Gives layers through `pieces`, which may do what it wants with them."""
+    """Serves layers through `pieces`, which can modify, delay or abort the data."""
 
     def __init__(self, cache: LayerCache, pieces: Callable[[Iterable[bytes]], Iterator[bytes]]) -> None:
         self.__dict__ = cache.__dict__
@@ -143,7 +144,7 @@ class Disturbed(LayerCache):
 
 
 async def fetched(cluster: Cluster, engine: PrivateEngine, folder: Path | None = None) -> list[str]:
-    """Have the engine forget the image and get it again. Returns the progress that was told."""
+    """Remove the image from the engine and fetch it again. Return the progress messages."""
     engine.docker("rmi", "-f", "app:1")
     assert cluster.image not in engine.docker("images", "-q", "--no-trunc", "--all")
     target = cluster.member("target", folder)
@@ -163,7 +164,7 @@ async def fetched(cluster: Cluster, engine: PrivateEngine, folder: Path | None =
         await target.stop()
 
 
-def test_layers_in_the_engines_store_are_those_that_docker_save_writes(engine: PrivateEngine, tmp_path: Path) -> None:
+def test_layers_from_the_engine_store_match_docker_save(engine: PrivateEngine, tmp_path: Path) -> None:
     """With links, long names and names that are not UTF-8, and a file that a later layer removes."""
     tree = tmp_path / "tree"
     (tree / ("long" * 30) / ("name" * 30)).mkdir(parents=True)
@@ -312,14 +313,14 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", "-l", str(folder)], check=True)
 
 
-async def test_a_full_disk_is_told(cluster: Cluster, engine: PrivateEngine, small_disk: Path) -> None:
+async def test_a_full_disk_is_reported(cluster: Cluster, engine: PrivateEngine, small_disk: Path) -> None:
     async with cluster.source("host1", "127.0.0.1"):
         with pytest.raises(EngineRefusal, match=r"^no space left on device: it needs 90 MB, and 2\d MB are free$"):
             await fetched(cluster, engine, small_disk / "images")
     assert "no space left" in cluster.told[-1].error
 
 
-async def test_a_layer_that_vanished_meanwhile_is_sent_after_all(
+async def test_a_layer_that_disappears_after_the_check_is_still_sent(
     cluster: Cluster, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     present = EngineArchive.present
@@ -328,9 +329,7 @@ async def test_a_layer_that_vanished_meanwhile_is_sent_after_all(
         await fetched(cluster, engine)
 
 
-async def test_only_the_host_that_the_leader_let_have_the_image_gets_it(
-    cluster: Cluster, engine: PrivateEngine
-) -> None:
+async def test_only_the_node_named_in_the_ticket_gets_the_image(cluster: Cluster, engine: PrivateEngine) -> None:
     async with cluster.source("host1", "127.0.0.1"):
         engine.docker("rmi", "-f", "app:1")
         thief = cluster.member("thief")

@@ -1,4 +1,4 @@
-"""Images that only one host has, as people use them: `docker build`, `docker service create`, and no registry."""
+"""Images that exist on only one host: `docker build`, then `docker service create`, without a registry."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def first(lab: Lab) -> Host:
 
 
 def build(host: Host, tag: str, content: str, megabytes: int = 2) -> str:
-    """Build an image on this host with the real CLI; its id."""
+    """Build an image on this host with the real CLI and return its id."""
     host.exec(
         f"mkdir -p /tmp/build && cd /tmp/build && head -c {megabytes}000000 /dev/urandom > blob && "
         f'printf \'FROM alpine\\nCOPY blob /blob\\nENV BUILD={content}\\nCMD ["sleep", "1d"]\\n\' > Dockerfile && '
@@ -41,7 +41,7 @@ def images_of(host: Host, service: str) -> set[tuple[str, str]]:
     return {tuple(host.engine("inspect", "-f", "{{.Config.Image}} {{.Image}}", id_).out.split()) for id_ in ids}  # type: ignore[misc]
 
 
-def test_build_create_done(first: Host, lab: Lab) -> None:
+def test_a_locally_built_image_runs_on_all_hosts(first: Host, lab: Lab) -> None:
     image = build(first, "app", "one")
     created = first.docker("service", "create", BRIEFLY, "--name", "app", "--replicas", "5", "app", timeout=120)
     assert "registry" not in created.err + created.out
@@ -53,8 +53,8 @@ def test_build_create_done(first: Host, lab: Lab) -> None:
         assert {line.split()[0] for line in host.engine("ps", "--format", "{{.Image}}").lines} == {"app:latest"}
 
 
-def test_from_a_laptop(first: Host, lab: Lab, tmp_path: Path) -> None:
-    """A Docker context that reaches the agent by ssh is enough. Only the key of the lab is not that of a user."""
+def test_build_and_deploy_through_an_ssh_context(first: Host, lab: Lab, tmp_path: Path) -> None:
+    """A Docker context that reaches the agent over ssh is enough. The ssh wrapper only adds the lab's keys."""
     options = f"-i {lab.home.directory}/id_ed25519 -o UserKnownHostsFile={lab.home.known_hosts}"
     ssh = tmp_path / "ssh"
     ssh.write_text(f'#!/bin/sh\nexec /usr/bin/ssh {options} "$@"\n')
@@ -92,7 +92,7 @@ def test_twenty_services_with_new_images_at_once(first: Host) -> None:
     first.docker("service", "rm", *(f"many{number}" for number in range(20)))
 
 
-def test_the_cluster_helps_when_a_registry_is_down(first: Host) -> None:
+def test_hosts_share_an_image_when_its_registry_is_down(first: Host) -> None:
     first.engine("tag", "alpine:latest", "registry.invalid:5000/team/tool:3")
     create = f"service create {BRIEFLY} --name tool --mode global"
     first.docker(f"{create} registry.invalid:5000/team/tool:3 sleep 1d", timeout=120)
@@ -100,7 +100,7 @@ def test_the_cluster_helps_when_a_registry_is_down(first: Host) -> None:
     first.docker("service", "rm", "tool")
 
 
-def test_an_image_of_a_single_worker_needs_a_word_of_the_operator(first: Host, lab: Lab) -> None:
+def test_an_image_on_only_one_worker_needs_an_explicit_push(first: Host, lab: Lab) -> None:
     image = build(lab.host("host3"), "own:1", "worker")
     first.docker("service create --detach --name own --replicas 3 --restart-delay 1s own:1")
     advice = "run: swarmctl image push own:1 --from host3"
@@ -115,7 +115,7 @@ def test_an_image_of_a_single_worker_needs_a_word_of_the_operator(first: Host, l
     first.docker("service", "rm", "own")
 
 
-def test_the_module_has_an_image_on_hosts(first: Host) -> None:
+def test_the_module_copies_an_image_to_hosts(first: Host) -> None:
     image = build(first, "early:1", "module")
     given = {"socket": str(first.socket()), "name": "early:1", "nodes": ["host2"]}
     for check in (True, False):

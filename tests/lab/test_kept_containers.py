@@ -1,4 +1,4 @@
-"""swarm_engine on a real engine that runs containers already and was never told to keep them during a restart."""
+"""swarm_engine on a real engine that already runs containers and does not have live-restore enabled."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def engine() -> Iterator[PrivateEngine]:
 
 @pytest.fixture
 def verbs(engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What systemd was told; it does to the engine what its unit says."""
+    """Replace systemd with a fake that reloads or restarts the engine. Return the list of verbs that it receives."""
     told: list[str] = []
 
     class Unit:
@@ -59,7 +59,7 @@ def verbs(engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.mark.parametrize(
     ("options", "expected"), [({}, ["reload"]), ({"default-shm-size": "32M"}, ["reload", "restart"])]
 )
-def test_containers_go_on(
+def test_containers_keep_running(
     engine: PrivateEngine, verbs: list[str], options: dict[str, str], expected: list[str]
 ) -> None:
     container = engine.docker("run", "--detach", IMAGE)

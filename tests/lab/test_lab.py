@@ -1,4 +1,4 @@
-"""The lab keeps its promises: hosts are bare machines of their own, and accidents happen as ordered."""
+"""Tests of the lab itself: hosts are separate, bare machines, and fault injection works."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ def engine_of(host: Host) -> Host:
     return host
 
 
-# --- hosts are machines of their own ---------------------------------------------------------------------------------
+# --- hosts are separate machines -------------------------------------------------------------------------------------
 
 
-def test_hosts_have_identities_of_their_own(lab: Lab) -> None:
+def test_hosts_have_distinct_identities(lab: Lab) -> None:
     for fact in ("cat /etc/machine-id", "cat /etc/ssh/ssh_host_ed25519_key.pub", "hostname"):
         assert len({host.exec(fact).out for host in lab}) == len(lab.hosts), fact
 
@@ -68,7 +68,7 @@ def test_hosts_reach_each_other_and_nothing_else(lab: Lab) -> None:
     assert "unreachable" in outside.err.lower()
 
 
-def test_an_unknown_name_fails_by_refusal_not_by_waiting(lab: Lab) -> None:
+def test_an_unknown_name_fails_with_an_error_instead_of_a_timeout(lab: Lab) -> None:
     asked = lab.host("host1").exec("curl --silent --show-error http://registry.example/", check=False)
     assert "Could not resolve host" in asked.err
     assert lab.host("host1").exec("getent hosts host2").out.split()[0] == lab.host("host2").address
@@ -101,10 +101,10 @@ def test_a_host_can_make_bridges_and_vxlan_devices(lab: Lab) -> None:
     )
 
 
-# --- accidents -------------------------------------------------------------------------------------------------------
+# --- faults ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_cut_host_is_alone_until_healed(lab: Lab) -> None:
+def test_a_cut_host_is_isolated_until_healed(lab: Lab) -> None:
     first, second, third, *_ = lab
     lab.cut("host1")
     assert not reaches(first, second) and not reaches(third, first)
@@ -171,7 +171,7 @@ def test_a_cut_outlasts_a_power_loss(lab: Lab) -> None:
     assert reaches(lab.host("host3"), lab.host("host2"))
 
 
-def test_a_frozen_host_holds_its_connections_and_says_nothing(lab: Lab) -> None:
+def test_a_frozen_host_keeps_its_connections_but_does_not_respond(lab: Lab) -> None:
     host = lab.host("host2")
     with socket.create_connection((host.address, 22), timeout=5) as connection:
         assert connection.recv(4) == b"SSH-"
@@ -200,7 +200,7 @@ def test_images_can_be_on_some_hosts_only(lab: Lab) -> None:
     lab.images("redis:broken")
 
 
-def test_the_two_releases_have_ids_of_their_own_and_stop_at_once(lab: Lab) -> None:
+def test_the_two_releases_have_different_ids_and_stop_immediately(lab: Lab) -> None:
     host = engine_of(lab.host("host1"))
     lab.images("redis:3.0.6", "redis:3.0.7", on=["host1"])
     ids = host.engine("image inspect --format {{.Id}} redis:3.0.6 redis:3.0.7").lines
@@ -228,7 +228,7 @@ def test_up_again_changes_nothing(lab: Lab) -> None:
     pids = {host.name: host.socket("engine.sock") for host in lab}
     up = [COMMAND, "up", "--hosts", str(len(lab.hosts))]
     told = run(up, timeout=300)
-    if "changed=0" not in told.out:  # it was made by an earlier version
+    if "changed=0" not in told.out:  # an earlier version created the lab
         told = run(up, timeout=300)
     assert "changed=0" in told.out
     assert {host.name: host.socket("engine.sock") for host in lab} == pids
@@ -240,7 +240,7 @@ def test_up_repairs_a_host_that_is_off(lab: Lab) -> None:
     assert lab.host("host3").state == "running"
 
 
-def test_status_tells_what_is_off_frozen_or_cut(lab: Lab) -> None:
+def test_status_reports_stopped_hosts_and_cut_links(lab: Lab) -> None:
     lab.host("host3").kill()
     lab.cut("host1", "host2", one_way=True)
     told = run([COMMAND, "status", "--json"], check=False)
@@ -259,7 +259,7 @@ def test_status_tells_what_is_off_frozen_or_cut(lab: Lab) -> None:
         (["up", "--hosts", "0"], "a lab has 1 to 100 hosts, not 0"),
     ],
 )
-def test_wrong_calls_say_what_there_is(lab: Lab, arguments: list[str], says: str) -> None:
+def test_errors_for_invalid_arguments_explain_what_is_valid(lab: Lab, arguments: list[str], says: str) -> None:
     refused = run([COMMAND, *arguments], check=False)
     assert refused.code == 1
     assert says in refused.err
@@ -269,8 +269,8 @@ def test_exec_passes_on_the_exit_code(lab: Lab) -> None:
     assert run([COMMAND, "exec", "host1", "--", "sh", "-c", "exit 7"], check=False).code == 7
 
 
-def test_labs_side_by_side_build_images_at_the_same_time(lab: Lab, tmp_path: Path) -> None:
-    """As on a new machine, where none is in the cache yet."""
+def test_parallel_labs_can_build_images_concurrently(lab: Lab, tmp_path: Path) -> None:
+    """The cache starts empty, as on a new machine."""
     image = lab.home.load().image
     homes = [Home(tmp_path, name) for name in ("one", "two", "three")]
     with ThreadPoolExecutor(len(homes)) as pool:

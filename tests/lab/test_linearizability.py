@@ -1,16 +1,17 @@
 """No acknowledged write is lost and no read is stale, whatever happens to leaders.
 
 Clients read and write through the sockets of all managers while the leader is killed, restarted, frozen, cut off in
-three ways, and switched off: alone among three managers, and together with a follower among five, which leaves the
-barest majority each time. What they write is the label of a config, always on condition of the version that they read,
-as `docker` does; what they see must be explained by one register per config (tests/lab/linearizability.py). Besides,
-each client creates secrets under names of its own: those acknowledged must all be there at the end, the removed ones
-not.
+three ways, and powered off. With three managers, only the leader fails. With five, a follower fails too. Both cases
+leave the smallest possible quorum.
 
-The hosts' sockets stay within reach of the clients in every accident, also that of a leader cut off from the others:
-that one must fail or wait, never answer from memory.
+Clients update the label of a config, conditional on the version that they read, as `docker` does. The history must be
+linearizable with one register per config (tests/lab/linearizability.py). Each client also creates and removes secrets
+with unique names. At the end, all acknowledged secrets must exist and the removed ones must not.
 
-`make linearizability SWEEPS=20` meets with all accidents so many times, in another order each time.
+Network faults do not separate the clients from the hosts' sockets, so clients still reach a leader that is cut off.
+That leader must fail or wait. It must never answer from its local state.
+
+`make linearizability SWEEPS=20` injects all faults 20 times, in a different order each time.
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300 + 300 * SWEEPS)]
 
 KEYS = ("north", "east", "south", "west")
 CLIENTS = 9
-PATIENCE = 4.0  # seconds a client waits for an answer, then goes on and never learns the outcome
-PAUSE = 0.02  # seconds between two operations of a client: a history that can be checked in a moment
+PATIENCE = 4.0  # seconds until a client gives up on a request; the outcome is then unknown
+PAUSE = 0.02  # seconds between two operations of a client; keeps the history quick to check
 
 
 @dataclass
@@ -51,7 +52,7 @@ class History:
     refusals: Counter[str] = field(default_factory=Counter)
 
     def writes_between(self, start: float, end: float) -> int:
-        """Acknowledged writes whose call and return both lie between."""
+        """Count the acknowledged writes that were called and returned between `start` and `end`."""
         return sum(
             isinstance(each.action, Swap) and each.returned is not None and start < each.called < each.returned < end
             for each in self.operations
@@ -59,7 +60,7 @@ class History:
 
 
 class Client:
-    """Does one thing after another through one manager."""
+    """Sends sequential requests through one manager."""
 
     def __init__(self, name: str, host: Host, history: History) -> None:
         self._name = name
@@ -104,7 +105,7 @@ class Client:
         self._note(key, Swap(expected, value), called)
 
     async def _create_and_remove(self, name: str) -> None:
-        """Of every two secrets one is removed again."""
+        """Create a secret, and remove every second one."""
         history = self._history
         try:
             made = await self._api.post("/secrets/create", {"Name": name, "Data": "eA=="})
@@ -131,7 +132,7 @@ def hash_of(name: str) -> int:
 
 
 def refused(error: Unanswered | ApiError) -> bool:
-    """Whether the manager said that it did not do it, rather than that it does not know."""
+    """Whether the manager definitely rejected the write. After any other error, the outcome is unknown."""
     return isinstance(error, ApiError) and error.message.endswith("update out of sequence")
 
 
@@ -139,7 +140,7 @@ def kind_of(error: Unanswered | ApiError) -> str:
     return "no answer" if isinstance(error, Unanswered) else error.message
 
 
-# --- accidents --------------------------------------------------------------------------------------------------------
+# --- faults -----------------------------------------------------------------------------------------------------------
 
 
 def kill_agent(lab: Lab, victim: Host) -> None:
@@ -159,12 +160,12 @@ def cut_off(lab: Lab, victim: Host) -> None:
 
 
 def muted(lab: Lab, victim: Host) -> None:
-    """It hears the others and they do not hear it."""
+    """Drop the frames that the victim sends. It still receives."""
     lab.cut(victim.name, one_way=True)
 
 
 def deafened(lab: Lab, victim: Host) -> None:
-    """They hear it and it does not hear them."""
+    """Drop the frames sent to the victim. It can still send."""
     for other in lab:
         if other is not victim:
             lab.cut(other.name, victim.name, one_way=True)
@@ -181,12 +182,12 @@ PASSING = (kill_agent, restart_agent)  # the agent comes back by itself, and may
 
 
 def leader_as_told_by(host: Host) -> str | None:
-    """Name of the host that leads, by the word of this one."""
+    """The name of the leader, according to this host."""
     return next((node["Hostname"] for node in nodes(host) if node["ManagerStatus"] == "Leader"), None)
 
 
 def all_agree(lab: Lab) -> Host | None:
-    """The leader, when every manager names the same one and holds all managers for reachable."""
+    """The leader, if all managers name the same one and the first host lists all managers as reachable."""
     told = {leader_as_told_by(host) for host in lab}
     reachable = all(node["ManagerStatus"] in ("Leader", "Reachable") for node in nodes(next(iter(lab))))
     [leader] = told
@@ -194,13 +195,13 @@ def all_agree(lab: Lab) -> Host | None:
 
 
 def victims_of(lab: Lab, leader: Host, rng: random.Random) -> list[Host]:
-    """The leader and as many others as the group can do without."""
+    """The leader and as many other managers as can fail without loss of quorum."""
     others = [host for host in lab if host is not leader]
     return [leader, *rng.sample(others, (len(lab.hosts) - 1) // 2 - 1)]
 
 
 async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) -> Counter[str]:
-    """All of them, one after another; for each, how many writes were acknowledged between the accident and its end."""
+    """Inject each fault in turn. Return the number of writes that were acknowledged during each."""
     written: Counter[str] = Counter()
     for accident in [accident for _ in range(SWEEPS) for accident in rng.sample(ACCIDENTS, len(ACCIDENTS))]:
         leader = await asyncio.to_thread(eventually, lambda: all_agree(lab), 60)
@@ -214,7 +215,7 @@ async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) ->
             await asyncio.to_thread(
                 eventually, lambda asked=survivor, lost=lost: leader_as_told_by(asked) not in lost, 60
             )
-        # Long enough for what was asked of the lost leader to run into its time limit, and for writes by the next.
+        # Wait until requests to the lost leader have timed out and the next leader has accepted writes.
         while history.writes_between(begun, time.monotonic()) < 20 or time.monotonic() < begun + PATIENCE:
             await asyncio.sleep(0.1)
             assert time.monotonic() < begun + 60, f"{accident.__name__}: no writes for a minute"
@@ -229,7 +230,7 @@ async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) ->
 
 @pytest.fixture(params=[3, 5], ids=["three", "five"])
 def managers(lab: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
-    """So many hosts, all managers of one cluster that has the configs. What is beyond three goes at the end."""
+    """A cluster of three or five managers, with the configs. Teardown shrinks the lab back to three hosts."""
     if request.param > len(lab.hosts):
         lab = lab.grow(request.param)
     with_agents(lab)

@@ -1,4 +1,4 @@
-"""Three managers on three hosts: who leads, who may vote, and what happens when one goes, in any way it can go."""
+"""Three managers on three hosts: leadership, membership changes, and each way in which a manager can fail."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def hosts(lab: Lab) -> list[Host]:
 
 @pytest.fixture(autouse=True)
 def whole(lab: Lab) -> None:
-    """Whatever a test did to hosts and links is undone after it."""
+    """Undo injected faults after each test."""
     yield
     lab.restore()
 
@@ -41,7 +41,7 @@ def manager_status(host: Host) -> dict[str, str]:
 
 
 def leader(hosts: list[Host]) -> Host:
-    """The host that leads, as any running host says."""
+    """The leader, according to the first running host."""
 
     def found() -> Host | None:
         for host in hosts:
@@ -157,10 +157,10 @@ def test_a_manager_that_the_quorum_needs_is_not_demoted(lab, hosts):
     all_well(hosts)
 
 
-def test_without_a_quorum_nothing_can_be_changed_and_everything_goes_on(lab, hosts):
+def test_without_a_quorum_changes_fail_and_tasks_keep_running(lab, hosts):
     all_well(hosts)
     last = hosts[0]
-    # One that is here: those of `web` may be on their way elsewhere since the test before.
+    # Pin a task to this host: the tasks of `web` may still be moving after the previous test.
     last.docker("service create --detach --name stays --constraint node.hostname==host1 alpine sleep 1d")
     eventually(lambda: len(running(last, "stays")) == 1)
     before = task_containers(last, "stays")
@@ -177,7 +177,7 @@ def test_without_a_quorum_nothing_can_be_changed_and_everything_goes_on(lab, hos
         assert "The swarm does not have a leader. It's possible that too few managers are online." in said, said
         return True
 
-    eventually(told, timeout=60)  # in the first moments the manager still hopes
+    eventually(told, timeout=60)  # at first the manager has not noticed the loss of quorum
     assert len(before) == 1 and task_containers(last, "stays") == before
     for host in hosts[1:]:
         host.start()
@@ -185,11 +185,11 @@ def test_without_a_quorum_nothing_can_be_changed_and_everything_goes_on(lab, hos
     eventually(lambda: len(running(last, "web")) == 3)
     assert task_containers(last, "stays") == before
     last.docker("service rm stays")
-    # Refused is not undone: a change that was under way when the quorum was lost may yet take effect.
+    # A change that was in flight when the quorum was lost may still take effect, although it returned an error.
     last.docker("service rm never", check=False)
 
 
-def test_a_lost_quorum_can_be_ended_by_force(lab, hosts):
+def test_force_new_cluster_recovers_from_a_lost_quorum(lab, hosts):
     all_well(hosts)
     declared = hosts[0].docker("service inspect web").json[0]["Spec"]
     for host in hosts[1:]:
@@ -203,7 +203,7 @@ def test_a_lost_quorum_can_be_ended_by_force(lab, hosts):
     eventually(lambda: len(running(last, "web")) == 3)
 
 
-def test_the_last_manager_leaves_only_by_force(lab):
+def test_the_last_manager_cannot_be_demoted(lab):
     first = cluster(lab)
     refused = first.docker("node demote host1", check=False)
     assert "attempting to demote the last manager of the swarm" in refused.err

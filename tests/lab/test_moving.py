@@ -1,7 +1,7 @@
-"""Hosts get other addresses while the cluster works: nobody leaves, nobody joins, nothing is restarted by hand.
+"""Hosts change their addresses in a running cluster, without leaving, rejoining or a manual restart.
 
-host1 and host2 manage and need each other for a majority, so a manager that moved has to be found before there can be a
-leader to write its address down. host3 works.
+host1 and host2 are managers, and the quorum needs both. So they must find each other after a move before a leader can
+record the new address. host3 is a worker.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ def elsewhere(host: Host) -> str:
 
 
 def readdress(host: Host, address: str) -> None:
-    """The host's link has this address and no other."""
+    """Replace all IPv4 addresses of the host's link with this one."""
     host.exec(f"ip -4 addr flush dev eth0 && ip addr add {address}/24 dev eth0")
 
 
@@ -32,7 +32,7 @@ def first(lab: Lab) -> Host:
     settled(first)
     yield first
     try:
-        outside(lab)  # before all addresses change at once: managers that cannot find each other leave slowly
+        outside(lab)  # do this first: managers that cannot find each other are slow to leave
     finally:
         for host in lab:
             readdress(host, host.address)
@@ -40,7 +40,7 @@ def first(lab: Lab) -> Host:
 
 
 def settled(asked: Host, **moved: str) -> None:
-    """All hosts are ready; the managers' and the moved hosts' addresses are as they should be, everywhere."""
+    """Wait until `asked` reports all hosts as ready, both managers, and the new addresses of the moved hosts."""
 
     def told() -> bool:
         listed = {node["Hostname"]: node for node in nodes(asked)}
@@ -61,7 +61,7 @@ def known_managers(host: Host) -> set[str]:
     return {peer["Addr"] for peer in host.docker("info", "--format", "{{json .Swarm.RemoteManagers}}").json}
 
 
-def test_managers_and_workers_move_and_the_cluster_goes_on(lab: Lab, first: Host):
+def test_the_cluster_keeps_working_when_managers_and_workers_change_address(lab: Lab, first: Host):
     second, third = lab.host("host2"), lab.host("host3")
 
     # A manager, while it runs.
@@ -72,7 +72,7 @@ def test_managers_and_workers_move_and_the_cluster_goes_on(lab: Lab, first: Host
     for host in lab:
         eventually(lambda host=host: known_managers(host) == {f"{first.address}:2377", f"{elsewhere(second)}:2377"})
 
-    # The other one, and its agent finds the new address when it starts.
+    # The other manager, while its agent is stopped. The agent detects the new address when it starts.
     first.exec("systemctl stop swarm-agent")
     readdress(first, elsewhere(first))
     first.exec("systemctl start swarm-agent")

@@ -1,4 +1,4 @@
-"""netcheck on real hosts: all is well before and after installation, and every accident is named with what to do."""
+"""netcheck on real hosts: it passes before and after installation, and reports each fault with a remedy."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def _whole(lab: Lab) -> Iterator[None]:
 
 
 def refuse(host: Host, *rules: str) -> None:
-    """Let a packet filter of the host's own drop what the rules say."""
+    """Add a packet filter to the host that drops incoming packets that match the rules."""
     chain = "add chain inet netchecktest in { type filter hook input priority -10; }"
     added = "\n".join(f"add rule inet netchecktest in {rule} drop" for rule in rules)
     host.exec("nft -f -", stdin=f"add table inet netchecktest\n{chain}\n{added}\n")
@@ -42,7 +42,7 @@ def masked(host: Host) -> str:
 
 
 def translate(host: Host, target: Host) -> str:
-    """Let what the host sends to the target come from another address, as behind a router that hides it."""
+    """Apply source NAT to packets from the host to the target, as a router would. Return the new source address."""
     chain = "add chain ip netchecknat out { type nat hook postrouting priority 100; }"
     rule = f"add rule ip netchecknat out ip daddr {target.address} snat to {masked(host)}"
     host.exec(f"ip address add {masked(host)}/32 dev eth0")
@@ -54,16 +54,16 @@ def told(*arguments: str, well: bool) -> str:
     done = play(PLAYBOOK, *arguments, check=False)
     assert (done.returncode == 0) == well, done.stdout
     assert set(re.findall(r"changed=(\d+)", done.stdout)) == {"0"}
-    return " ".join(done.stdout.split())  # Ansible breaks long lines where it likes
+    return " ".join(done.stdout.split())  # Ansible wraps long lines at arbitrary points
 
 
-def test_a_sound_network_before_anything_is_installed_or_after(lab: Lab) -> None:
+def test_a_healthy_network_passes_with_or_without_the_agent(lab: Lab) -> None:
     text = told(well=True)
     assert text.count("ok, mtu 1500") == len(lab.hosts) * (len(lab.hosts) - 1)
     assert "note:" not in text
 
 
-def test_a_filter_for_the_port_of_encrypted_networks_is_noted_and_no_fault(lab: Lab) -> None:
+def test_a_blocked_wireguard_port_is_a_note_not_a_failure(lab: Lab) -> None:
     refuse(lab.host("host2"), "udp dport 4790")
     text = told(well=True)
     assert (
@@ -72,7 +72,7 @@ def test_a_filter_for_the_port_of_encrypted_networks_is_noted_and_no_fault(lab: 
     )
 
 
-def test_filters_that_drop_in_one_direction_are_named_port_by_port(lab: Lab) -> None:
+def test_one_way_filters_are_reported_per_port(lab: Lab) -> None:
     first, second, third, *_ = lab
     refuse(third, f"ip saddr {first.address} udp dport 4789", f"ip saddr {second.address} udp dport 7946")
     refuse(first, f"ip saddr {second.address} tcp dport 2377")
@@ -84,7 +84,7 @@ def test_filters_that_drop_in_one_direction_are_named_port_by_port(lab: Lab) -> 
     assert "from host3 to" not in text
 
 
-def test_a_cut_link_and_a_path_that_swallows_large_packets(lab: Lab) -> None:
+def test_a_cut_link_and_a_path_that_drops_large_packets_are_reported(lab: Lab) -> None:
     _, second, third, *_ = lab
     lab.cut("host1", "host2", one_way=True)
     refuse(third, f"ip saddr {second.address} ip length > 1420")
@@ -93,7 +93,7 @@ def test_a_cut_link_and_a_path_that_swallows_large_packets(lab: Lab) -> None:
     assert "from host1 to host2: 7946/tcp" in text and "4789/udp (nothing arrives)" in text
 
 
-def test_translated_addresses_are_named_in_the_direction_that_they_are_seen_in(lab: Lab) -> None:
+def test_nat_is_reported_only_for_the_affected_direction(lab: Lab) -> None:
     first, _, third, *_ = lab
     other = translate(first, third)
     text = told(*QUICK, well=False)

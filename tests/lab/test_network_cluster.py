@@ -1,4 +1,4 @@
-"""A cluster's networks as its users meet them: three hosts, real containers, clients outside, inside and on hosts."""
+"""Cluster networks end to end: three hosts, real containers, and clients outside, in containers and on hosts."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def host1(lab: Lab) -> Iterator[Host]:
 
 
 def datagram(host: Host, port: int) -> Any:
-    """What a `whoami` says to a datagram. The socket hears nobody but the one it asked."""
+    """The reply of a `whoami` to a datagram. The socket is connected, so it ignores replies from other addresses."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
         asking.settimeout(3)
         asking.connect((host.address, port))
@@ -61,7 +61,7 @@ def ask(host: Host, service: str, url: str, size: int = 0) -> dict[str, Any]:
     return json.loads(host.engine("exec", container, "python3", "-c", ASK, url, str(size)).out)
 
 
-def test_tcp_and_udp_bring_the_clients_address_on_every_host(lab: Lab, host1: Host) -> None:
+def test_tcp_and_udp_preserve_the_client_address_on_every_host(lab: Lab, host1: Host) -> None:
     for host in lab:
         for port in (WEB, BOTH):
             for answer in (
@@ -89,7 +89,7 @@ def test_large_payloads_pass_overlay_vip_and_mesh(lab: Lab, host1: Host) -> None
         assert (answer["container"], answer["received"]) == (there, size), url
 
 
-def test_an_internal_network_leads_to_its_own_tasks_alone(lab: Lab, host1: Host) -> None:
+def test_an_internal_network_reaches_only_its_own_tasks(lab: Lab, host1: Host) -> None:
     first, second = lab.host("host1"), lab.host("host2")
     for host in (first, second):
         options = ["--network", "inner", "--constraint", f"node.hostname=={host.name}"]
@@ -104,7 +104,7 @@ def test_an_internal_network_leads_to_its_own_tasks_alone(lab: Lab, host1: Host)
         host1.docker("service rm hidden-host1 hidden-host2")
 
 
-def test_an_encrypted_network_is_refused_where_no_kernel_can(host1: Host) -> None:
+def test_an_encrypted_network_is_refused_if_no_host_has_wireguard(host1: Host) -> None:
     if host1.exec("ip link add swtry type wireguard", check=False).code == 0:
         host1.exec("ip link del swtry")
         pytest.skip("this kernel has WireGuard; test_encrypted_network.py uses it")
@@ -114,7 +114,7 @@ def test_an_encrypted_network_is_refused_where_no_kernel_can(host1: Host) -> Non
     assert "sealed" not in host1.docker("network ls --format {{.Name}}").out.split()
 
 
-def test_host_mode_is_the_tasks_own_host_alone_and_its_port_is_taken_once(lab: Lab, host1: Host) -> None:
+def test_a_host_mode_port_is_exclusive_and_open_only_on_the_tasks_host(lab: Lab, host1: Host) -> None:
     publish = ["--publish", f"mode=host,published={OWN},target=80"]
     there = ["--constraint", "node.hostname==host2"]
     host1.docker("service", "create", "--name", "own", *publish, *there, "whoami", timeout=120)
@@ -144,7 +144,7 @@ def test_a_published_port_changes_during_an_update(lab: Lab, host1: Host) -> Non
     eventually(lambda: not any(host.engine("ps -aq --filter name=next").out for host in lab))
 
 
-def test_what_others_destroy_is_put_back_and_told(lab: Lab, host1: Host) -> None:
+def test_external_damage_is_repaired_and_logged(lab: Lab, host1: Host) -> None:
     [network] = host1.docker("network inspect front").json
     vxlan = f"swv-{network['Id'][:11]}"
     host = lab.host("host2")
@@ -179,7 +179,7 @@ def test_what_others_destroy_is_put_back_and_told(lab: Lab, host1: Host) -> None
     assert len(running(host1, "web")) == 3, "no task was lost over it"
 
 
-def test_a_port_may_be_bound_to_nodes_by_label_and_follows_it(lab: Lab, host1: Host) -> None:
+def test_a_port_bound_to_a_node_label_follows_label_changes(lab: Lab, host1: Host) -> None:
     host1.docker("node", "update", "--label-add", "edge=true", "host2")
     condition = "swarm.publish.nodes=node.labels.edge==true"
     host1.docker(*CREATE, "--name", "edge", "--label", condition, "--publish", f"{EDGE}:80", "whoami", timeout=120)
@@ -238,7 +238,7 @@ def test_a_network_with_ipv6_has_addresses_names_and_vips_of_both_families(lab: 
         everybody = resolve("AAAA", "tasks.six").split()
         assert len(everybody) == 3 and len(resolve("AAAA", "rr").split()) == 2
         assert resolve("PTR", vip6.partition("/")[0]) == "six.dual"
-        # A container knows its own addresses by its own hosts file.
+        # A container resolves its own addresses from its hosts file.
         assert [resolve("PTR", address).split(".")[0] for address in everybody].count("six") == 2
         for address in everybody:
             assert eventually(lambda a=address: ask(host, "six", f"http://[{a}]/"))["peer"]["address"].startswith(

@@ -62,7 +62,7 @@ class EngineHost:
         return run(f"ip netns exec {self.engine.namespace} {command}", check=check)
 
     def container(self, name: str, *addresses: tuple[str, str]) -> EndpointRow:
-        """A container of the engine with these (network, address); the row that its node would publish."""
+        """Start a container with these (network, address) pairs. Return the row that its node would publish."""
         (network, ip), *others = addresses
         self.engine.docker("run", "-d", "--name", name, "--network", network, "--ip", ip, IMAGE)
         for more, address in others:
@@ -138,7 +138,7 @@ def test_engine_networks_are_made_with_our_subnet_and_gateway(clean: EngineHost)
     assert json.loads(clean.engine.docker("network", "inspect", "inner"))[0]["Internal"] is True
 
 
-def test_a_taken_name_is_left_to_its_owner(clean: EngineHost) -> None:
+def test_an_existing_network_with_the_same_name_is_left_unchanged(clean: EngineHost) -> None:
     clean.engine.docker("network", "create", "taken")
     clean.update(networks=("ingress", "third"))
     assert clean.command("attach third") == "third"  # the id
@@ -153,7 +153,7 @@ def test_published_port_reaches_a_container_with_the_clients_address(clean: Engi
     assert clean.ask(UNDERLAY).startswith("c1 ")
 
 
-def test_a_container_on_an_internal_network_too_is_reached(clean: EngineHost) -> None:
+def test_a_published_port_reaches_a_container_that_is_also_on_an_internal_network(clean: EngineHost) -> None:
     clean.update(clean.container("c1", ("ingress", "10.0.0.20"), ("inner", "10.0.1.20")))
     assert clean.ask(UNDERLAY, CLIENT_NAMESPACE) == "c1 10.98.0.100"
 
@@ -171,7 +171,7 @@ def test_an_engine_restart_does_not_cut_the_mesh(clean: EngineHost) -> None:
     assert first == "-A DOCKER-USER -j SWARM-FORWARD"
 
 
-def test_a_hung_engine_does_not_hold_up_the_kernel(clean: EngineHost) -> None:
+def test_a_hung_engine_does_not_block_kernel_updates(clean: EngineHost) -> None:
     row = clean.container("c1", ("ingress", "10.0.0.20"))
     clean.engine.send(signal.SIGSTOP)
     try:
@@ -189,14 +189,14 @@ def test_a_network_removed_by_hand_comes_back(clean: EngineHost) -> None:
     assert eventually(lambda: "master swb-inner" in clean.inside("ip link show swv-inner", check=False))
 
 
-def test_networks_that_are_not_needed_any_more_go(clean: EngineHost) -> None:
+def test_unused_networks_are_removed(clean: EngineHost) -> None:
     clean.update(networks=("ingress",))
     assert eventually(lambda: "inner" not in clean.engine.docker("network", "ls", "--format", "{{.Name}}").split())
     assert "swv-inner" not in clean.inside("ip link")
 
 
 def test_leaving_removes_networks_and_rules_but_not_the_engines_own(clean: EngineHost) -> None:
-    clean.container("c1", ("ingress", "10.0.0.20"))  # still there: it is taken off
+    clean.container("c1", ("ingress", "10.0.0.20"))  # still attached, so the removal must disconnect it
     assert clean.command("remove") == "removed"
     assert clean.engine.docker("network", "ls", "--filter", "label=com.docker.swarm.network.id", "-q") == ""
     assert "SWARM" not in clean.inside("iptables-save")

@@ -74,8 +74,8 @@ def test_a_vip_without_an_active_task_refuses_at_once(bed: Bed) -> None:
         assert "refused" in call(bed, asking, VIP6)[0]
 
 
-def test_nobody_else_is_let_in(bed: Bed, tasks: list[Container]) -> None:
-    """A host forwards IPv6 for one network, so it would for all: a task of another network must not get in."""
+def test_a_task_of_another_network_cannot_reach_the_ipv6_network(bed: Bed, tasks: list[Container]) -> None:
+    """Enabling IPv6 forwarding for one network enables it for all, so the firewall must keep them apart."""
     bed.container(bed.hosts[0], "c1", 21, ["net1"])
     bed.inside("c1", 'import subprocess as s; s.run("ip -6 addr add fd00:f::2/64 dev eth0 nodad".split(), check=True)')
     bed.hosts[0].run("ip -6 addr replace fd00:f::1/64 dev swb-net1 nodad")
@@ -110,7 +110,7 @@ def test_damage_is_repaired(bed: Bed, tasks: list[Container], damage: str) -> No
             host.run("ip6tables -D FORWARD -d fd00::/16 -j DROP", check=False)
 
 
-def test_connections_to_a_task_that_is_gone_are_forgotten(bed: Bed, tasks: list[Container]) -> None:
+def test_conntrack_entries_of_a_lost_task_are_deleted(bed: Bed, tasks: list[Container]) -> None:
     first = bed.hosts[0]
     call(bed, tasks[0], VIP6, count=20)
     assert tracked(first, VIP6, "fd00:2::3e") and tracked(first, VIP6, "fd00:2::3f")
@@ -126,7 +126,7 @@ def tracked(host: Host, vip: str, task: str) -> bool:
     return any(f"dst={sent}" in entry and f"src={answers}" in entry for entry in entries)
 
 
-def test_removal_takes_all_of_it_away(bed: Bed, tasks: list[Container]) -> None:
+def test_removal_deletes_all_ipv6_state(bed: Bed, tasks: list[Container]) -> None:
     host = bed.hosts[1]
     bed.reset()
     assert ":SWARM-VIP" in host.run("ip6tables-save")

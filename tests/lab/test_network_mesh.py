@@ -118,7 +118,7 @@ def test_default_route_over_another_network_keeps_the_mesh_working(bed: Bed) -> 
         assert call(bed, bed.client, host.address) == ["c2 10.99.0.100"]
 
 
-def test_a_host_without_any_route_to_the_tasks_network_answers_and_leads_nobody_else_there(bed: Bed) -> None:
+def test_a_host_outside_the_tasks_network_serves_the_port_without_exposing_the_network(bed: Bed) -> None:
     outside = bed.hosts[2]
     own = outside.own
     try:
@@ -137,7 +137,7 @@ def test_a_host_without_any_route_to_the_tasks_network_answers_and_leads_nobody_
 
 
 def test_a_task_answers_clients_that_its_own_host_has_no_route_to(bed: Bed, remote: Container) -> None:
-    """As on a host of a private network without a default route, when another host is the way in."""
+    """This happens when the task's host is on a private network without a default route and is not the entry host."""
     door, inner = bed.hosts[0], bed.hosts[1]
     try:
         run(f"ip -n {bed.client} addr add 192.0.2.9/32 dev eth0")
@@ -229,7 +229,7 @@ def test_sctp_is_published_on_every_host_with_the_clients_address(bed: Bed) -> N
             assert task.stdout.readline() == "3868 10.99.0.100\n"
 
 
-def test_ports_follow_rows(bed: Bed, remote: Container) -> None:
+def test_published_ports_open_and_close_with_endpoint_rows(bed: Bed, remote: Container) -> None:
     assert call(bed, bed.client, "10.99.0.1") == ["c2 10.99.0.100"]
     bed.rows.clear()
     bed.update()
@@ -247,7 +247,7 @@ def test_works_with_bridge_netfilter_on_and_off(bed: Bed, remote: Container, val
     vips = {"net1": VIP}
     bed.rows += [("h2", bed.row("d2", 23, ["net1"], (), vips)), ("h1", bed.row("d1", 24, ["net1"], (), vips))]
     bed.update()
-    subprocess.run("modprobe -q br_netfilter", shell=True, check=False)  # an engine has, where there is one
+    subprocess.run("modprobe -q br_netfilter", shell=True, check=False)  # an engine would have loaded it
     for host in bed.hosts:
         host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={value}")
     for host in bed.hosts:
@@ -284,7 +284,7 @@ def test_vip_reaches_all_tasks_from_every_host_and_itself(bed: Bed) -> None:
 
 
 def test_vip_answers_ping(bed: Bed) -> None:
-    """IPVS balances TCP, UDP and SCTP alone: there the host answers for the task."""
+    """IPVS balances only TCP, UDP and SCTP, so with IPVS the host answers the ping instead of the task."""
     bed.container(bed.hosts[0], "d1", 61, ["net1"])
     bed.container(bed.hosts[1], "d2", 62, ["net1"])
     bed.rows.append(("h2", bed.row("d2", 62, ["net1"], (), {"net1": VIP})))
@@ -330,7 +330,7 @@ def dropped(listing: str) -> int:
     return sum(int(line.split()[0]) for line in listing.splitlines() if " DROP " in line)
 
 
-# --- endpoints that go -----------------------------------------------------------------------------------------------
+# --- endpoint removal ------------------------------------------------------------------------------------------------
 
 HELD = """
 import os, socket, sys
@@ -446,7 +446,7 @@ def test_a_udp_client_moves_to_another_task_at_once(bed: Bed) -> None:
         client.wait()
 
 
-def test_a_dead_host_is_forgotten_with_its_connections(bed: Bed, remote: Container) -> None:
+def test_a_dead_hosts_entries_and_connections_are_removed(bed: Bed, remote: Container) -> None:
     bed.container(bed.hosts[2], "c3", 23)
     bed.rows.append(("h3", bed.row("c3", 23)))
     bed.update()
@@ -506,7 +506,7 @@ DAMAGES = {
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damage_is_repaired(bed: Bed, remote: Container, damage: str) -> None:
     published = "mangle" if bed.balancer == "ipvs" else "nat"  # the table that has the chain
-    # The task's own host need not have a route to it there.
+    # The task's own host may have no route in that table.
     damaged = [host for host in bed.hosts if damage != "routes lost" or host.run(ROUTES, check=False)]
     assert damaged
     for host in damaged:
@@ -520,7 +520,7 @@ def test_damage_is_repaired(bed: Bed, remote: Container, damage: str) -> None:
             host.run("iptables -D FORWARD -d 10.0.0.0/8 -j DROP", check=False)
 
 
-def test_damage_is_repaired_while_changes_come_without_pause(bed: Bed, remote: Container) -> None:
+def test_damage_is_repaired_during_continuous_updates(bed: Bed, remote: Container) -> None:
     host = bed.hosts[0]
     bed.update([host])
     host.run("iptables -t raw -F")
@@ -558,13 +558,13 @@ def missing_parts(host: Host) -> list[str]:
     return [part for part in wanted if part not in state]
 
 
-def test_a_deleted_bridge_is_made_anew_with_its_containers(bed: Bed, remote: Container) -> None:
+def test_a_deleted_bridge_is_recreated_and_its_containers_are_reattached(bed: Bed, remote: Container) -> None:
     bed.hosts[1].run("ip link del swb-ingress")
     assert eventually(lambda: call(bed, bed.client, "10.99.0.1") == ["c2 10.99.0.100"])
     assert "swb-ingress" in bed.hosts[1].run("ip link show c2-0")
 
 
-def test_a_restarted_agent_disturbs_nothing_while_it_hears_of_others(bed: Bed, remote: Container) -> None:
+def test_a_restarted_agent_keeps_forwarding_until_it_learns_about_other_hosts(bed: Bed, remote: Container) -> None:
     bed.container(bed.hosts[0], "c1", 21)
     bed.rows.append(("h1", bed.row("c1", 21)))
     bed.update()
@@ -572,19 +572,19 @@ def test_a_restarted_agent_disturbs_nothing_while_it_hears_of_others(bed: Bed, r
     before = first.run("ip -o link show swmesh").split(":")[0]
     bed.restart_agent(first)
     everything, bed.rows = bed.rows, [item for item in bed.rows if item[0] == "h1"]
-    bed.update(hosts=[first], alive=[first])  # all that a fresh agent knows: itself
+    bed.update(hosts=[first], alive=[first])  # a restarted agent knows only its own host
     answers = set(call(bed, bed.client, first.address, count=SAMPLE))
     assert answers == {"c1 10.99.0.100", "c2 10.99.0.100"}
     assert first.run("ip -o link show swmesh").split(":")[0] == before  # the same link, not a new one
     bed.rows = everything
     bed.update()
     bed.rows = [item for item in everything if item[0] == "h1"]
-    bed.update()  # h2 was heard and has no task now
+    bed.update()  # h2 is known again and has no task now
     assert set(call(bed, bed.client, first.address, count=10)) == {"c1 10.99.0.100"}
 
 
 @pytest.mark.parametrize("balancer", [name for name, why in LACKING.items() if not why])
-def test_removal_leaves_a_host_as_it_was_found(balancer: str) -> None:
+def test_removal_restores_the_original_host_state(balancer: str) -> None:
     with Bed(hosts=2, balancer=balancer) as bed:
         host = bed.hosts[0]
         host.run("iptables -A FORWARD -s 192.0.2.0/24 -j ACCEPT")

@@ -25,7 +25,7 @@ class Browser:
 
     def __init__(self, host: Host) -> None:
         self.url = f"https://{host.address}:{PORT}"
-        connector = aiohttp.TCPConnector(ssl=False)  # its certificate is signed by itself
+        connector = aiohttp.TCPConnector(ssl=False)  # the certificate is self-signed
         self.http = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.CookieJar(unsafe=True))
 
     async def ask(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
@@ -49,7 +49,7 @@ async def events(reply: aiohttp.ClientResponse) -> AsyncIterator[tuple[str, dict
 
 @pytest.fixture(scope="module")
 def hosts(lab: Lab) -> list[Host]:
-    """host1 and host2 manage, host3 works. host2 serves the page."""
+    """host1 and host2 are managers, host3 is a worker. host2 serves the page."""
     outside(with_agents(lab))
     first, second, third = lab
     first.docker("swarm", "init", "--advertise-addr", first.address)
@@ -74,7 +74,7 @@ async def sign_in(host: Host, name: str, *options: str) -> Browser:
     return browser
 
 
-async def test_people_look_change_and_open_a_shell(hosts: list[Host]) -> None:
+async def test_users_view_and_change_the_cluster_and_open_a_shell(hosts: list[Host]) -> None:
     _, second, third = hosts
     eventually(lambda: "https://" in second.exec("journalctl", "-u", "page", "-o", "cat").out)
     viewer = await sign_in(second, "anna")
@@ -120,7 +120,7 @@ async def look_and_change(viewer: Browser, operator: Browser, host: Host) -> Non
 
 
 async def look_at_a_host(viewer: Browser, worker: Host) -> None:
-    """Any manager shows how a worker fares."""
+    """Any manager shows the health and resource usage of a worker."""
     for _ in range(60):
         status, page = await viewer.ask("GET", f"{UI}/nodes/{worker.name}")
         assert status == 200

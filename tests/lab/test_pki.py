@@ -1,5 +1,7 @@
-"""Keys and certificates of a running cluster through the docker CLI: autolock, root rotation, own and external roots,
-removed nodes, and the way into a backup and out of it."""
+"""Keys and certificates of a running cluster, through the docker CLI.
+
+Covers autolock, root rotation, custom and external roots, removed nodes, backup and restore.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +78,7 @@ def unlock(host: Host, key: str, **options):
 # --- autolock --------------------------------------------------------------------------------------------------------
 
 
-def test_a_locked_manager_waits_for_its_key_and_its_tasks_do_not(agents):
+def test_a_locked_manager_waits_for_its_key_while_its_tasks_keep_running(agents):
     outside(agents)
     first = agents.host("host1")
     told = first.docker("swarm", "init", "--autolock", "--advertise-addr", first.address).out
@@ -109,7 +111,7 @@ def test_a_locked_manager_waits_for_its_key_and_its_tasks_do_not(agents):
     outside(agents)
 
 
-def test_a_locked_manager_can_be_thrown_away(agents):
+def test_a_locked_manager_can_leave_by_force(agents):
     outside(agents)
     first = agents.host("host1")
     first.docker("swarm", "init", "--autolock", "--advertise-addr", first.address)
@@ -120,7 +122,7 @@ def test_a_locked_manager_can_be_thrown_away(agents):
     assert first.exec(f"find {STATE} -type f").out == ""
 
 
-def test_every_manager_follows_when_the_lock_comes_changes_and_goes(managers):
+def test_enabling_rotating_and_disabling_autolock_applies_to_every_manager(managers):
     first, second, third = managers
     assert "no unlock key is set" in first.docker("swarm unlock-key", check=False).err
     second.docker("swarm update --autolock=true")
@@ -129,7 +131,7 @@ def test_every_manager_follows_when_the_lock_comes_changes_and_goes(managers):
     before = [raft_files(host) for host in managers]
     new = third.docker("swarm unlock-key -q --rotate").out
     assert new != old
-    # The raft log of each is put under a new key: none of the files from before is left.
+    # Each manager re-encrypts its raft log with a new key, so none of the old files remain.
     for host, earlier in zip(managers, before, strict=True):
         eventually(lambda host=host, earlier=earlier: not raft_files(host) & earlier)
     restart(third)
@@ -171,7 +173,7 @@ def test_the_root_is_replaced_while_the_cluster_works(managers):
     assert [host.engine("ps -q").out for host in managers] == containers
     for host in managers:
         assert host.exec(f"cat {STATE}/certificates/root.crt").out == new
-    # With the old root gone, everything that is connected anew is connected under the new one.
+    # The old root is gone, so all new connections use the new one.
     for host in managers:
         restart(host)
     all_reachable(first)
@@ -182,7 +184,7 @@ def test_the_root_is_replaced_while_the_cluster_works(managers):
     third.docker("swarm", "join", "--token", token, f"{first.address}:2377")
 
 
-def test_a_rotation_waits_for_a_host_that_is_away(managers):
+def test_a_rotation_waits_for_an_offline_host(managers):
     first, _, third = managers
     old = first.docker("swarm ca").out
     third.exec("systemctl stop swarm-agent")
@@ -199,7 +201,7 @@ def test_a_rotation_waits_for_a_host_that_is_away(managers):
     all_reachable(first)
 
 
-def test_own_roots_at_the_beginning_and_later(agents, tmp_path):
+def test_a_custom_root_can_be_set_at_init_and_by_rotation(agents, tmp_path):
     outside(agents)
     first = agents.host("host1")
     own, other = Authority.create(NOW), Authority.create(NOW)
@@ -224,7 +226,7 @@ def test_own_roots_at_the_beginning_and_later(agents, tmp_path):
     assert "does not match" in wrong.err
     first.docker("swarm", "ca", "--rotate", "--quiet", "--ca-cert", files["cert2"], "--ca-key", files["key2"])
     assert first.docker("swarm ca").out == other.cert.strip()
-    first.docker("swarm update --cert-expiry 48h")  # a client that writes the spec back does not ask for a root
+    first.docker("swarm update --cert-expiry 48h")  # writing the spec back must not rotate the root
     assert first.docker("swarm ca").out == other.cert.strip()
     outside(agents)
 
@@ -257,7 +259,7 @@ def test_an_external_authority_signs(agents, lab, tmp_path):
 
 
 def external_authority(root: Authority, folder, host: Host):
-    """An HTTPS server that signs what it is asked to, as cfssl does: itself, its URL, and the subjects asked for."""
+    """Start a cfssl-like HTTPS server that signs every request. Return it, its URL and the requested subjects."""
     address = host.address.rsplit(".", 1)[0] + ".1"
     asked = []
 
@@ -306,13 +308,13 @@ def server_certificate(root: Authority, key: str, address: str) -> str:
     return cert.public_bytes(serialization.Encoding.PEM).decode()
 
 
-# --- what nobody may see, and who may not come back ------------------------------------------------------------------
+# --- removed nodes and confidentiality -------------------------------------------------------------------------------
 
 
 def test_a_removed_node_is_refused(agents):
     first = cluster(agents)
     second = agents.host("host2")
-    first.docker("swarm update --dispatcher-heartbeat 1s")  # a stopped agent may come back within three of them
+    first.docker("swarm update --dispatcher-heartbeat 1s")  # a stopped agent has three heartbeat periods to return
     second.exec("systemctl stop swarm-agent")
     eventually(lambda: {n["Hostname"]: n["Status"] for n in nodes(first)}["host2"] == "Down", timeout=60)
     first.docker("node rm host2")
@@ -322,7 +324,7 @@ def test_a_removed_node_is_refused(agents):
     outside(agents)
 
 
-def test_keys_and_secrets_are_neither_in_others_files_nor_in_logs(managers):
+def test_keys_and_secrets_do_not_leak_through_files_or_logs(managers):
     first, *_ = managers
     first.docker("secret create word -", stdin="very-hidden-word")
     first.docker("service create --detach --name web --replicas 3 --secret word alpine sleep 1d")
@@ -356,7 +358,7 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
     assert second.exec("grep -c very-hidden-word /root/cluster.snapshot || true").out == "0"
     for name in ("key", "cluster.snapshot"):
         third.exec(f"base64 -d > /root/{name} <<'END'\n{second.exec(f'base64 /root/{name}').out}\nEND")
-    first.docker("service rm web")  # what came after the snapshot is not in it
+    first.docker("service rm web")  # the restore undoes changes made after the snapshot
     outside(agents)
     third.exec(f"{CTL} snapshot restore --key-file /root/key /root/cluster.snapshot")
     assert third.docker("swarm ca").out == ca

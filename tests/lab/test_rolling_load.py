@@ -1,6 +1,6 @@
 """No request is lost: load from outside and from a container, while the tasks behind the port and the VIP come and go.
 
-Every request counts (load.py): refused, reset, cut short or silent is a failure, and none is allowed.
+load.py counts every request. A refused, reset, truncated or timed-out request is a failure, and none is allowed.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ def host1(lab: Lab) -> Iterator[Host]:
 
 @contextmanager
 def load(lab: Lab, *, keep_alive: bool) -> Iterator[list[dict[str, Any]]]:
-    """Both loads while the block runs; the list has what the one from outside and the one inside found, afterwards."""
+    """Run both loads during the block. Afterwards, the list holds the external and the internal load's report."""
     options = ["--keep-alive"] if keep_alive else []
     outer = [f"http://{host.address}:{PORT}/{host.name}" for host in lab]
     inside = ["docker", "--host", f"unix://{lab.host('host2').socket('engine.sock')}", "exec", "-i", "asker"]
@@ -97,8 +97,8 @@ def test_a_rolling_update_loses_no_request(lab: Lab, host1: Host, order: str, ke
     assert_nothing_lost(found)
 
 
-def test_servers_that_end_at_once_lose_nothing(lab: Lab, host1: Host) -> None:
-    """Their connections end before the signal comes."""
+def test_servers_that_exit_immediately_lose_no_request(lab: Lab, host1: Host) -> None:
+    """Their connections are drained before the stop signal is sent."""
     host1.docker("service update --env-add STOP=at-once --update-order start-first web", timeout=120)
     with load(lab, keep_alive=False) as found:
         host1.docker("service update --force --update-order stop-first web", timeout=120)
@@ -120,7 +120,7 @@ def test_scaling_and_draining_lose_no_request(lab: Lab, host1: Host) -> None:
 
 
 def test_restarts_of_agents_lose_no_request(lab: Lab, host1: Host) -> None:
-    """Packets do not need the agent, and names are asked of the next host's."""
+    """Forwarding does not need the agent, and DNS queries fall back to another host's agent."""
     with load(lab, keep_alive=False) as found:
         for host in lab:
             host.exec("systemctl restart swarm-agent")
@@ -128,8 +128,8 @@ def test_restarts_of_agents_lose_no_request(lab: Lab, host1: Host) -> None:
     assert_nothing_lost(found)
 
 
-def test_an_agent_that_stands_still_loses_no_request(lab: Lab, host1: Host) -> None:
-    """Its host still sends packets to the tasks that it knows, so none of them may stop before it hears of that."""
+def test_a_paused_agent_loses_no_request(lab: Lab, host1: Host) -> None:
+    """Its host keeps forwarding to the tasks that it knows, so no task may stop before the agent gets the update."""
     eventually(lambda: settled(host1), timeout=60)
     host2 = lab.host("host2")
     agent = host2.exec("systemctl show --property MainPID --value swarm-agent").out

@@ -1,4 +1,4 @@
-"""site.yml and the modules on real hosts: nothing changes twice, check mode tells the truth, rollouts are honest."""
+"""site.yml and the modules on real hosts: runs are idempotent, check mode is accurate, failed rollouts are reported."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.lab
 
 @pytest.fixture(scope="module")
 def agents(lab: Lab) -> Iterator[Lab]:
-    """Agents on all hosts, as this checkout is now; in no cluster."""
+    """All hosts run the agent of this checkout and are in no cluster."""
     with_agents(lab)
     outside(lab)
     yield lab
@@ -25,7 +25,7 @@ def agents(lab: Lab) -> Iterator[Lab]:
 
 
 def archive(lab: Lab) -> str:
-    """The archive that the hosts run, so that a change of the sources meanwhile does not count."""
+    """The variable that pins the archive that the hosts run, so that source edits during the test have no effect."""
     version = lab.host("host1").exec("basename $(readlink /opt/swarm-agent/current)").out
     return f"swarm_agent_archive=.cache/{version}.tar.gz"
 
@@ -40,7 +40,7 @@ def service(lab: Lab, check: bool = True, **arguments: object) -> tuple[int, str
     return done.code, done.out
 
 
-def test_a_cluster_is_founded_once_and_then_left_alone(agents: Lab) -> None:
+def test_a_cluster_is_created_once_and_later_runs_change_nothing(agents: Lab) -> None:
     pinned = archive(agents)
     told = play("site.yml", "-e", pinned, "--check", "--diff")
     assert told.changed["host1"] > 0 and "Swarm: inactive" in agents.host("host1").docker("info").out
@@ -100,7 +100,7 @@ def test_a_service_from_creation_to_removal(agents: Lab) -> None:
 
     code, output = service(agents, check=False, name="web", image="redis:broken")
     assert code != 0 and "the update was paused" in output, output
-    # The old image takes it back; a paused update is no reason to fail once the spec is good again.
+    # A working image fixes the service. The paused update must not fail the module once the spec is good.
     code, output = service(agents, name="web", image="redis:3.0.7")
     assert "CHANGED" in output
     assert {task["image"].split("@")[0] for task in running(first, "web")} == {"redis:3.0.7"}
@@ -115,13 +115,13 @@ def test_a_service_from_creation_to_removal(agents: Lab) -> None:
     assert "CHANGED" in output and first.docker("service ls -q").out == ""
 
 
-def test_an_image_that_nobody_has_is_told_with_the_hosts_reason(agents: Lab) -> None:
+def test_a_missing_image_is_reported_with_the_hosts_error(agents: Lab) -> None:
     cluster(agents)
     code, output = service(agents, check=False, name="ghost", image="ghost:1", wait_timeout=5)
     assert code != 0 and "0 of 1 tasks running" in output and "No such image: ghost:1" in output, output
 
 
-def test_a_node_is_drained_when_the_task_ends(agents: Lab) -> None:
+def test_the_node_module_returns_only_after_the_drain_is_complete(agents: Lab) -> None:
     first = cluster(agents)
     # `sleep` ignores SIGTERM as the first process of a container, so each task takes 3 s to stop.
     slow = {"stop_signal": "SIGTERM", "stop_grace_period": "3s", "update_config": {"monitor": "1s"}}

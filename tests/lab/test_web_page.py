@@ -43,7 +43,7 @@ def chrome() -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def page(host1: Host, chrome: Browser) -> Iterator[Page]:
-    """The first page, signed in as somebody who may change the cluster."""
+    """The start page, signed in as a user who may change the cluster."""
     with served(host1) as address:
         page = opened(chrome, address)
         yield page
@@ -51,7 +51,7 @@ def page(host1: Host, chrome: Browser) -> Iterator[Page]:
 
 
 def show(page: Page, address: str) -> None:
-    """Go to another part of the page, as `services/web`."""
+    """Go to another part of the page, such as `services/web`."""
     page.goto(page.url.partition("#")[0] + f"#/{address}")
 
 
@@ -66,7 +66,7 @@ def confirm(page: Page, button: str, command: str, value: str = "") -> None:
     expect(dialog).to_be_hidden()
 
 
-def test_the_first_screen_tells_what_runs_and_where(page: Page) -> None:
+def test_the_first_screen_shows_what_runs_and_where(page: Page) -> None:
     assert "token" not in page.url
     expect(page.get_by_role("heading", level=1)).to_have_text("All 2 services are running")
     for name in ("host1", "host2", "host3"):
@@ -80,7 +80,7 @@ def test_the_first_screen_tells_what_runs_and_where(page: Page) -> None:
     expect(page.get_by_role("heading", level=1)).to_have_text("chatty")
 
 
-def test_logs_come_live_and_texts_from_the_cluster_are_only_text(page: Page) -> None:
+def test_logs_stream_live_and_cluster_text_is_escaped(page: Page) -> None:
     log = page.get_by_role("log")
     expect(log.get_by_text(f"tick {SCRIPT}").nth(2)).to_be_visible()
     page.get_by_label("Filter log lines").fill("nothing like this")
@@ -141,7 +141,7 @@ def test_a_host_is_drained_and_activated(page: Page, host1: Host) -> None:
     assert host1.docker("node inspect host2 --format {{.Spec.Availability}}").out == "active"
 
 
-def test_a_job_runs_once_more(page: Page, host1: Host) -> None:
+def test_a_job_can_be_run_again(page: Page, host1: Host) -> None:
     def completed() -> list[str]:
         return [task["id"] for task in tasks(host1, "backup") if task["current"].startswith("Complete")]
 
@@ -154,7 +154,7 @@ def test_a_job_runs_once_more(page: Page, host1: Host) -> None:
     host1.docker("service rm backup")
 
 
-def test_who_may_only_look_sees_no_buttons(host1: Host, chrome: Browser) -> None:
+def test_a_viewer_sees_no_action_buttons_and_cannot_write(host1: Host, chrome: Browser) -> None:
     with served(host1, "--view") as address:
         page = opened(chrome, address)
         page.get_by_role("link", name="web", exact=True).last.click()
@@ -191,7 +191,7 @@ def test_a_token_signs_in_until_it_expires(host1: Host, chrome: Browser) -> None
         host1.exec("systemctl stop sign-in")
 
 
-def test_a_lost_host_and_a_new_leader_are_told_as_they_happen(page: Page, lab: Lab, host1: Host) -> None:
+def test_a_lost_host_and_a_new_leader_are_shown_live(page: Page, lab: Lab, host1: Host) -> None:
     show(page, "")
     lab.host("host3").kill()
     problem = page.locator(".problems li", has_text="host3: the host is down")
@@ -201,7 +201,7 @@ def test_a_lost_host_and_a_new_leader_are_told_as_they_happen(page: Page, lab: L
     expect(problem).to_be_hidden(timeout=90_000)
     expect(page.get_by_role("heading", level=1)).to_have_text("All 2 services are running")
 
-    host1.exec("systemctl restart swarm-agent")  # it led
+    host1.exec("systemctl restart swarm-agent")  # host1 was the leader
     leader = page.locator(".map article", has_text="leader")
     expect(leader).to_have_count(1)
     expect(leader).not_to_contain_text("host1")

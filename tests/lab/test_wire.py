@@ -1,5 +1,7 @@
-"""The client's address through the mesh, judged by the frames on the wire: both ways through the entry host, source
-kept, nothing untranslated outside the tunnels, nothing too large."""
+"""Checks from captured frames that the mesh preserves the client's address.
+
+Both directions pass through the entry host, no untranslated packet leaves a tunnel, and no packet is too large.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,7 @@ def _task(networks: list[str]) -> str:
 
 @pytest.mark.parametrize("networks", [["ingress"], ["ingress", "net1"]], ids=["one network", "two networks"])
 @pytest.mark.parametrize(("kind", "port", "target"), [("tcp", 8080, 80), ("udp", 5353, 53)])
-def test_both_ways_lead_through_the_entry_host(
+def test_both_directions_pass_through_the_entry_host(
     bed: Bed, networks: list[str], kind: str, port: int, target: int
 ) -> None:
     place(bed, networks)
@@ -54,7 +56,7 @@ def test_both_ways_lead_through_the_entry_host(
         answers = bed.ask(bed.client, ENTRY, port, kind=kind, count=3, payload=payload)
     assert [answer.split()[:2] for answer in answers] == [["c2", CLIENT]] * 3
 
-    # The client speaks with the entry host alone, in frames as in packets.
+    # The client talks only to the entry host, by both IP and MAC address.
     talks = [frame for frame in wire.frames if frame.port == "client" and frame.talk]
     assert {frame.talk[::2] for frame in talks} == {(CLIENT, ENTRY), (ENTRY, CLIENT)}
     entry, client = wire.mac("h1"), wire.mac("client")
@@ -67,7 +69,7 @@ def test_both_ways_lead_through_the_entry_host(
         (ENTRY, TASK_HOST, MESH_VNI, CLIENT, _task(networks), "asks"),
         (TASK_HOST, ENTRY, MESH_VNI, _task(networks), CLIENT, "answers"),
     }
-    # Every connection comes and goes the same way, with a port from the range of tunnelled connections.
+    # Each connection uses the same port in both directions, from the range for tunnelled connections.
     assert len({frame.talk[1] for frame in talks if frame.talk[2] == ENTRY}) == 3
     ports = {frame.talk[1] for frame in tunnelled if frame.talk[3] == target}
     assert len(ports) == 3 and all(1024 <= port <= 32767 for port in ports)
@@ -83,8 +85,9 @@ def _ends(frame: Frame, target: int) -> tuple[str, str, str]:
 
 
 def assert_clean(wire: Wire) -> None:
-    """No address of a cluster network outside a tunnel, no redirect or other complaint, no fragment. Sizes say nothing:
-    virtual links carry several segments at once.
+    """Assert that there are no cluster addresses outside a tunnel, no ICMP redirects or errors, and no fragments.
+
+    Frame sizes are not checked, because virtual links carry several segments in one frame.
     """
     assert wire.frames
     for frame in wire.frames:
@@ -94,7 +97,7 @@ def assert_clean(wire: Wire) -> None:
         assert outer.frag == 0 and not outer.flags.MF, frame.outer.summary()
         for address in (outer.src, outer.dst):
             assert ipaddress.IPv4Address(address) not in OVERLAYS, frame.outer.summary()
-        if outer.src != CLIENT:  # it may complain about what it did not ask for
+        if outer.src != CLIENT:  # the client may send ICMP errors for unexpected packets
             assert ICMP not in frame.outer or frame.outer[ICMP].type not in (3, 5, 11), frame.outer.summary()
 
 
@@ -115,7 +118,7 @@ def test_a_connection_that_ends_with_its_endpoint_leaks_nothing(bed: Bed) -> Non
         assert bed.ask(bed.client, ENTRY, 8080) == [f"c2 {CLIENT}"]
         for host in bed.hosts:
             host.run("conntrack -D -r 10.0.0.22", check=False)
-        # The task goes on with what the hosts have forgotten.
+        # The task keeps sending on a connection that the hosts no longer track.
         late = (
             "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('10.0.0.22', 5300)); "
             f"s.sendto(b'late', ('{CLIENT}', 4444))"
@@ -130,7 +133,7 @@ def test_a_new_task_with_a_freed_address_gets_no_old_flow(bed: Bed) -> None:
     assert bed.ask(bed.client, ENTRY, 5353, kind="udp", source=46001) == [f"c2 {CLIENT}"]
     assert bed.ask(bed.client, ENTRY, 8080, source=46002) == [f"c2 {CLIENT}"]
     bed.rows.clear()
-    bed.update()  # the container's row is withdrawn without having been inactive: it lingers until its address is used
+    bed.update()  # the row is withdrawn while still active, so it lingers until its address is reused
     bed.remove_container("c2")
     bed.container(bed.hosts[2], "other", 22)
     row = bed.row("other", 22, ports=())

@@ -1,4 +1,4 @@
-"""The worker on a real engine of its own: what happens to containers, and what the managers hear of it."""
+"""The worker on a private, real engine: what happens to containers, and what the worker reports to the managers."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def bench(engine: PrivateEngine, tmp_path: Path) -> AsyncIterator[Bench]:
     engine.remove_containers()
 
 
-async def test_a_task_runs_and_is_told_step_by_step(bench: Bench) -> None:
+async def test_a_task_runs_and_each_state_is_reported(bench: Bench) -> None:
     task = make_task(env=["A=1"], labels={"mine": "yes"})
     bench.assign(task)
     status = await bench.seen.state(task, TaskState.RUNNING)
@@ -72,7 +72,7 @@ async def test_a_task_runs_and_is_told_step_by_step(bench: Bench) -> None:
     assert bench.seen.rows[task.id].active
 
 
-async def test_a_ready_task_waits_for_its_lift(bench: Bench) -> None:
+async def test_a_ready_task_waits_until_its_desired_state_is_running(bench: Bench) -> None:
     task = make_task(desired=TaskState.READY)
     bench.assign(task)
     status = await bench.seen.state(task, TaskState.READY)
@@ -89,7 +89,7 @@ async def test_a_ready_task_waits_for_its_lift(bench: Bench) -> None:
         ("exit 3", TaskState.FAILED, "started", "task: non-zero exit (3)", 3),
     ],
 )
-async def test_the_exit_code_decides(
+async def test_the_exit_code_determines_the_final_state(
     bench: Bench, command: str, state: TaskState, message: str, err: str, code: int
 ) -> None:
     task = make_task(command=["sh", "-c", f"sleep 0.3; {command}"])
@@ -124,7 +124,7 @@ async def test_labels_of_the_service_give_devices_privileges_and_shared_memory(b
     assert "size=131072k" in shared
     assert (process / "root/dev/nothing").is_char_device()
     assert bench.inspect(task, "{{.HostConfig.Privileged}}") == "false"
-    # Made, but not started: not every machine that runs tests may give a container all capabilities.
+    # Create the container but do not start it: some test machines cannot grant a container all capabilities.
     strong = make_task(slot=2, desired=TaskState.READY, service_labels={"swarm.task.privileged": "true"})
     bench.change(strong)
     await bench.seen.state(strong, TaskState.READY)
@@ -135,7 +135,7 @@ async def test_labels_of_the_service_give_devices_privileges_and_shared_memory(b
     ("labels", "word"),
     [({"swarm.task.runtime": "nonesuch"}, "nonesuch"), ({"swarm.task.gpus": "all"}, "gpu")],
 )
-async def test_what_the_engine_cannot_give_rejects_or_fails_the_task_with_its_words(
+async def test_an_unsupported_option_rejects_or_fails_the_task_with_the_engines_error(
     bench: Bench, labels: dict[str, str], word: str
 ) -> None:
     task = make_task(service_labels=labels)
@@ -146,7 +146,7 @@ async def test_what_the_engine_cannot_give_rejects_or_fails_the_task_with_its_wo
     assert word in statuses[task.id].err
 
 
-async def test_a_missing_image_is_rejected_in_swarms_words(bench: Bench) -> None:
+async def test_a_missing_image_is_rejected_with_swarms_error_message(bench: Bench) -> None:
     task = make_task(image="alpine")
     bench.assign(task)
     status = await bench.seen.state(task, TaskState.REJECTED)
@@ -192,7 +192,7 @@ async def test_a_stop_takes_the_task_out_of_traffic_before_the_signal(bench: Ben
     await _gone(bench)
 
 
-async def test_a_task_that_ignores_the_signal_is_killed_after_its_grace(bench: Bench) -> None:
+async def test_a_task_that_ignores_the_signal_is_killed_after_its_grace_period(bench: Bench) -> None:
     task = make_task(command=["sh", "-c", "trap '' TERM; while :; do sleep 0.1; done"])
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
@@ -352,7 +352,7 @@ async def test_a_task_joins_its_networks_with_the_managers_addresses(bench: Benc
         bench.engine.docker("network", "rm", "net1", "net2")
 
 
-async def test_a_network_that_does_not_come_rejects_the_task(bench: Bench) -> None:
+async def test_an_unavailable_network_rejects_the_task(bench: Bench) -> None:
     async def attach(network_id: str) -> str:
         raise RuntimeError("network far is not on this host after 30 s")
 
@@ -364,7 +364,7 @@ async def test_a_network_that_does_not_come_rejects_the_task(bench: Bench) -> No
     assert status.err == "network far is not on this host after 30 s"
 
 
-async def test_a_signal_to_reload_is_no_stop(bench: Bench) -> None:
+async def test_a_reload_signal_does_not_count_as_a_stop(bench: Bench) -> None:
     script = "trap 'rm /tmp/on' HUP; touch /tmp/on; while test -e /tmp/on; do sleep 0.1; done"
     task = make_task(command=["sh", "-c", script])
     bench.assign(task)
@@ -436,7 +436,7 @@ async def test_containers_survive_a_restart_of_the_agent(bench: Bench) -> None:
     assert sorted(bench.containers()) == sorted([task.name, ready.name])
 
 
-async def test_an_agent_restarted_without_a_manager_goes_on(bench: Bench) -> None:
+async def test_an_agent_restarted_without_a_manager_keeps_tracking_its_tasks(bench: Bench) -> None:
     task, ended = make_task(), make_task(slot=2)
     bench.assign(task, ended)
     await bench.seen.state(task, TaskState.RUNNING)
@@ -487,7 +487,7 @@ async def test_a_container_known_only_by_its_label_is_adopted(bench: Bench) -> N
     assert bench.containers() == [task.name]
 
 
-async def test_the_engines_death_is_no_failure_until_the_containers_are_seen(
+async def test_an_engine_crash_fails_tasks_only_after_their_containers_are_inspected(
     engine: PrivateEngine, bench: Bench
 ) -> None:
     task = make_task(command=OBEDIENT)
@@ -498,13 +498,13 @@ async def test_the_engines_death_is_no_failure_until_the_containers_are_seen(
     assert bench.seen.statuses[task.id].state is TaskState.RUNNING
     later = make_task(slot=2)
     bench.change(later)
-    engine.start()  # without live-restore it ends what it finds
+    engine.start()  # without live-restore, the engine stops the containers that it finds
     status = await bench.seen.state(task, TaskState.FAILED)
     assert "the engine went away while it ran" in status.err
     await bench.seen.state(later, TaskState.RUNNING)
 
 
-async def test_an_orderly_restart_of_the_engine_is_no_completion(engine: PrivateEngine, bench: Bench) -> None:
+async def test_a_clean_engine_restart_does_not_complete_a_job(engine: PrivateEngine, bench: Bench) -> None:
     task = make_task(command=OBEDIENT, job_iteration=Version())
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
@@ -544,8 +544,10 @@ async def test_a_frozen_engine_delays_but_does_not_fail(engine: PrivateEngine, b
     await bench.seen.state(task, TaskState.RUNNING)
 
 
-async def test_leaving_removes_everything_without_waiting_for_long_graces(engine: PrivateEngine, bench: Bench) -> None:
-    # `sleep` as first process ignores SIGTERM, so the grace is waited for in full: the test's time-out would end it.
+async def test_leaving_removes_everything_without_waiting_for_long_grace_periods(
+    engine: PrivateEngine, bench: Bench
+) -> None:
+    # `sleep` as PID 1 ignores SIGTERM. If the worker waited for the full grace period, the test would time out.
     tasks = [make_task(slot=slot, stop_grace_period=3600 * SECOND) for slot in (1, 2, 3)]
     bench.assign(*tasks)
     for task in tasks:

@@ -1,13 +1,13 @@
-"""The tiny images that tests run: made here, file by file, since no registry can be reached.
+"""The tiny images that tests run. They are built here, file by file, because no registry is reachable.
 
-    alpine:latest                  busybox: sh, ping, wget, nc, httpd, sleep …; stops at once when told
-    redis:3.0.6  redis:3.0.7       listen (an echo) until told to stop; two ids, so one can be updated to the other
-    redis:broken                   dies at once with code 1
-    whoami:latest                  tells its container and its peer over HTTP and UDP (images/whoami.py)
+    alpine:latest                  busybox: sh, ping, wget, nc, httpd, sleep …; stops immediately
+    redis:3.0.6  redis:3.0.7       echo servers with different ids, so one can be updated to the other
+    redis:broken                   exits immediately with code 1
+    whoami:latest                  reports its container and its peer over HTTP and UDP (images/whoami.py)
 
-Each is an archive as `docker save` writes it, kept in `.cache/lab/tiny/`. Busybox and Python are taken from the host
-image, so nothing is downloaded. An archive is named by a hash of what went in; an image's id is the hash of its
-configuration, as everywhere, so whether a host has it already is known without loading it.
+Each is an archive in `docker save` format, cached in `.cache/lab/tiny/`. Busybox and Python come from the host image,
+so nothing is downloaded. An archive's name contains a hash of its inputs. As usual, an image's id is the hash of its
+configuration, so the lab can check whether a host has the image without loading it.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 SOURCES = Path(__file__).parent / "images"
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_LOAD_SECONDS = 900  # an image; a second is usual, but four hosts may load at once on a machine that is busy
+_LOAD_SECONDS = 900  # per image; 1 s is usual, but four hosts may load at once on a busy machine
 _EPOCH = "2000-01-01T00:00:00Z"
-KEPT = 86400  # seconds that archives stay which nobody here asks for: a lab beside this one may
-# What the HTTP server never imports, and is half of the standard library.
+KEPT = 86400  # seconds to keep outdated archives, because a parallel lab may still use them
+# The HTTP server never imports these packages, and they are half of the standard library.
 _LIBRARY_WITHOUT = ("lib2to3", "idlelib", "test", "unittest", "pydoc_data", "ensurepip", "distutils", "tkinter")
 
 
@@ -72,7 +72,7 @@ RECIPES = {
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """An image on disk: the archive, the image's id, and what a registry wants of it."""
+    """An image on disk: its name, archive and id. `members` returns the parts that a registry needs."""
 
     name: str
     path: Path
@@ -92,7 +92,7 @@ def _member(archive: tarfile.TarFile, name: str) -> bytes:
 
 
 def full_name(name: str) -> str:
-    """`alpine` means `alpine:latest`. Raises LabError, naming those that exist, for an image that is not made here."""
+    """Expand `alpine` to `alpine:latest`. Raises LabError with the list of known images if there is no recipe."""
     name = name if ":" in name else f"{name}:latest"
     if name not in RECIPES:
         raise LabError(f"no recipe for image '{name}'; there are: {', '.join(RECIPES)}")
@@ -100,12 +100,12 @@ def full_name(name: str) -> str:
 
 
 def build(home: Home, host_image: str, names: Iterable[str]) -> list[Archive]:
-    """The archives of these images, made where they are not in the cache."""
+    """Return the archives of these images. Build those that are not in the cache."""
     return [_build_one(home, host_image, full_name(name)) for name in names]
 
 
 def load(host: str, engine_socket: Path, archives: Iterable[Archive], tell: Callable[[str], object]) -> list[str]:
-    """Load images into the engine of a host; the names of those it did not have. `tell` hears of each before it."""
+    """Load missing images into a host's engine and return their names. `tell` gets a message before each load."""
     engine = ["docker", "--host", f"unix://{engine_socket}"]
     if attempt([*engine, "version"]).returncode != 0:
         raise LabError(f"{host} runs no engine ({engine_socket} is silent); site.yml starts it, load the images then")
@@ -122,7 +122,7 @@ def load(host: str, engine_socket: Path, archives: Iterable[Archive], tell: Call
 def load_all(
     home: Home, names: Iterable[str], archives: list[Archive], tell: Callable[[str], object] = lambda text: None
 ) -> dict[str, list[str]]:
-    """Load images on several hosts at once; what each did not have."""
+    """Load images on several hosts in parallel. Return the names of the images loaded on each host."""
     names = list(names)
     sockets = [socket_target(home, name, "engine.sock") for name in names]
     with ThreadPoolExecutor(4) as pool:
@@ -139,7 +139,7 @@ def _build_one(home: Home, host_image: str, name: str) -> Archive:
     path = home.cache / "tiny" / f"{stem}{digest.hexdigest()[:12]}.tar"
     path.parent.mkdir(parents=True, exist_ok=True)
     with (path.parent / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # labs beside this one build images, too
+        fcntl.flock(lock, fcntl.LOCK_EX)  # parallel labs also build images
         if not path.exists():
             for old in path.parent.glob(f"{stem}*.tar"):
                 if time.time() - old.stat().st_mtime > KEPT:
@@ -200,7 +200,7 @@ def _layer(home: Home, host_image: str, recipe: Recipe) -> bytes:
 
 
 def _add_python(home: Home, host_image: str, layer: tarfile.TarFile) -> None:
-    """Python of the host image: the interpreter, its libraries where the loader looks for them, its modules."""
+    """Add the host image's Python: the interpreter, its shared libraries at their original paths, and its modules."""
     interpreter = run(_in_host_image(host_image, ["readlink", "--canonicalize", "/usr/bin/python3"])).strip()
     libraries = [
         word
@@ -222,13 +222,13 @@ def _read_from_host_image(
     home: Home, host_image: str, paths: list[str], without: Iterable[str] = ()
 ) -> tarfile.TarFile:
     scratch = home.cache / "tiny" / "from-host-image.tar"
-    # Links on the way to a path are followed, so each file lands where its name says.
+    # Follow symlinks, so that each file is stored under the requested path.
     tar = ["tar", "--create", "--dereference", "--hard-dereference", "--directory", "/"]
     run_to_file(_in_host_image(host_image, [*tar, *(f"--exclude=*/{name}" for name in without), *paths]), scratch)
     try:
         return tarfile.open(scratch)
     finally:
-        scratch.unlink()  # open files outlive their names
+        scratch.unlink()  # the open file stays readable after the unlink
 
 
 def _copy(source: tarfile.TarFile, layer: tarfile.TarFile) -> None:

@@ -1,4 +1,4 @@
-"""What shows that an upgrade of the agent is noticed by nobody: load, the next version, and when containers started."""
+"""Helpers that check an agent upgrade for disruption: HTTP load, a newer agent archive and container start times."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.lab.labkit import ROOT, Host, Lab, eventually
 
 
 class Load:
-    """Requests to every host, one after the other, from a thread of their own; each over a new connection."""
+    """Sends requests to each host in turn from a background thread. Each request uses a new connection."""
 
     def __init__(self, lab: Lab, port: int) -> None:
         self.addresses = [host.address for host in lab]
@@ -52,7 +52,7 @@ def python_of(host: Host) -> str:
 
 
 def next_version(folder: Path, host: Host) -> str:
-    """An archive of the agent for such hosts, whose sources differ in one comment."""
+    """Build an agent archive for this host's Python, from sources that differ only in one comment."""
     shutil.copytree(
         ROOT / "agent", folder / "agent", ignore=shutil.ignore_patterns("__pycache__", "*.egg-info", "build")
     )
@@ -67,7 +67,7 @@ def next_version(folder: Path, host: Host) -> str:
 
 
 def containers(lab: Lab) -> dict[str, str]:
-    """Every container of a task with the time it was started, by its id, on hosts that have power."""
+    """Map the id of each running task container to its start time, for all running hosts."""
     form = "--format '{{.Id}} {{.State.StartedAt}}'"
     found = {}
     for host in (each for each in lab if each.state == "running"):

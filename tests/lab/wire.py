@@ -1,11 +1,11 @@
-"""What really went over the wires of the network bed: frames as scapy reads them, with the port they were seen on.
+"""Captures the traffic of the network bed as scapy frames, each with the switch port where it was seen.
 
     with Wire(bed) as wire:
         ...traffic...
     wire.frames                      # all of them, each once for every switch port that it passed
 
-The watcher runs in the switch's namespace. It knows that it has seen everything when it sees a datagram that is sent
-at the end, behind all other traffic.
+The watcher runs in the switch's namespace. A marker datagram is sent after all other traffic, and the capture ends when
+the watcher sees it.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ while missing and time.monotonic() < end:
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """A frame on the port of a machine (`port`: h1, client …). Outer part and, inside a tunnel, what it carries."""
+    """A frame on a machine's switch port (`port`: h1, client …). If it is tunnelled, `inner` is its payload."""
 
     port: str
     outer: Ether
@@ -63,7 +63,7 @@ class Frame:
 
     @property
     def talk(self) -> tuple[str, int, str, int] | None:
-        """Source address and port, destination address and port of what is carried: TCP or UDP over IPv4."""
+        """Source address and port, destination address and port of the innermost packet, if TCP or UDP over IPv4."""
         packet = self.inner if self.tunnel else self.outer
         if IP not in packet:
             return None

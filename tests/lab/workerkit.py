@@ -1,4 +1,4 @@
-"""A worker on a private engine, with stand-ins for the parts beside it that only record what they were asked."""
+"""A worker on a private engine. Its collaborators are fakes that only record calls."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _rng = random.Random(7)
 
 
 class Recorder:
-    """Networks and endpoints of a host without other hosts, and the receiver of reports."""
+    """Fakes the networks and endpoints of a single host, and records status reports."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, str]] = []
@@ -57,7 +57,7 @@ class Recorder:
         self.news.set()
 
     async def until(self, fact: Callable[[], Any], what: str, seconds: float = 30) -> None:
-        """Wait for a fact that follows from a report."""
+        """Wait until `fact` is true. It is checked again after each status report."""
         try:
             async with asyncio.timeout(seconds):
                 while not fact():
@@ -74,7 +74,7 @@ class Recorder:
 
 
 class Bench:
-    """One agent's worker; `restart` is a restart of the agent."""
+    """One agent's worker. `restart` simulates a restart of the agent."""
 
     def __init__(self, engine: PrivateEngine, folder: Path) -> None:
         self.engine = engine
@@ -110,7 +110,7 @@ class Bench:
         await self.start()
 
     def assign(self, *tasks: Task, **more: Any) -> None:
-        """All that this node must run."""
+        """Send the complete set of tasks that this node must run."""
         self.worker.assign(Assignments(complete=True, tasks=list(tasks), **more))
 
     def change(self, *tasks: Task, gone: tuple[str, ...] = ()) -> None:

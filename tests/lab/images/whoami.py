@@ -1,12 +1,12 @@
-"""A server that tells who it is and who asked, over HTTP and UDP on $PORT (80).
+"""A server that reports its own identity and the client's address, over HTTP and UDP on $PORT (80).
 
 An HTTP answer is JSON: the container (its id and host name), the request's headers, the peer's address as the server
-saw it, and the environment. `?sleep=SECONDS` holds the answer back, for tests of what happens meanwhile. A datagram
+saw it, and the environment. `?sleep=SECONDS` delays the response, to test requests in flight. A datagram
 gets the same without headers.
 
-SIGTERM stops accepting, and lets every connection end by an announcement: each further answer says `Connection: close`.
-It ends with code 0 when no connection is left but idle ones, and after GRACE_SECONDS anyway. With STOP=at-once in the
-environment it ends at once, whatever is under way.
+On SIGTERM the server stops accepting connections and adds `Connection: close` to every further response. It exits with
+code 0 when only idle connections remain, or after GRACE_SECONDS at the latest. With STOP=at-once in the environment it
+exits immediately, even with requests in flight.
 """
 
 import json
@@ -37,7 +37,7 @@ CONTAINER = container_id()
 
 
 def describe(peer: tuple, local: tuple) -> dict:
-    """What the server knows about itself and the one who asks."""
+    """Describe the server and the client."""
     plain = lambda address: address[0].removeprefix("::ffff:")  # noqa: E731
     return {
         "container": CONTAINER,
@@ -50,14 +50,14 @@ def describe(peer: tuple, local: tuple) -> dict:
 
 
 class Connections:
-    """The open connections, and when each was last heard or answered; one with a request at hand is never idle."""
+    """Tracks since when each open connection is idle. A connection with a request in progress is never idle."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._quiet_since: dict[object, float] = {}
 
     def hold(self, connection: object) -> None:
-        """It is new, or a request has come on it."""
+        """Mark the connection as busy with a request."""
         with self._lock:
             self._quiet_since[connection] = float("inf")
 
@@ -126,7 +126,7 @@ class Server(ThreadingHTTPServer):
 
 
 def serve_datagrams() -> None:
-    """Answer each datagram with who we are."""
+    """Reply to each datagram with the description of server and client."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind(("0.0.0.0", PORT))
         while True:

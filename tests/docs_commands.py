@@ -1,7 +1,7 @@
 """The commands in the pages for users, and which test runs each of them.
 
-A command is a line that begins with `$ ` or `# ` in a `console` block. A comment after it, behind two blanks or more,
-does not belong to it.
+A command is a line that begins with `$ ` or `# ` in a `console` block. A trailing comment, separated by two or more
+spaces, is not part of the command.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def commands() -> list[Command]:
 
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """A pattern of commands, the test file that runs them, and a text by which one finds it there."""
+    """A pattern of commands, the test file that runs them, and a string that this file must contain."""
 
     pattern: str
     test: str
@@ -55,7 +55,7 @@ def _verb(name: str) -> Cover:
 
 
 COVERS = (
-    # Beginning: CI itself does these, on a machine that has nothing.
+    # Getting started: CI runs these commands on a clean machine.
     Cover(r"apt-get install -y git make python3-venv", ".ci/run", "apt-get install"),
     Cover(r"git clone … swarm && cd swarm", ".ci/run", "from a clean clone"),
     Cover(r"git pull", ".ci/run", "make test"),
@@ -87,7 +87,7 @@ COVERS = (
           "service create"),
     Cover(r"docker service (ps hello|scale hello=5)", "tests/compat/test_tutorial.py", '"scale", "hello=5"'),
     Cover(r"curl http://ADDRESS:8080/", "playbooks/demo.yml", ":8080/"),
-    # Troubleshooting: these lines themselves are run on a host.
+    # Troubleshooting: a test runs exactly these lines on a host.
     Cover(r"docker --context swarm service ps .*SERVICE|curl http://127\.0\.0\.1:PORT/|swarmctl status|"
           r"systemctl status swarm-agent|journalctl -u swarm-agent -n 50",
           "tests/operations/test_verbs.py", "test_commands_of_troubleshooting"),
@@ -121,10 +121,10 @@ COVERS = (
 
 
 def cover(command: Command) -> Cover | None:
-    """Who runs a command."""
+    """The entry of COVERS that matches a command, if any."""
     return next((item for item in COVERS if re.fullmatch(item.pattern, command.text)), None)
 
 
 def of_page(page: str, pattern: str) -> list[str]:
-    """Commands of a page that match, as they stand there."""
+    """The commands of a page that match the pattern, verbatim."""
     return [item.text for item in commands() if item.page == page and re.fullmatch(pattern, item.text)]

@@ -1,4 +1,4 @@
-"""A store without raft: entries are applied at once, in this process, and nothing is kept.
+"""A store without raft: entries are applied at once, in this process, and nothing is persisted.
 
 For tests of control loops and the API. The store itself is the real one, with its batches, versions and log indexes.
 """
@@ -16,9 +16,7 @@ from swarm_agent.store.store import Store
 
 
 class MemoryProposer:
-    """A log of one member that commits as soon as asked. `refusal`, when set, is raised in place of every proposal and
-    barrier.
-    """
+    """A single-member log that commits at once. If `refusal` is set, every proposal and barrier raises it."""
 
     def __init__(self) -> None:
         self.index = 0

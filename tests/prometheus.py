@@ -1,4 +1,4 @@
-"""promtool, which checks what Prometheus would read, and the metrics that the dashboard and the alerts name."""
+"""Runs promtool, which validates Prometheus input, and lists the metrics that the dashboard and the alerts use."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ METRIC = re.compile(r"\b(?:swarm|engine|process)_[a-z_]+")
 
 
 def promtool(*arguments: str, text: str = "") -> subprocess.CompletedProcess[str]:
-    """Run it. It comes out of Debian's package `prometheus`, whose installation would start a server."""
+    """Run promtool. It is extracted from Debian's `prometheus` package, whose installation would start a server."""
     program = shutil.which("promtool") or str(_unpacked())
     return subprocess.run([program, *arguments], input=text, capture_output=True, text=True, check=False, timeout=60)
 

@@ -1,7 +1,7 @@
 """The web page of a simulated cluster: `python -m tests.simulated_page --hosts 100 --services 1000`.
 
-Store, API and gateway are real. Hosts and containers are only objects in the store: a loop here gives each service the
-tasks that it wants, and lets some fail. For work on the page, and for measurements.
+Use it to develop and measure the page. The store, API and gateway are real. Hosts and containers are only objects in
+the store: a loop creates each service's tasks and makes some of them fail.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ numbers = itertools.count(1)
 
 
 class TalkingNode(SmallNode):
-    """All hosts' agents answer with this one's samples. `door`: the front door's socket."""
+    """A node that serves the samples for every host. `door` is the path of its API socket."""
 
     door = Path()
 
@@ -57,13 +57,13 @@ class TalkingNode(SmallNode):
 
     @property
     def introspection(self) -> Any:
-        """What gossip would know."""
+        """Fake gossip membership."""
         nodes = self.manager().store.view().all(Node)[:20]
         members = [{"Id": node.id, "State": "alive", "Heard": random.random()} for node in nodes]
         return SimpleNamespace(members=lambda: {"Members": members})
 
     def samples(self) -> dict[str, Any]:
-        """An hour of noise, and of some tasks half an hour."""
+        """Random samples: one hour for the host, and half an hour for up to 200 tasks."""
 
         def wave(middle: float, length: int = 360) -> list[int]:
             start = random.random() * 6
@@ -76,12 +76,12 @@ class TalkingNode(SmallNode):
 
 
 def new_id(kind: str) -> str:
-    """25 characters, as the cluster's own."""
+    """A new id with 25 characters, like the cluster's real ids."""
     return f"{kind}{next(numbers):0{25 - len(kind)}d}"
 
 
 def new_service(number: int) -> Service:
-    """One with one to five tasks."""
+    """A service with one to five replicas."""
     name = f"{('web', 'cache', 'db', 'api', 'worker')[number % 5]}{number}"
     stack = STACKS[number % len(STACKS)]
     labels = {"com.docker.stack.namespace": stack} if stack else {}
@@ -98,7 +98,7 @@ def new_service(number: int) -> Service:
 
 
 def new_task(service: Service, slot: int, node: Node, cause: str) -> Task:
-    """One that runs."""
+    """A running task."""
     status = TaskStatus(
         timestamp=times.now(),
         state=TaskState.RUNNING,
@@ -119,7 +119,7 @@ def new_task(service: Service, slot: int, node: Node, cause: str) -> Task:
 
 
 def tend(tx: Tx, rng: random.Random, service_id: str) -> None:
-    """Give a service the tasks that it wants."""
+    """Reconcile a service's tasks with its spec."""
     service = tx.get(Service, service_id)
     hosts = [node for node in tx.all(Node) if node.status.state == "ready" and node.spec.availability == "active"]
     tasks = [task for task in tx.find(Task, service_id=service_id) if is_live(task)]
@@ -157,7 +157,7 @@ def fail_one(tx: Tx, rng: random.Random) -> None:
 
 
 def parts(items: list[Service], size: int = 100) -> Iterator[list[Service]]:
-    """The items in lists of a size."""
+    """Split the items into lists of at most `size`."""
     return (items[start : start + size] for start in range(0, len(items), size))
 
 

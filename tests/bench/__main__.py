@@ -2,7 +2,7 @@
 
     python -m tests.bench [--rounds 3] [--only one|three|traffic] [--systems ours] [--cases NAME …] [--out PAGE]
 
-Nothing here passes or fails by its times. LAB_DEPLOYED=1 takes the agent that is on the hosts.
+The times are only reported, never checked. With LAB_DEPLOYED=1, the hosts keep the agent that they already have.
 """
 
 from __future__ import annotations

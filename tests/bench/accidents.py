@@ -1,4 +1,4 @@
-"""What breaks, and how long until the cluster has mended it: processes, hosts, links, the leader, the agent."""
+"""Measures recovery time after the failure of a process, a host, a link, the leader or the agent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ async def down(stage: Stage, host: Host) -> None:
 
 
 async def elsewhere(stage: Stage, host: Host, service: str, count: int, asked: str = "") -> None:
-    """Wait until so many tasks of the service run on other hosts, as told by one host's manager (the first's)."""
+    """Wait until `count` tasks of the service run on other hosts. Queries host `asked`, by default the first."""
 
     async def all_elsewhere() -> bool:
         found = await tasks(stage, service, asked)
@@ -30,7 +30,7 @@ async def elsewhere(stage: Stage, host: Host, service: str, count: int, asked: s
 
 
 async def crash(stage: Stage, record: Record) -> None:
-    """A container's process dies, restart delay 0; three times."""
+    """Kill a container three times and measure its replacement. The restart delay is 0."""
     await stage.first.post("/services/create", spec("web", 3))
     await runs(stage, "web", 3)
     names = {identifier: name for name, identifier in stage.ids.items()}
@@ -49,7 +49,7 @@ async def crash(stage: Stage, record: Record) -> None:
 
 
 async def lost_host(stage: Stage, record: Record) -> None:
-    """Power off a worker; then it comes back."""
+    """Power off a worker and measure the recovery. Then start the worker again."""
     lost = stage.hosts[2]
     await stage.first.post("/services/create", spec("web", 6))
     await runs(stage, "web", 6)
@@ -63,7 +63,7 @@ async def lost_host(stage: Stage, record: Record) -> None:
 
 
 async def cut_link(stage: Stage, record: Record) -> None:
-    """A worker's link is cut: it runs on, and nobody hears it; then the link is whole again."""
+    """Cut a worker's link while the worker keeps running, and measure the recovery. Then restore the link."""
     lost = stage.hosts[2]
     await stage.first.post("/services/create", spec("web", 6))
     await runs(stage, "web", 6)
@@ -77,7 +77,7 @@ async def cut_link(stage: Stage, record: Record) -> None:
 
 
 async def agent_start(stage: Stage, record: Record) -> None:
-    """The agent of the leader is started with a service on its host; when does its socket answer, and as a manager?"""
+    """Restart the leader's agent while a service runs. Measure when it answers, and when it lists services."""
     if stage.system is not OURS:
         return
     host = stage.hosts[0]
@@ -111,7 +111,7 @@ async def comes_back(stage: Stage) -> None:
 
 
 async def lost_leader(stage: Stage, record: Record) -> None:
-    """Power off the leader of three; another must take writes, and run what ran on it."""
+    """Power off the leader of three managers. Measure when writes succeed again and when its tasks are replaced."""
     leader = stage.hosts[0]
     await stage.first.post("/services/create", spec("web", 6))
     await runs(stage, "web", 6)

@@ -1,7 +1,7 @@
-"""What is measured, once per round and system. Each case reports figures by name; the report compares them.
+"""The benchmark cases. Each runs once per round and system, and records named results that the report compares.
 
-Times run from just before the request or the accident until the API (or, for removal, the engines) tells of the end;
-that is asked every 20 ms, alike on both sides.
+A time starts just before the request or the fault. It ends when the API shows the result (for removals: when the
+engines do). Both systems are polled every 20 ms.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from .updates import updates
 Case = Callable[[Stage, Record], Coroutine[Any, Any, None]]
 CLIENTS = ((1, 300), (8, 1000), (64, 1000))  # (clients at once, services created)
 MANY = 100
-SELDOM = 0.2  # seconds between requests for long lists; more of them would take a core from what is measured
+SELDOM = 0.2  # seconds between polls of long lists; faster polling would take a core from the measured system
 
 
 async def one_manager(stage: Stage, record: Record) -> None:
@@ -32,7 +32,7 @@ async def one_manager(stage: Stage, record: Record) -> None:
     record("swarm init", now() - started)
     tokens = await stage.tokens()
     for host in stage.hosts[1:]:
-        await asyncio.sleep(1)  # the last host still sets up its networks, on the same cores
+        await asyncio.sleep(1)  # the previous host is still setting up its networks on the same cores
         started = now()
         await stage.join(host, tokens["Worker"])
         record("join, worker", now() - started)
@@ -77,7 +77,7 @@ async def three_managers(stage: Stage, record: Record) -> None:
 
 
 async def each(stage: Stage, record: Record, *cases: Case) -> None:
-    """One case after another. What one leaves behind when it fails must not fail the next."""
+    """Run the cases in order. Remove all services after each, so that a failed case does not affect the next."""
     for case in cases:
         if stage.only and case.__name__ not in stage.only:
             continue
@@ -90,12 +90,12 @@ async def each(stage: Stage, record: Record, *cases: Case) -> None:
 
 
 async def idle(stage: Stage, record: Record) -> None:
-    """Processor and memory of the control plane with a small service at rest: manager and worker."""
+    """Measure the control plane's CPU and memory on a manager and a worker, with one small idle service."""
     await at_rest(stage, record, {"manager": stage.hosts[0].name, "worker": stage.hosts[1].name})
 
 
 async def idle_leader(stage: Stage, record: Record) -> None:
-    """The same of the leader of three managers."""
+    """Measure the same as `idle` on the leader of three managers."""
     await at_rest(stage, record, {"leader of three": stage.hosts[0].name})
 
 
@@ -115,7 +115,7 @@ async def at_rest(stage: Stage, record: Record, roles: dict[str, str]) -> None:
 
 
 def usage(stage: Stage, name: str) -> tuple[float, float]:
-    """Processor seconds used so far and resident MiB of the control plane's process on a host."""
+    """The CPU seconds used so far and the resident MiB of the control plane's process on a host."""
     script = (
         f"pid=$(systemctl show --property MainPID --value {stage.system.unit}); "
         "cut -d')' -f2 /proc/$pid/stat; grep VmRSS /proc/$pid/status; getconf CLK_TCK"
@@ -139,8 +139,10 @@ async def creates(stage: Stage, record: Record) -> None:
 
 
 async def engines_alone(stage: Stage, record: Record, count: int) -> None:
-    """The same containers spread over the same hosts by the engines' own API, all asked for at once: the limit that
-    no control plane can pass."""
+    """Start and remove the same containers on the same hosts, concurrently and directly through the engines' API.
+
+    No control plane can be faster than this.
+    """
 
     async def run(engine: Api, number: int) -> None:
         made = await engine.post(f"/containers/create?name=alone{number}", {"Image": IMAGE})
@@ -200,7 +202,7 @@ async def overlay(stage: Stage, record: Record) -> None:
 
 
 async def name_on_another_host(stage: Stage, record: Record) -> None:
-    """A service is created on one host; when does a container on another resolve its name?"""
+    """Measure the time from creating a service on one host until a container on another host resolves its name."""
     await stage.first.post("/networks/create", {"Name": "names", "Driver": "overlay"})
     asking, asked = stage.hosts[1].name, stage.hosts[2].name
     client = spec("asker", 1, network="names")
@@ -216,7 +218,7 @@ async def name_on_another_host(stage: Stage, record: Record) -> None:
     for number in range(3):
         wanted = spec(f"named{number}", 1, network="names")
         wanted["TaskTemplate"]["Placement"] = {"Constraints": [f"node.hostname=={asked}"]}
-        # An unanswered question must not hold up the next; busybox's own `timeout` knows whole seconds only.
+        # An unanswered query must not delay the next one. busybox's `timeout` supports only whole seconds.
         ask = f"nslookup named{number} 127.0.0.11 >/dev/null 2>&1 & asked=$!"
         loop = f"while :; do {ask}; (sleep 0.2; kill $asked) 2>/dev/null & wait $asked && exit 0; sleep 0.02; done"
         started = now()
@@ -267,7 +269,7 @@ async def hundred_services(stage: Stage, record: Record) -> None:
 
 
 async def thousand_services(stage: Stage, record: Record) -> None:
-    """Reads with a thousand services and a thousand tasks, which wait for a host that there is not."""
+    """Measure reads with 1,000 services and 1,000 tasks. The tasks stay pending because no host matches."""
     names = [f"waits{number}" for number in range(1000)]
     nowhere = {"Constraints": ["node.labels.nowhere==true"]}
     for name in names:
@@ -292,7 +294,7 @@ async def any_containers(stage: Stage) -> bool:
 
 
 async def latency(stage: Stage, path: str, host: str = "", samples: int = 50) -> float:
-    """Median of answers to one client that asks again and again, in milliseconds."""
+    """The median latency of sequential requests from one client, in milliseconds."""
     api = stage.apis[host] if host else stage.first
     taken = []
     for _ in range(samples):

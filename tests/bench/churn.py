@@ -1,4 +1,4 @@
-"""Services come and go without pause, and the agents must not grow. Part of `make bench-soak`.
+"""Creates and removes services continuously, to show resource leaks in the agents. Part of `make bench-soak`.
 
     python -m tests.bench.churn [--minutes 60]
 

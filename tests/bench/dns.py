@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Questions per second and latency of name servers: ours, the engine's resolver before it, dnsmasq.
+"""Measures queries per second and latency of a DNS server, such as ours, the engine's resolver or dnsmasq.
 
-    tests/bench/dns.py ask ADDRESS PORT NAME     measure a server that runs (needs only Python: also in a container)
-    tests/bench/dns.py serve PORT                our server on 127.0.0.1 with one service, to be asked so
+    tests/bench/dns.py ask ADDRESS PORT NAME     measure a running server (needs only Python, so works in a container)
+    tests/bench/dns.py serve PORT                run our server on 127.0.0.1 with one service, as a target for `ask`
 
-One line each: with 100 questions outstanding, and one at a time. In a task's container, /etc/resolv.conf names our
+It measures twice: with 100 queries in flight, and with one at a time. In a task's container, /etc/resolv.conf lists our
 server first and the engine's resolver second.
 """
 
@@ -22,7 +22,7 @@ OUTSTANDING = 100
 
 
 def question(name: str, number: int) -> bytes:
-    """An A question with the id `number`."""
+    """A query for an A record, with the id `number`."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     return number.to_bytes(2, "big") + b"\1\0\0\1\0\0\0\0\0\0" + labels + b"\0\0\1\0\1"
 
@@ -33,7 +33,7 @@ def answered(packet: bytes) -> bool:
 
 
 def flood(asker: socket.socket, name: str, seconds: float) -> float:
-    """Answers per second with OUTSTANDING questions under way; a lost one is replaced after 0.1 s of silence."""
+    """Answers per second with OUTSTANDING queries in flight. Sends all queries again after 0.1 s without an answer."""
     packets = [question(name, number) for number in range(OUTSTANDING)]
     count, end = 0, time.perf_counter() + seconds
     asker.setblocking(False)
@@ -69,7 +69,7 @@ def one_by_one(asker: socket.socket, name: str, seconds: float) -> list[float]:
 
 
 def measure(address: str, port: int, name: str, seconds: float, as_json: bool) -> None:
-    """Print both figures of a server, for people or as JSON (names per second; seconds)."""
+    """Print a server's rate (queries per second) and latency, as text or as JSON. JSON has latencies in seconds."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asker:
         asker.connect((address, port))
         rate = flood(asker, name, seconds)
@@ -87,7 +87,7 @@ def measure(address: str, port: int, name: str, seconds: float, as_json: bool) -
 
 
 async def serve(port: int) -> None:
-    """Our server, until interrupted: web.net is one address, tasks.web.net are ten."""
+    """Run our server until interrupted. web.net has one address, and tasks.web.net has ten."""
     from swarm_agent.dns.service import DnsService
     from swarm_agent.model.objects import Network
     from swarm_agent.model.rows import AddressRow, EndpointRow

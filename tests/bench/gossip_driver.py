@@ -1,10 +1,10 @@
-"""The gossip driver alone: packets per second and CPU per packet on loopback.
+"""Measures the gossip driver alone on loopback: packets per second and CPU time per packet.
 
     python -m tests.bench.gossip_driver [--packets 40000] [--window 32]
 
-A second process sends sealed pings as a member would and waits for the acks, `window` of them under way. Counted is
-the CPU of the node's process only: receive, open, check, answer, seal, send. Beside it, in the same run, what a bare
-echo on an asyncio datagram transport costs on this machine.
+A second process sends sealed pings like a member and waits for the acks, with `window` pings in flight. Only the CPU
+time of the node's process counts: receive, open, check, answer, seal and send. For comparison, the same run measures a
+plain echo server on an asyncio datagram transport.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ KEY = bytes(32)
 
 
 def ask(port: int, packets: int, window: int, sealed: bool) -> None:
-    """The other process: so many questions, `window` under way."""
+    """Run the client process: send `packets` requests, with `window` of them in flight."""
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     sock.bind((HOST, 0))
     sock.connect((HOST, port))
@@ -51,7 +51,7 @@ def ask(port: int, packets: int, window: int, sealed: bool) -> None:
             sock.recv(65536)
             answered += 1
         except TimeoutError:
-            answered = sent  # what is lost is lost
+            answered = sent  # do not resend lost packets
 
 
 async def measured(port: int, packets: int, window: int, sealed: bool) -> tuple[float, float]:

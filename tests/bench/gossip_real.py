@@ -1,15 +1,15 @@
-"""The gossip driver on real sockets beside Debian's `serf` (memberlist) with its defaults, both in one run on loopback.
+"""Compares the gossip driver with Debian's `serf` (memberlist, default settings) on real loopback sockets.
 
     make bench-gossip        or: python -m tests.bench.gossip_real [--nodes 50] [--quiet 20] [--kills 3] [--starve 30]
 
-Both clusters are up at the same time and suffer the same at the same moments, so the machine's load strikes both:
+Both clusters run at the same time and get the same faults at the same moments, so machine load affects both equally:
 
-1. quiet: CPU and memory per node, from /proc;
-2. kill -9 of one node of each: time until the first and until the last of the others knows, and who never does;
-3. starvation: some nodes are stopped (SIGSTOP) for up to 2 s again and again, and every core has two hogs: members
-   declared dead that live.
+1. Idle: CPU and memory per node, from /proc.
+2. kill -9 of one node per cluster: time until the first and the last peer detect it, and how many never do.
+3. Starvation: the number of live members declared dead. Some nodes are stopped repeatedly (SIGSTOP) for up to 2 s,
+   and two busy loops run per core.
 
-Ours are the drivers alone, without an agent around them: victims in a process of their own, the rest in two processes.
+Our nodes are drivers without an agent. Each victim has its own process, and the other nodes share two processes.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ SERF_EVENT = re.compile(r"serf: EventMember(Join|Failed|Leave|Reap): (\S+) ")
 
 
 async def drive(names: list[str]) -> None:
-    """Run these nodes until ended; one line of JSON per change that they see."""
+    """Run these nodes until the process is killed. Print one JSON line for each change that they see."""
 
     def tell(observer: str, subject: str, state: str) -> None:
         print(json.dumps([observer, subject, state]), flush=True)
@@ -55,7 +55,7 @@ async def drive(names: list[str]) -> None:
     nodes = []
     for name in names:
         port = OURS + int(name)
-        # The host of a killed process has power and says so here; what is measured is one that has none.
+        # Measure a host without power: ignore that the kernel still answers for a killed process on loopback.
         config = GossipConfig(suspicion_away=0.0)
         node = GossipNode(name, (HOST, port), (HOST, port), "bench", [KEY], config=config)
         await node.start()
@@ -76,7 +76,7 @@ async def drive(names: list[str]) -> None:
 
 
 class Cluster:
-    """Processes, and what the nodes in them say of each other."""
+    """The processes of one cluster, and each node's view of the other nodes."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -120,7 +120,7 @@ class Cluster:
         return (int(fields[11]) + int(fields[12])) / TICK
 
     def rss(self, first: str) -> float:
-        """MiB."""
+        """The resident memory of a process, in MiB."""
         pages = int(Path(f"/proc/{self.processes[first].pid}/statm").read_text().split()[1])
         return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
 
@@ -170,7 +170,7 @@ async def start_serf(count: int) -> Cluster:
             command.append(f"-join={HOST}:{SERF}")
         await cluster.spawn([str(number)], command, parse_serf)
         if not number:
-            await asyncio.sleep(1.0)  # the others join it, and serf gives up at once when it is not there
+            await asyncio.sleep(1.0)  # the others join this node, and serf does not retry a failed join
     return cluster
 
 
@@ -179,13 +179,13 @@ async def start_serf(count: int) -> Cluster:
 
 async def until(fact: Callable[[], bool], limit: float) -> bool:
     end = time.monotonic() + limit
-    while not fact() and time.monotonic() < end:  # noqa: ASYNC110 - facts of other processes
+    while not fact() and time.monotonic() < end:  # noqa: ASYNC110 - polls the state of other processes
         await asyncio.sleep(0.02)
     return fact()
 
 
 def false_deaths(deaths: Iterable[tuple[float, str, str]], living: set[str]) -> int:
-    """Living members declared dead, once per 5 s however many say it."""
+    """Count live members that were declared dead. Reports about one member within 5 s of each other count once."""
     last: dict[str, float] = {}
     found = 0
     for at, _, subject in sorted(deaths):
@@ -196,7 +196,7 @@ def false_deaths(deaths: Iterable[tuple[float, str, str]], living: set[str]) -> 
 
 
 async def kill(cluster: Cluster, victim: str) -> tuple[float, float, int]:
-    """Seconds until the first and the last of those who learn it, and how many do not within 40 s."""
+    """Kill a node. Return the seconds until the first and the last peer detect it, and how many do not in 40 s."""
     seen = len(cluster.deaths)
     start = time.monotonic()
     cluster.signal(victim, signal.SIGKILL)
@@ -216,7 +216,7 @@ async def kill(cluster: Cluster, victim: str) -> tuple[float, float, int]:
 
 
 async def hiccups(cluster: Cluster, victims: list[str], seconds: float, longest: float) -> None:
-    """Stops of up to `longest` again and again."""
+    """Stop the victims repeatedly, each time for up to `longest` seconds."""
 
     async def one(victim: str, rng: random.Random) -> None:
         end = time.monotonic() + seconds
@@ -231,7 +231,7 @@ async def hiccups(cluster: Cluster, victims: list[str], seconds: float, longest:
 
 @contextlib.asynccontextmanager
 async def hogs(count: int):  # type: ignore[no-untyped-def]
-    """Processes that want a whole core each."""
+    """Run `count` busy loops, each in its own process."""
     made = [await asyncio.create_subprocess_exec(sys.executable, "-c", "while True: pass") for _ in range(count)]
     try:
         yield

@@ -1,15 +1,18 @@
-"""The gossip compared with plain SWIM and with memberlist's LAN defaults, in the same simulator: real core, packets
-and network.
+"""Compares our gossip with plain SWIM and with memberlist's LAN defaults, in one simulator with the real core.
 
     .venv/bin/python -m tests.bench.gossip_sim [--nodes 50] [--seeds 3] [--seconds 120] [--quick]
 
-Prints, per protocol: time from a kill to the first and to the last member that knows; bytes per node and second when
-quiet; and deaths declared of nodes that lived, summed over a grid of loss and starvation. A starved node is one that
-reads late (its timers run: Lifeguard's case), one whose process stops altogether again and again (a CPU hog) while its
-kernel takes connections, or one that freezes with its kernel (a VM).
+For each protocol, it prints:
 
-"memberlist" and "SWIM" are this core with its own additions switched off and their constants: what is compared is the
-protocol, not the code.
+- the time from a kill until the first and the last member detect it;
+- the bytes per node and second when idle;
+- the number of live nodes declared dead, summed over combinations of packet loss and starvation.
+
+A node can starve in three ways. It reads late while its timers run (Lifeguard's case). Its process stops repeatedly
+while its kernel accepts connections (a CPU hog). Or it freezes together with its kernel (a VM).
+
+"memberlist" and "SWIM" are our core with their constants and without our additions. So this compares protocols, not
+implementations.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ MEMBERLIST = GossipConfig(
 
 
 class _LogSpread(GossipContext):
-    """memberlist's sends per fact: 4 · ceil(log10(N + 1))."""
+    """memberlist's retransmit limit per update: 4 · ceil(log10(N + 1))."""
 
     @property
     def limit(self) -> int:
@@ -60,7 +63,7 @@ class _LogSpread(GossipContext):
 
 
 class MemberlistCore(GossipCore):
-    """Without the last check before a death, the correction of whoever speaks, and probes drawn to suspects."""
+    """The core without the last check before a death, corrections to senders, and priority probes of suspects."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -83,14 +86,14 @@ class MemberlistCore(GossipCore):
 
 
 class _NoAwareness(Awareness):
-    """Score 0 whatever happens."""
+    """A health score that is always 0."""
 
     def add(self, delta: int) -> None:
         pass
 
 
 class PlainSwimCore(MemberlistCore):
-    """Without Lifeguard too: no health score, a fixed suspicion time."""
+    """The core without Lifeguard as well: it has no health score and a fixed suspicion timeout."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -117,7 +120,7 @@ def world(name: str, seed: object, nodes: int, loss: float = 0.0) -> World:
 
 
 def detection(name: str, nodes: int, kills: int) -> tuple[list[float], list[float], float]:
-    """Seconds from kill to the first and to the last survivor that knows; bytes per node and second before."""
+    """Seconds from each kill until the first and the last survivor detect it, and idle bytes per node and second."""
     first, last = [], []
     w = world(name, "detect", nodes)
     start_bytes, start = sum(n.bytes_out for n in w.nodes.values()), w.now
@@ -164,8 +167,9 @@ FAULTS: dict[str, Callable[[World, str], None]] = {
 def false_deaths(
     name: str, nodes: int, starved: int, fault: str, loss: float, seed: int, seconds: float
 ) -> tuple[int, int]:
-    """Living nodes that somebody declared dead: healthy ones, starved ones. Each verdict counts once, however many
-    learn of it, and however late (a starved node reads of it when it runs again).
+    """Count the healthy and the starved nodes that were declared dead.
+
+    Each verdict counts once, no matter how many nodes receive it or how late (a starved node reads it when it resumes).
     """
     w = world(name, f"{fault}/{starved}/{loss}/{seed}", nodes, loss)
     for number in range(starved):

@@ -1,14 +1,19 @@
-"""The gossip from 3 to 5,000 nodes in virtual time: real core, codec and encryption, invariants after every event.
+"""Simulates the gossip with 3 to 5,000 nodes in virtual time, with the real core, codec and encryption.
 
     .venv/bin/python -m tests.bench.gossip_sizes [--sizes 3,5,10,50,200,1000,5000] [--thorough]
 
-5,000 is not among the default sizes: minutes of CPU, 1.4 GB of memory. What costs N² is smaller in large clusters, or
-left out: see PLANS; with --thorough less of it (THOROUGH): half an hour of CPU for 1,000 nodes.
+Invariants are checked after every event. 5,000 is not a default size, because it needs minutes of CPU and 1.4 GB of
+memory. Scenarios that cost N² are reduced or skipped in large clusters (see PLANS). --thorough skips fewer of them (see
+THOROUGH) and needs half an hour of CPU for 1,000 nodes.
 
-Per size: bytes per node and second when quiet; a new row on all nodes; a power-off known to the first and to all;
-living nodes declared dead in 30 s at 10, 20 and 30 % loss, and with a twentieth of the nodes reading up to 1 s late and
-as many stopping for up to 2 s; agreement after half of all nodes restarted at once, after a rolling restart, and after
-a split of 20 s into halves.
+For each size, it measures:
+
+- the bytes per node and second when idle;
+- the time until a new row reaches all nodes;
+- the time until the first node and all nodes detect a power-off;
+- live nodes declared dead in 30 s at 10, 20 and 30 % packet loss;
+- the same while 5 % of the nodes read up to 1 s late and another 5 % stop for up to 2 s;
+- the time to converge after half of the nodes restart at once, a rolling restart, and a 20 s partition into halves.
 """
 
 from __future__ import annotations
@@ -37,8 +42,10 @@ COLUMNS = (
 
 
 class Plan(NamedTuple):
-    """How much of what for a size. `lossy`: seconds of loss and of starvation; `starved`, `mass`, `part`: shares of
-    nodes that read late or stop, that restart, that are split off; 0 or nothing: not tried.
+    """The scenarios for one size. A value of 0 or an empty tuple skips the scenario.
+
+    `lossy` is the duration of packet loss and of starvation, in seconds. `starved`, `mass` and `part` are the fractions
+    of nodes that starve, restart and are partitioned off.
     """
 
     quiet: float
@@ -64,7 +71,7 @@ THOROUGH = {
 
 
 def measure(count: int, plans: dict[int, Plan]) -> Iterator[str]:
-    """The cells of one line of the table, as they are found."""
+    """Yield the cells of one table row as they are measured."""
     began = time.process_time()
     plan = next(plan for size, plan in plans.items() if count <= size)
     yield str(count)
@@ -112,14 +119,14 @@ def main() -> None:
     parser.add_argument("--thorough", action="store_true", help="leave out less in large clusters")
     options = parser.parse_args()
     plans = PLANS | THOROUGH if options.thorough else PLANS
-    # All nodes live in this process: they may share what each would derive for itself.
+    # All nodes run in this process, so they can share derived keys.
     seal._derive = functools.lru_cache(maxsize=1 << 16)(seal._derive)
     sizes = [int(size) for size in options.sizes.split(",") if size]
     print("| " + " | ".join(COLUMNS) + " |\n|" + " --- |" * len(COLUMNS))
     for size in sizes:
         gc.collect()
         gc.freeze()
-        gc.disable()  # millions of objects that all live: looking for cycles would take most of the time
+        gc.disable()  # with millions of live objects, cycle detection would take most of the time
         for cell in measure(size, plans):
             print(f"| {cell} ", end="", flush=True)
         print("|", flush=True)

@@ -1,11 +1,13 @@
-"""The lab under CPU hogs: nobody may be declared down that lives; then how soon a power-off is made good.
+"""Counts live nodes that are declared down under CPU load, then measures recovery from a power-off.
 
     make bench-soak MINUTES=30      or: python -m tests.bench.gossip_soak [--minutes 30] [--hogs 2] [--kills 5]
 
-Three hosts with default settings, one manager, twelve tasks. So many core-hungry processes per host as `--hogs` says
-run for the whole time. Each second the manager is asked for its nodes, and each state but `ready` is counted; at the
-end each agent tells what its gossip saw. Then, without hogs, one worker after the other loses power: time until the
-manager has as many tasks RUNNING elsewhere as before. LAB_DEPLOYED=1 takes the agent that is on the hosts.
+The lab has three hosts with default settings, one manager and twelve tasks. Each host runs `--hogs` busy loops for the
+whole time. The script lists the nodes every second and counts each state other than `ready`. At the end, it prints each
+agent's gossip metrics.
+
+Then, without the busy loops, it powers off one worker after another. It measures the time until all tasks are RUNNING
+on other hosts. With LAB_DEPLOYED=1, the hosts keep the agent that they already have.
 """
 
 from __future__ import annotations
@@ -25,21 +27,21 @@ COUNTERS = ("suspicions", "deaths", "deaths_averted", "refutations", "pauses")
 
 
 def metrics(host: Host) -> dict[str, float]:
-    """The agent's metrics by name, those with labels too."""
+    """The agent's metrics by name, including those with labels."""
     text = host.exec("curl -s --unix-socket /run/swarm-agent/docker.sock http://agent/swarm-agent/metrics").out
     lines = (line.rpartition(" ") for line in text.splitlines() if line and not line.startswith("#"))
     return {name: float(value) for name, _, value in lines}
 
 
 def hog(lab: Lab, count: int, seconds: float) -> None:
-    """Start processes on every host that want a core each; they end by themselves."""
+    """Start `count` busy loops on every host. They exit after `seconds`."""
     for host in lab:
         for _ in range(count):
             host.exec(f"timeout {seconds:.0f} sh -c 'while :; do :; done' > /dev/null 2>&1 &")
 
 
 def soak(lab: Lab, manager: Host, minutes: float, hogs: int) -> None:
-    """Watch the nodes' states for that long, and print what was seen."""
+    """Watch the nodes' states for `minutes` under CPU load, and print the results."""
     before = {host.name: metrics(host) for host in lab}
     hog(lab, hogs, minutes * 60)
     end = time.monotonic() + minutes * 60

@@ -1,12 +1,13 @@
-"""How long a new image takes to run on many hosts: from host to host, beside a registry and a plain copy.
+"""Measures how long a new image takes to run on many hosts, with image sharing, a registry and a plain copy.
 
     python -m tests.bench.images [--megabytes 1000] [--hosts 2 5 10] [--mbit 100]
 
-One host builds the image; then a service with one task on each host is created. All of this is done twice for each
-number of hosts: with the cluster's own way, and with Debian's docker-registry, to which the image is pushed first. The
-plain copy sends the same bytes once from host to host, to a file. All hosts of a lab share one machine, its processors
-and its disk. So ten hosts do ten times the work there, and only ratios of one run say something. With `--mbit`,
-links are the limit, as between machines of their own.
+One host builds the image. Then a service with one task per host is created. This runs twice for each number of hosts:
+with host-to-host sharing, and with a push to Debian's docker-registry. The plain copy sends the same bytes once to a
+file on another host.
+
+All lab hosts share one machine's CPUs and disk, so ten hosts cause ten times the work. Only ratios within one run are
+meaningful. With `--mbit`, the links are the bottleneck, as they are between separate machines.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def seconds(work: Callable[[], object]) -> float:
 
 
 def processor(lab: Lab, unit: str) -> float:
-    """Processor seconds that this service's process has used on all hosts, with its children that have ended."""
+    """The CPU seconds that this unit's main process and its finished children have used on all hosts."""
     script = f"cut -d')' -f2 /proc/$(systemctl show --property MainPID --value {unit})/stat; getconf CLK_TCK"
     found = [host.exec(script).lines for host in lab]
     return sum(sum(map(int, fields.split()[11:15])) / int(tick) for fields, tick in found)
@@ -54,7 +55,7 @@ def cost(lab: Lab, work: Callable[[], object]) -> tuple[float, float, float]:
 
 
 def slow_links(lab: Lab, mbit: int) -> None:
-    """Let each host and the registry send at most this much, as over a network card of its own."""
+    """Limit the send rate of each host and of the registry, as if each had its own network card."""
     shape = f"tc qdisc replace dev eth0 root tbf rate {mbit}mbit burst 256kb latency 50ms"
     for name in (*lab.hosts, "registry"):
         process = labkit.hosts.machine(lab.home, name).pid
@@ -62,7 +63,7 @@ def slow_links(lab: Lab, mbit: int) -> None:
 
 
 def build(host: Host, tag: str, megabytes: int, more: int = 0) -> None:
-    """An image with one layer of random bytes; with `more`, a second build with another, small layer on top of it."""
+    """Build an image with one layer of random bytes. With `more`, reuse that layer and add `more` MB on top."""
     steps = [f"head -c {megabytes}000000 /dev/urandom > blob"] if not more else []
     steps += [f"head -c {more}000000 /dev/urandom > change" if more else "echo > change"]
     lines = r"FROM alpine\nCOPY blob /blob\nCOPY change /change\nCMD [\"sleep\", \"1d\"]\n"
@@ -78,7 +79,7 @@ def copy(source: Host, target: Host) -> None:
 
 
 def deploy(first: Host, image: str, hosts: int) -> None:
-    """Create a service with a task on so many hosts, and wait until all run."""
+    """Create a service with one task on each of `hosts` hosts, and wait until all run."""
     first.docker(
         f"service create --detach --name bench --replicas {hosts} --replicas-max-per-node 1 "
         f"--constraint node.labels.bench==yes --stop-signal KILL {image}",
@@ -97,7 +98,7 @@ def forget(lab: Lab, first: Host) -> None:
 
 
 def measure(lab: Lab, first: Host, hosts: int, megabytes: int) -> dict[str, float]:
-    """Seconds for one number of hosts."""
+    """Measure all times, in seconds, for one number of hosts."""
     for number, host in enumerate(lab):
         first.docker(f"node update --label-add bench={'yes' if number < hosts else 'no'} {host.name}")
     build(first, "bench:1", megabytes)

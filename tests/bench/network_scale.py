@@ -4,8 +4,8 @@
     ip netns exec scale python tests/bench/network_scale.py [SERVICES] [TASKS] [BALANCER]
     ip netns del scale
 
-Everything is real but the packets: one network, `SERVICES` services with a VIP and a published port, tasks on three
-hosts.
+The kernel state is real, but no packets are sent. There is one network, with tasks on three hosts. Each service has a
+VIP and a published port.
 """
 
 from __future__ import annotations

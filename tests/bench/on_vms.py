@@ -1,4 +1,4 @@
-"""`make bench-vm`: requests to a web server beside Docker Swarm, on three virtual machines with IPVS.
+"""`make bench-vm`: compares web requests with Docker Swarm, on three virtual machines with IPVS.
 
     python -m tests.bench.on_vms [--rounds 3]
 

@@ -2,8 +2,8 @@
 
     python -m tests.bench.page [--rounds 10] [--services 3 1000] [CHECKOUT …]
 
-The clusters are simulated, the browser is real, and its cache is empty. Browser and agent share this machine. With
-several checkouts, they take turns. The first round loads code and does not count.
+The clusters are simulated, the browser is real, and its cache is empty. Browser and agent share this machine. Several
+checkouts are measured in turn. The first round loads code and does not count.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ window.seen = new Promise((resolve) => {
 
 @contextlib.contextmanager
 def served(checkout: Path, services: int) -> Iterator[Iterator[str]]:
-    """A simulated cluster and its page. Yields the addresses, of which each works once."""
+    """Serve the page of a simulated cluster. Yields an iterator of addresses; each address works only once."""
     hosts = max(3, services * 3 // TASKS_PER_HOST)
     options = [f"--services={services}", f"--hosts={hosts}", "--failures=0", "--port=0"]
     environment = {**os.environ, "PYTHONPATH": str(checkout / "agent"), "PYTHONUNBUFFERED": "1"}
@@ -53,12 +53,12 @@ def served(checkout: Path, services: int) -> Iterator[Iterator[str]]:
 
 
 def open_page(chromium: Browser, address: str) -> float:
-    """Milliseconds until the services are seen."""
+    """Milliseconds until the page shows the services."""
     context = chromium.new_context(viewport={"width": 1280, "height": 900})
     try:
         page = context.new_page()
         page.add_init_script(WATCH)
-        page.wait_for_timeout(1000)  # the browser still builds its new window, which is no cost of the page
+        page.wait_for_timeout(1000)  # do not count the time that the browser needs to open its window
         page.goto(address)
         return float(page.evaluate("window.seen"))
     finally:

@@ -1,10 +1,10 @@
-"""How long the playbooks take that operators wait for, on lab hosts that are bare at the start: a table.
+"""Prints a table of how long the main playbooks take, starting from bare lab hosts.
 
     python -m tests.bench.playbooks
 
-Three hosts that are managers, a fourth that is added, and an upgrade of all agents while every host's published port is
-asked. The machine's load stands beside each figure: controller and hosts share its processors. The lab of this checkout
-is removed before and after.
+It installs three managers, adds a fourth host, and upgrades all agents while it sends requests to every host's
+published port. Each row shows the machine's load, because the controller and the hosts share its CPUs. This checkout's
+lab is removed before and after the run.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ def lab(*arguments: str) -> None:
 
 
 def upgrade_under_load(hosts: Lab) -> tuple[Row, str]:
-    """The row, and what the requests and containers say of it."""
+    """Upgrade the agents under load. Return the row and a summary of failed requests and restarted containers."""
     first = hosts.host("host1")
     first.docker(f"service create --detach --name web --replicas {REPLICAS} --publish {PORT}:80 whoami")
     eventually(lambda: len(running(first, "web")) == REPLICAS, timeout=120)

@@ -2,9 +2,9 @@
 
     python -m tests.bench.profiles [--seconds 30] [--out docs/benchmarks/profiles.md]
 
-A manager and a worker at rest, and a manager that creates services for eight clients at once, one that brings up
-tasks, and one that removes many services at once. A sample counts for the innermost function of this project on the
-stack: what a library or the interpreter does counts for who asked for it.
+It profiles an idle manager and an idle worker. Then it profiles a manager that creates services for eight concurrent
+clients, starts tasks, and removes many services at once. Each sample counts for the innermost function of this project
+on the stack. So time in a library or the interpreter counts for the caller.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ FRAME = re.compile(r"(?P<function>[^;]+?) \((?P<file>[^;()]*swarm_agent/[^;():]+
 
 
 class Profile:
-    """Samples of one process: how many by function of this project, and what share of a core they make."""
+    """The samples of one process, counted by function of this project."""
 
     def __init__(self, title: str, seconds: float) -> None:
         self.title = title
@@ -42,7 +42,7 @@ class Profile:
         self.functions: Counter[str] = Counter()
 
     def add(self, folded: str) -> None:
-        """Take py-spy's raw format: a line a stack, frames from the outermost on, then the number of samples."""
+        """Add py-spy's raw output. Each line has one stack, outermost frame first, followed by its sample count."""
         for line in folded.splitlines():
             stack, _, count = line.rpartition(" ")
             frames = list(FRAME.finditer(stack))
@@ -66,7 +66,7 @@ def _name(frame: re.Match[str]) -> str:
 
 
 def agent_of(host: Host) -> int:
-    """The agent's process as this machine numbers it."""
+    """The agent's process id in this machine's PID namespace."""
     inside = host.exec("systemctl show --property MainPID --value swarm-agent").out
     space = host.exec("readlink /proc/self/ns/pid").out
     for process in Path("/proc").glob("[0-9]*"):
@@ -83,7 +83,7 @@ def agent_of(host: Host) -> int:
 
 @asynccontextmanager
 async def sampled(host: Host, profile: Profile, seconds: float) -> AsyncIterator[None]:
-    """py-spy beside what is done meanwhile, for its whole time."""
+    """Sample the agent with py-spy while the block runs. On exit, wait until py-spy has run for `seconds`."""
     target = ROOT / ".cache" / "profile.txt"
     target.unlink(missing_ok=True)
     options = ["--rate", str(HZ), "--duration", f"{seconds:.0f}", "--format", "raw", "--full-filenames", "--gil"]

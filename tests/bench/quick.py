@@ -1,9 +1,9 @@
-"""`make bench-quick`: this checkout beside an earlier commit, in turn on the same hosts, in some minutes.
+"""`make bench-quick`: compares this checkout with an earlier commit on the same hosts, in a few minutes.
 
     python -m tests.bench.quick [--before COMMIT] [--rounds 2] [--cases throughput rates_of_one …]
 
-Use it before you hand in a change that most requests or packets pass. On a shared machine, the median of two rounds can
-move by 20 % by itself; run more rounds when a ratio matters.
+Use it before you submit a change to code that most requests or packets pass through. On a shared machine, noise can
+move the median of two rounds by 20 %. Run more rounds when a ratio matters.
 """
 
 from __future__ import annotations

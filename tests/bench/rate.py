@@ -1,7 +1,7 @@
-"""How many services per second a manager creates, asked by so many clients at once.
+"""Measures how many services per second a manager creates for a given number of concurrent clients.
 
-The clients write prepared bytes and read the answer with the least possible work: they share the machine with what
-they measure, and a common HTTP client would cost about as much as the answer.
+The clients write prepared bytes and parse as little of the response as possible. They share the machine with the
+manager, and a normal HTTP client would use about as much CPU as the server.
 """
 
 from __future__ import annotations
@@ -28,13 +28,14 @@ async def creates_per_second(socket: Path, prefix: str, clients: int, total: int
 
 
 async def remove_all(socket: Path, names: list[str], clients: int = 8) -> float:
-    """Removes the services; the rate."""
+    """Removes the services. Returns the removals per second."""
     return await _rate(socket, clients, [_request("DELETE", f"/services/{name}") for name in names], b"200")
 
 
 async def latency(socket: Path, path: str, samples: int = 30) -> float:
-    """Median time until the last byte of an answer, in milliseconds, which nobody decodes: long lists would cost the
-    client more than the server.
+    """The median time until the last byte of a response, in milliseconds.
+
+    The response is not decoded, because long lists would cost the client more than the server.
     """
     taken = []
     for _ in range(samples):
@@ -56,7 +57,7 @@ def _request(method: str, path: str, body: object = None) -> bytes:
 
 
 async def _rate(socket: Path, clients: int, waiting: list[bytes], expected: bytes) -> float:
-    """Requests per second until the list is used up."""
+    """Send all requests in `waiting`. Return the requests per second."""
     total = len(waiting)
 
     async def client() -> None:

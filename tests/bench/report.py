@@ -15,13 +15,15 @@ from pathlib import Path
 from .rows import IMPORTANT, sentence
 
 OURS, SWARM = "ours", "Swarm"
-ENGINES_ALONE = "engines alone"  # in the name of a case whose figure is no system's, but the limit of both
+ENGINES_ALONE = "engines alone"  # marks a case that measures the lower bound for both systems
 
 
 @dataclass
 class Figures:
-    """Every measurement, by case (in the order first seen) and system. Kept in a file after each round, so that a
-    broken run is not lost."""
+    """All measurements, by case (in the order first seen) and system.
+
+    They are saved to a file after each round, so that an aborted run keeps its results.
+    """
 
     values: dict[str, dict[str, list[float]]] = field(default_factory=dict)
 
@@ -46,7 +48,7 @@ class Figures:
         return cls(json.loads(path.read_text()))
 
     def ratio(self, case: str) -> float | None:
-        """Median of ours by median of Swarm's."""
+        """Our median divided by Swarm's median."""
         both = self.values[case]
         if OURS not in both or SWARM not in both:
             return None
@@ -69,7 +71,7 @@ def unit(case: str) -> str:
 
 
 def cell(values: list[float] | None, of: str) -> str:
-    """Median (least-most)."""
+    """Format the values as "median (minimum-maximum)"."""
     if not values:
         return "–"
     digits = {"/s": 0, "MiB": 0, "µs": 0, "%": 1}.get(of, 2)
@@ -78,7 +80,7 @@ def cell(values: list[float] | None, of: str) -> str:
 
 
 def table(figures: Figures, names: tuple[str, str] = ("this project", "Docker Swarm")) -> str:
-    """`names`: what stands above the figures of OURS and of SWARM."""
+    """The results as a Markdown table. `names` are the column headings for OURS and SWARM."""
     lines = [f"| Case | {names[0]} | {names[1]} | ratio |", "| --- | --- | --- | --- |"]
     for case, by_system in figures.values.items():
         ratio = figures.ratio(case) if ENGINES_ALONE not in case else None
@@ -123,7 +125,7 @@ def picture(figures: Figures) -> str:
 
 
 def over_the_limit(figures: Figures, created: str = "create 30, all RUNNING") -> str:
-    """How far both systems are from what the engines alone can do; "" when that was not measured."""
+    """A sentence with each system's time relative to the engines alone, or "" if that was not measured."""
     alone = figures.values.get(f"30 containers by the {ENGINES_ALONE}, running")
     if alone is None or created not in figures.values:
         return ""
@@ -133,7 +135,7 @@ def over_the_limit(figures: Figures, created: str = "create 30, all RUNNING") ->
 
 
 def machine() -> str:
-    """What it was measured on."""
+    """A description of this machine: CPU, memory and kernel."""
     cpu = next(
         (
             line.split(":")[1].strip()
@@ -147,7 +149,7 @@ def machine() -> str:
 
 
 def by_hand(path: Path) -> str:
-    """What people wrote at the end of an earlier document: it is kept, and has to say of which run it speaks."""
+    """The handwritten section at the end of the existing document. It is kept, so it must name the run it describes."""
     begins = "\n## What falls short"
     text = path.read_text() if path.exists() else ""
     return text[text.index(begins) :] if begins in text else ""

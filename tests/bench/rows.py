@@ -38,7 +38,7 @@ SENTENCES = {
     r"web requests per second, .+": "wrk asks nginx for a short page over 16 connections.",
     r"web p99, .+": "99 of 100 of these requests take less time.",
 }
-"""The first pattern that fits a row's name counts."""
+"""The first pattern that matches a row's name is used."""
 
 IMPORTANT = (
     "create 1, all RUNNING",

@@ -1,8 +1,8 @@
-"""How fast the scheduler decides: `python -m tests.bench.scheduler`. In the core alone, without store or network.
+"""Measures the scheduler's core, without store or network: `python -m tests.bench.scheduler`.
 
-Each scene brings a cluster of empty nodes and services whose tasks are all pending, and counts decisions per second of
-the process's own CPU time (which other work on the machine disturbs little), and the longest single slice: that is how
-long the manager's event loop is held. SwarmKit's published figure is about 4,500 placements a second, on an old laptop
+Each scene starts with empty nodes and with services whose tasks are all pending. It counts decisions per second of this
+process's CPU time, which other work on the machine hardly affects. It also reports the longest slice, which is how long
+the manager's event loop is blocked. SwarmKit's published figure is about 4,500 placements a second, on an old laptop
 (swarmkit PR 193, set-up included).
 """
 

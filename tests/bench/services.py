@@ -1,4 +1,4 @@
-"""What the cases do with services: declare, wait, look."""
+"""Helpers with which the cases declare, wait for and inspect services."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from urllib.parse import quote
 from .systems import Stage, until
 
 Record = Callable[[str, float], None]
-"""Takes a figure: the case's name and the value."""
+"""Records one result: the case's name and the value."""
 
-IMAGE, NEXT_IMAGE = "redis:3.0.6", "redis:3.0.7"  # tiny, and end at once when asked to
+IMAGE, NEXT_IMAGE = "redis:3.0.6", "redis:3.0.7"  # tiny images that exit at once when stopped
 
 
 def now() -> float:
-    """Seconds of a clock that only goes on."""
+    """The time of a monotonic clock, in seconds."""
     return time.perf_counter()
 
 
 def spec(name: str, replicas: int, *, network: str = "", **changes: Any) -> dict[str, Any]:
-    """A service that restarts without delay and updates by two."""
+    """A service that restarts without delay and updates two tasks at a time."""
     template: dict[str, Any] = {
         "ContainerSpec": {"Image": IMAGE},
         "RestartPolicy": {"Condition": "any", "Delay": 0},
@@ -43,7 +43,7 @@ def by(**filters: str) -> str:
 
 
 async def tasks(stage: Stage, name: str, host: str = "") -> list[dict[str, Any]]:
-    """The tasks of a service that shall run and run, as told by one host's manager (the first's)."""
+    """A service's tasks whose desired and observed states are running. Queries `host`, by default the first."""
     api = stage.apis[host] if host else stage.first
     query = quote(json.dumps({"service": [name], "desired-state": ["running"]}))
     return [task for task in await api.get(f"/tasks?filters={query}") if task["Status"]["State"] == "running"]
@@ -65,7 +65,7 @@ async def change(stage: Stage, name: str, edit: Any) -> None:
 
 
 async def containers(stage: Stage, name: str) -> list[str]:
-    """Containers of a service in whatever state, asked of every host's engine."""
+    """The ids of a service's containers in any state, from every host's engine."""
     found = []
     for engine in stage.engines.values():
         query = by(label=f"com.docker.swarm.service.name={name}")

@@ -1,11 +1,11 @@
-"""One TCP server and three ways to measure the way to it. Standard library only: it runs in containers and on hosts.
+"""A TCP server and three clients that measure the path to it. Uses only the standard library, to run in containers.
 
     python3 speed.py serve PORT
     python3 speed.py stream ADDRESS PORT [SECONDS]     Gbit/s of one connection that only sends
     python3 speed.py connect ADDRESS PORT [SECONDS]    new connections per second, one after another, each answered once
-    python3 speed.py latency ADDRESS PORT [SECONDS]    median microseconds for a byte there and back
+    python3 speed.py latency ADDRESS PORT [SECONDS]    median microseconds for the round trip of one byte
 
-The first byte of a connection says what it is for.
+The first byte of a connection selects the measurement.
 """
 
 import socket
@@ -49,7 +49,7 @@ def opened(target: tuple, purpose: bytes) -> socket.socket:
 
 
 def stream(target: tuple, seconds: float) -> float:
-    """Counts until the last byte is read at the other end."""
+    """Gbit/s of one connection. The time ends when the server has read the last byte."""
     data, sent = bytes(CHUNK), 0
     with opened(target, b"s") as link:
         began = time.perf_counter()

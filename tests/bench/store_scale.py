@@ -1,9 +1,9 @@
-"""What a manager's store costs: memory for each 10,000 tasks, and the time to start from a snapshot of many objects.
+"""Measures a manager's store: memory per 10,000 tasks, and the time to start from a large snapshot.
 
-    python -m tests.bench.store_scale [OBJECTS]          100,000 if not said
+    python -m tests.bench.store_scale [OBJECTS]          default: 100,000
 
-Tasks go the way that they go in production: a transaction, an entry in the encrypted log, decoded when it is applied.
-Each figure is of a process of its own, whose only work it is. Disk and codec are real; there is one member.
+Tasks take the same path as in production: a transaction becomes an entry in the encrypted log, which is decoded when it
+is applied. Each measurement runs in its own process. The disk and the codec are real, and raft has one member.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Nowhere:
 
 
 async def start(path: Path) -> tuple[RaftNode, Store]:
-    """The member as a manager starts it, leading."""
+    """Start the raft member as a manager does, and wait until it is the leader."""
     store = Store()
     node = await RaftNode.start(
         OsFiles(path), 1, [b"k" * 32], store, Nowhere(), rng=random.Random(1), bootstrap="10.0.0.1:2377"
@@ -94,7 +94,7 @@ def task(number: int, of: Service) -> Task:
 
 
 async def fill(store: Store, objects: int) -> None:
-    """Services of ten tasks each until there are so many objects."""
+    """Create services with ten tasks each, until the store has `objects` objects."""
     present: Service = service(0)
     waiting: list[Any] = []
     for number in range(objects):
@@ -109,7 +109,7 @@ async def fill(store: Store, objects: int) -> None:
 
 
 def resident() -> float:
-    """MiB of this process."""
+    """The resident memory of this process, in MiB."""
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     return pages * 4096 / 2**20
 

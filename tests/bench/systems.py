@@ -1,9 +1,9 @@
-"""The two systems, on the same lab hosts: this project's agent, and the swarm mode of the hosts' engines.
+"""Runs either system on the same lab hosts: this project's agent, or the swarm mode of the hosts' engines.
 
-Only one of them runs at a time. Swarm mode refuses an engine with live-restore, so the engines' configuration changes
-with the system, and `restore` puts back what was found. The agent is stopped and disabled while Swarm is measured, so
-that a host that is switched on again comes back as what it was. Between two measurements everything is left: the
-cluster, the containers, the networks.
+A host runs only one of them at a time. Swarm mode refuses an engine with live-restore, so the engines' configuration
+changes with the system; `restore` puts the original back. The agent is stopped and disabled while Swarm is measured, so
+that a restarted host comes back with the same system. The cluster, the containers and the networks are removed between
+measurements.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ DAEMON_JSON = "/etc/docker/daemon.json"
 
 @dataclass(frozen=True, slots=True)
 class System:
-    """One of the two: `socket` is the kind of socket its API is at, `unit` the systemd unit of its control plane."""
+    """One of the two systems. `socket` names its API socket, and `unit` is the systemd unit of its control plane."""
 
     name: str
     socket: str
@@ -36,14 +36,14 @@ SWARM = System("Swarm", "engine.sock", "docker", live_restore=False)
 
 @dataclass
 class Stage:
-    """The lab with one system on it. `apis` and `engines` speak to each host's control plane and plain engine."""
+    """The lab with one system on it. `apis` and `engines` are clients of each host's control plane and plain engine."""
 
     lab: Lab
     system: System
     apis: dict[str, Api] = field(default_factory=dict)
     engines: dict[str, Api] = field(default_factory=dict)
     ids: dict[str, str] = field(default_factory=dict)
-    only: frozenset[str] = frozenset()  # names of the cases to run; none: all
+    only: frozenset[str] = frozenset()  # names of the cases to run; empty means all
 
     async def __aenter__(self) -> Stage:
         await asyncio.to_thread(switch, self.lab, self.system)
@@ -103,7 +103,7 @@ class Stage:
         await until(ready)
 
     async def dissolve(self) -> None:
-        """Every host leaves; nothing of the cluster stays on it."""
+        """Make every host leave the cluster, and remove its containers and networks."""
         await asyncio.to_thread(self.lab.restore)
 
         async def leave(host: Host) -> None:
@@ -135,8 +135,9 @@ for space in /run/docker/netns/*-*; do
     [ ! -e "$space" ] || { umount "$space"; rm -f "$space"; }
 done
 """
-"""Namespaces of overlays that Swarm's engine forgot, when its clusters came and went: as long as one is there, nobody
-else can have its VXLAN id. They end with the engine's process, which holds them too."""
+"""Removes overlay namespaces that Swarm's engine leaked from earlier clusters. Each one blocks its VXLAN id. The
+engine's process also holds them, so they disappear only when it exits.
+"""
 
 
 def switch(lab: Lab, system: System) -> None:
@@ -168,7 +169,7 @@ def in_all(lab: Lab, script: str) -> None:
 
 
 def depart(lab: Lab) -> None:
-    """Whoever is still in a cluster, of either system and from an earlier run that was broken off, leaves it."""
+    """Make every host leave any cluster of either system, for example one left over from an aborted run."""
     lab.restore()
     in_all(
         lab,
@@ -182,7 +183,7 @@ def depart(lab: Lab) -> None:
 
 
 def restore(lab: Lab) -> None:
-    """Give the hosts back as they were found, also without the bridge that Swarm's engine may have held to its end."""
+    """Restore the hosts' original state. This also removes the bridge that Swarm's engine may hold until it exits."""
     in_all(
         lab,
         SPACES
@@ -196,7 +197,7 @@ def restore(lab: Lab) -> None:
 
 
 async def until(question: Any, timeout: float = 90, every: float = 0.02) -> Any:
-    """Ask an async question until the answer is true, and return it. Refusals and silence count as not yet."""
+    """Poll an async function until its result is true, and return it. API errors and missing answers are retried."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + timeout
     last: object = None

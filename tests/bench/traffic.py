@@ -1,10 +1,10 @@
 """How fast packets travel: raw TCP, DNS queries, and requests to a web server.
 
-The client is on the second host and the servers are on the third. The mesh is entered at the first host, which has no
+The client is on the second host and the servers are on the third. Mesh traffic enters at the first host, which has no
 server. Swarm has no VIPs and no mesh on a kernel without IPVS.
 
-The speed of a shared machine changes by a third within minutes. So measurements are short and take turns, also between
-two clusters, and the medians count.
+The speed of a shared machine changes by a third within minutes. So measurements are short and alternate, also between
+two clusters. The medians are recorded.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ async def throughput(stage: Stage, record: Record) -> None:
 async def in_turns(
     prepare: Callable[[Stage], AsyncIterator[Probes]], clusters: Sequence[tuple[Stage, Record]], turns: int = TURNS
 ) -> None:
-    """Run each probe on one cluster right after the other, so many times, and record the medians."""
+    """Run each probe on all clusters back to back, `turns` times, and record the medians."""
     found: dict[tuple[str, Record], list[float]] = defaultdict(list)
     async with contextlib.AsyncExitStack() as stack:
         ready = []
@@ -148,7 +148,7 @@ async def _service(
     replicas: int = 1,
     ports: tuple[int, int] | None = None,
 ) -> None:
-    """Run a service on one host. `ports`: the published one and its target."""
+    """Run a service on one host. `ports` is the published port and its target port."""
     wanted = spec(name, replicas, network=NETWORK)
     if ports and _balances(stage):
         wanted["EndpointSpec"] = {"Ports": [{"Protocol": "tcp", "PublishedPort": ports[0], "TargetPort": ports[1]}]}

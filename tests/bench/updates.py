@@ -1,4 +1,4 @@
-"""Rolling updates of ten replicas: in pairs, in pairs that start first, all at once."""
+"""Measures rolling updates of ten replicas: two at a time, two at a time with start-first, and all at once."""
 
 from __future__ import annotations
 

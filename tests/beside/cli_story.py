@@ -1,20 +1,20 @@
-"""What test_cli_beside_swarm.py types into the docker CLI, on this project's cluster and on a real Docker Swarm.
+"""The commands that test_cli_beside_swarm.py runs with the docker CLI, on our cluster and on a real Docker Swarm.
 
 A chapter is a list of lines. A line is a command without `docker`:
 
-    2: node ls                  typed on host2 (host1 when no host is named)
-    secret create key - < text  the text is its input
-    x => pattern                asked until the output matches the pattern; only the last output counts
-    x => pattern !              the command does not end by itself; it is stopped when its output has the pattern
-    x ?                         the output is not compared, only whether it succeeded
+    2: node ls                  runs on host2 (the default is host1)
+    secret create key - < text  the text is its standard input
+    x => pattern                repeats until the output matches the pattern; only the last output counts
+    x => pattern !              the command does not exit by itself; it is stopped when its output matches
+    x ?                         only the exit code is compared, not the output
     = name x                    the output becomes {name} in later lines
-    api POST /x < {"A": "b"}    a request to the API itself: status and answer
+    api POST /x < {"A": "b"}    a direct API request; the status and the body are compared
 
-Nothing may hang on what a cluster chooses among equals: a service whose nodes are shown is bound to one, and what is
-settled behind an update's back (Swarm allocates ports and addresses after its answer) is waited for.
+No output may depend on an arbitrary choice of the cluster. So a service whose nodes are shown is pinned to one node.
+The story also waits for asynchronous changes: Swarm allocates ports and addresses after it has answered.
 
-{a1} is host1's address, {tmp} the folder with FILES. All lists of options come from the CLI's own --help
-(test_cli_beside_swarm.py), and every one has to occur in some line.
+{a1} is host1's address, and {tmp} is the folder with FILES. test_cli_beside_swarm.py reads all options from the CLI's
+--help and checks that each occurs in some line.
 """
 
 from __future__ import annotations

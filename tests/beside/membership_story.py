@@ -1,6 +1,6 @@
-"""Chapters of cli_story.py about clusters and their nodes: outside of one, its beginning, its nodes, other beginnings.
+"""The chapters of cli_story.py about membership: hosts outside a cluster, init and join, nodes, other init options.
 
-Requests to the API itself say what the CLI cannot: malformed ones, and what a worker and an outsider answer.
+Direct API requests cover what the CLI cannot: malformed requests, and the responses of workers and non-members.
 """
 
 from __future__ import annotations

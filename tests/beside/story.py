@@ -1,8 +1,7 @@
-"""Tells a story of CLI commands to a cluster, and compares what two clusters made of it.
+"""Runs a story (a script of CLI commands) on a cluster, and compares the results of two clusters.
 
-What must differ between any two clusters is written over first: ids, times, versions, tokens, certificates, addresses
-that allocators choose. The columns of tables lose their widths. What is left has to be the same, line by line, or path
-by path where the output is JSON.
+Values that differ between any two clusters are masked first: ids, times, versions, tokens, certificates and allocated
+addresses. Column widths are normalized. The rest must be equal line by line, or path by path for JSON output.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ from typing import Any
 
 import aiohttp
 
-PATIENCE = 45.0  # seconds for an output to become what a line waits for
+PATIENCE = 45.0  # seconds to wait for the expected output of a line
 
 OUT_OF_SEQUENCE = "update out of sequence"
-"""The cluster itself wrote the object between the CLI's reading and its writing. Such a line is typed again."""
+"""The cluster changed the object between the CLI's read and its write. Such a command is retried."""
 
 _LINE = re.compile(
     r"(?:(?P<host>\d): )?(?:= (?P<name>\w+) )?(?P<command>.*?)"
@@ -54,7 +53,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a command did: its exit code (of a request its status), outputs, and whether it is what was waited for."""
+    """A command's result: its exit code or HTTP status, its outputs, and whether the expected output appeared."""
 
     code: int
     out: str
@@ -85,7 +84,7 @@ def _step(chapter: str, line: str) -> Step:
 
 
 def tell(steps: list[Step], sockets: Callable[[int], Path], names: dict[str, str]) -> list[Answer]:
-    """Type the whole story into the CLI; `sockets` tells where the API of host N is, `names` what {…} stand for."""
+    """Run all steps. `sockets` returns the API socket of host N, and `names` has the values of {…} placeholders."""
     names = dict(names)
     answers = []
     for step in steps:
@@ -128,7 +127,7 @@ def _filled(text: str, names: dict[str, str]) -> str:
 
 
 def _ask(socket_path: Path, method: str, path: str, body: str) -> Answer:
-    """One request to the API itself: the status as exit code, and what came as output."""
+    """Send one direct API request. The status becomes the exit code, and the body becomes the output."""
 
     async def ask() -> Answer:
         headers = {"Content-Type": "application/json"} if body else {}
@@ -142,7 +141,7 @@ def _ask(socket_path: Path, method: str, path: str, body: str) -> Answer:
 
 
 def _listen(command: list[str], wanted: str, environment: dict[str, str]) -> Answer:
-    """Run a command that does not end by itself until its output is what is wanted, and stop it."""
+    """Run a command that does not exit by itself. Stop it when its output matches `wanted`, or on timeout."""
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=environment) as process:
         assert process.stdout is not None
         os.set_blocking(process.stdout.fileno(), False)
@@ -170,7 +169,7 @@ _OVERWRITTEN = [
         (r"\b[0-9a-z]{25}\b", "ID"),
         (r"(?<=\.\d\.)[0-9a-z]{12}\b", "SHORTID"),
         (r"\b(?=[a-z]*\d)(?=\d*[a-z])[0-9a-z]{12}\b", "SHORTID"),
-        (r"(?m:^)[0-9a-z]{12}\b", "SHORTID"),  # in the first column also one of letters only: one in 50 is
+        (r"(?m:^)[0-9a-z]{12}\b", "SHORTID"),  # in the first column, also ids without digits (1 in 50)
         (r"(?<=@)host\d\b", "HOST"),
         (r"(?<=Issuer Subject:)\s+\S+", " OWN"),
         (r"(?<=Issuer Public Key:)\s+\S+", " OWN"),
@@ -180,19 +179,19 @@ _OVERWRITTEN = [
 ]
 _PROGRESS = re.compile(r"(overall progress: .*|\d+/\d+:.*|verify: .*|\s*|\w*: .*\[[=> ]*\].*|rollback: .*)")
 _BY_CHANCE = frozenset({"Env", "Networks", "Peers", "Tasks", "VirtualIPs"})
-"""Members of documents whose order comes from random ids, or from the CLI's own maps."""
+"""JSON fields whose order depends on random ids or on the CLI's maps."""
 _LINES_BY_CHANCE = re.compile(r"(service logs|stack|(service |node )?ps) ")
 
 
 def overwritten(text: str) -> str:
-    """The text without what must differ."""
+    """The text with all cluster-specific values masked."""
     for pattern, word in _OVERWRITTEN:
         text = pattern.sub(word, text)
     return text
 
 
 def tidy(text: str) -> list[str]:
-    """An output's lines without what must differ, without the widths of columns and the steps of progress."""
+    """An output's lines, masked, with whitespace normalized and without progress lines."""
     lines = [re.sub(r"\s+", " ", line).strip() for line in overwritten(text).splitlines()]
     lines = [re.sub(r"^(Env|Networks): (.*)", _sorted_words, line) for line in lines]
     return [line for line in lines if not _PROGRESS.fullmatch(line)]
@@ -203,7 +202,7 @@ def _sorted_words(found: re.Match[str]) -> str:
 
 
 def documents(text: str) -> Any:
-    """The output as JSON, when it is some; else None."""
+    """The output parsed as JSON, or None if it is not JSON."""
     if text[:1] not in "[{":
         return None
     try:
@@ -213,7 +212,7 @@ def documents(text: str) -> Any:
 
 
 def normal(value: Any, drop: frozenset[str], key: str = "") -> Any:
-    """A document without what must differ, and without members named in `drop`."""
+    """A JSON document with cluster-specific values masked, and without the fields named in `drop`."""
     if isinstance(value, dict):
         return {name: normal(item, drop, name) for name, item in value.items() if name not in drop}
     if isinstance(value, list):
@@ -241,7 +240,7 @@ def differences(real: Any, ours: Any, at: str = "") -> Iterator[str]:
 
 
 def compare(step: Step, real: Answer, ours: Answer, drop: frozenset[str]) -> Iterator[str]:
-    """In what the answers to one line differ."""
+    """Yield the differences between the two answers to one step."""
     for side, answer in (("real", real), ("ours", ours)):
         if not answer.came:
             yield f"{side} never became {step.wanted!r}: {answer.out!r} {answer.err!r}"
@@ -259,7 +258,7 @@ def compare(step: Step, real: Answer, ours: Answer, drop: frozenset[str]) -> Ite
 
 
 def _ordered(step: Step, *lines: list[str]) -> list[list[str]]:
-    """Lines of logs stand as they came, tasks in the order of their ids, a stack's parts in that of a Go map."""
+    """Sort output with an arbitrary order: logs (by arrival), tasks (by id) and a stack's parts (a Go map)."""
     return [sorted(some) if _LINES_BY_CHANCE.match(step.command) else some for some in lines]
 
 
@@ -279,7 +278,7 @@ def flags_of(family: str, command: str) -> list[tuple[str, ...]]:
 
 
 def _help(*words: str) -> str:
-    """Without a server the CLI shows everything that it knows, whatever the version."""
+    """The CLI's help text. Without a server, it shows all options, regardless of the API version."""
     environment = {**os.environ, "DOCKER_HOST": "unix:///nowhere", "DOCKER_API_VERSION": newest_version()}
     done = subprocess.run(["docker", *words, "--help"], capture_output=True, text=True, env=environment, check=True)
     return done.stdout
@@ -292,5 +291,5 @@ def newest_version() -> str:
 
 
 def used_flags(words: list[str]) -> set[str]:
-    """The flags in a command line, up to the name of an image or the first word after it."""
+    """All flags in a command line, without their values."""
     return {word.partition("=")[0] for word in words if re.match(r"--?[a-z]", word)}

@@ -1,7 +1,7 @@
-"""Every command and flag of the CLI's swarm families, typed on our cluster and on a real Swarm of the same hosts.
+"""Runs every command and flag of the CLI's swarm families on our cluster and on a real Swarm on the same hosts.
 
-The story (cli_story.py) is told to our agents first; then the hosts' engines are put into swarm mode and hear it too.
-Exit codes, outputs and the objects that `inspect` shows have to be the same, apart from what `ACCEPTED` explains.
+The story (cli_story.py) runs on our agents first. Then the hosts' engines switch to swarm mode and it runs again. Exit
+codes, outputs and the objects that `inspect` shows must be equal, except for the differences in `ACCEPTED`.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ STEPS = story.parse(CHAPTERS)
 
 DROPPED = frozenset(
     {
-        "TLSInfo",  # certificates are each cluster's own
+        "TLSInfo",  # each cluster has its own certificates
         "Addr", "EndpointIP", "VIP", "com.docker.network.driver.overlay.vxlanid_list",  # chosen by allocators
-        "Containers", "EndpointID", "LocalLBIndex",  # of `network inspect`: Swarm's own parts on each host
+        "Containers", "EndpointID", "LocalLBIndex",  # Swarm's per-host internals in `network inspect`
     }
 )  # fmt: skip
-"""Members of documents that are not compared."""
+"""JSON fields that are not compared."""
 
 ACCEPTED: list[tuple[str, str, str]] = [
     (
@@ -81,7 +81,7 @@ ACCEPTED: list[tuple[str, str, str]] = [
 
 @pytest.fixture(scope="module")
 def told(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[list[story.Answer], list[story.Answer]]]:
-    """What the real Swarm answered, and what we did."""
+    """The answers of the real Swarm and of our cluster."""
     folder = tmp_path_factory.mktemp("story")
     for name, content in FILES.items():
         (folder / name).write_text(content)
@@ -105,7 +105,7 @@ def sockets(lab: Lab, system: systems.System):
 
 
 @pytest.mark.parametrize("chapter", CHAPTERS)
-def test_both_answer_alike(told, chapter: str) -> None:
+def test_both_systems_give_the_same_answers(told, chapter: str) -> None:
     found = []
     for step, real, ours in zip(STEPS, *told, strict=True):
         if step.chapter != chapter:

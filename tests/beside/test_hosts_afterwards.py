@@ -1,6 +1,6 @@
-"""After Docker Swarm was on them, the lab's hosts are as before: the next tests meet nothing of it.
+"""Checks that Docker Swarm left nothing on the lab's hosts that could affect later tests.
 
-This runs after test_cli_beside_swarm.py (pytest takes files by name), however that ended.
+This runs after test_cli_beside_swarm.py, whether that passed or not, because pytest orders files by name.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ def test_nothing_of_swarm_is_left(lab: Lab) -> None:
         assert not traces(host), host.name
 
 
-def test_an_overlay_of_ours_has_the_first_tunnel_id(lab: Lab) -> None:
-    """Which a forgotten namespace of Swarm's would keep for itself."""
+def test_our_overlay_can_use_the_first_vxlan_id(lab: Lab) -> None:
+    """A namespace that Swarm leaked would block this id."""
     host = lab.host("host1")
     host.docker("swarm", "init", "--advertise-addr", host.address)
     try:

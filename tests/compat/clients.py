@@ -1,8 +1,8 @@
 """Released clients of the Engine API for tests: their versions, and how to get them.
 
 `CLIENTS` is the one place with versions; a unit test compares the table in docs/guide/compatibility.md with it.
-Everything comes from PyPI, npm and Debian, once, into `.cache/clients/`. Only Python, apt and the docker CLI must be
-there: Node.js comes from PyPI, too.
+Everything comes from PyPI, npm and Debian, once, into `.cache/clients/`. Only Python, apt and the docker CLI are
+required: Node.js comes from PyPI, too.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ DEBIAN = "trixie"  # the first Debian release that has docker compose v2
 
 @dataclass(frozen=True, slots=True)
 class Client:
-    """A released client. `program` is what its users do most, in the folder `released`."""
+    """A released client. `program` is a file in the folder `released` that makes its most common calls."""
 
     name: str
     version: str
@@ -36,12 +36,12 @@ WHALES = Client("python-on-whales", "0.81.0", "use_python_on_whales.py")
 DOCKERODE = Client("dockerode", "5.0.1", "use_dockerode.js")
 COMPOSE = Client("docker compose", "2.26.1", "use_compose.sh")
 COMMUNITY = Client("community.docker", "4.8.5", "use_community_docker.yml")
-ANSIBLE = "ansible==11.13.0"  # the package with this version of it, the newest for ansible-core 2.18 and 2.19
+ANSIBLE = "ansible==11.13.0"  # contains this community.docker; the newest release for ansible-core 2.18 and 2.19
 CLIENTS = (DOCKER_PY, AIODOCKER, WHALES, DOCKERODE, COMPOSE, COMMUNITY)
 
 
 def install() -> Path:
-    """The folder with all clients but community.docker, which community.py gets. Raises CalledProcessError."""
+    """Install all clients but community.docker (see community.py); return the folder. Raises CalledProcessError."""
     folder = CACHE / "installed"
     versions = "\n".join([NODE, DEBIAN, sys.version, *(f"{client.name} {client.version}" for client in CLIENTS)])
     stamp = folder / "versions"
@@ -61,7 +61,7 @@ def install() -> Path:
 
 
 def environment(folder: Path, socket: Path) -> dict[str, str]:
-    """The variables with which programs find the clients in `folder`, and clients the engine at `socket`."""
+    """Environment variables that point programs to the clients in `folder`, and the clients to `socket`."""
     return {
         **os.environ,
         "DOCKER_HOST": f"unix://{socket}",
@@ -87,7 +87,7 @@ def _from_npm(folder: Path) -> None:
 
 
 def _from_debian(folder: Path) -> None:
-    """The CLI plugin out of a package of another Debian release, which apt sees here and nowhere else."""
+    """Extract the compose plugin from another Debian release's package, without changing the system's apt sources."""
     apt = folder / "apt"
     (apt / "lists" / "partial").mkdir(parents=True)
     (apt / "sources").write_text(f"deb [check-valid-until=no] http://deb.debian.org/debian {DEBIAN} main\n")

@@ -1,6 +1,6 @@
 """The collection community.docker, as released with the package `ansible` on PyPI, for tests against it.
 
-Only its own folder is taken out of the package (2 MB of 60), into `.cache/clients`, once.
+Only the collection and its dependency (2 MB of 60) are extracted, once, into `.cache/clients`.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ FOLDERS = ("ansible_collections/community/docker/", "ansible_collections/communi
 
 
 def collection() -> Path:
-    """The folder for `collections_path`. Raises CalledProcessError when no package index is there."""
+    """The folder for `collections_path`. Raises CalledProcessError if no package index is reachable."""
     there, partial = CACHE / ANSIBLE, CACHE / "ansible.part"
     if there.exists():
         return there
@@ -49,7 +49,7 @@ with patch_module_args(json.load(sys.stdin)):
 
 
 def run_module(module: str, socket: Path, /, *, check: bool = False, **arguments: Any) -> dict[str, Any]:
-    """What a module of the collection answers, run as Ansible runs it on a host, against a socket."""
+    """Run a module of the collection against a socket, as Ansible would on a host, and return its result."""
     given = {"docker_host": f"unix://{socket}", "_ansible_check_mode": check, **arguments}
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(collection()), module],

@@ -1,4 +1,4 @@
-"""What Swarm never had, through the real docker CLI and swarmctl: labels on services, explanations, rebalancing."""
+"""Features that Swarm lacks, through the real docker CLI and swarmctl: service labels, explanations, rebalancing."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def first(lab: Lab) -> Host:
 
 @pytest.fixture(scope="module")
 def tick(first: Host) -> None:
-    """A job that is due each minute. It stays, so that two of its runs are over when the last test looks at it."""
+    """A job that runs every minute. It is kept between tests, so that it has run twice when the last test checks it."""
     create(
         first, "tick", "--detach", "--mode", "replicated-job", "--label", "swarm.job.cron=* * * * *", command=("true",)
     )
@@ -53,7 +53,7 @@ def on_each(first: Host, name: str) -> list[str]:
     return sorted(task["node"] for task in running(first, name))
 
 
-# --- why is it so ----------------------------------------------------------------------------------------------------
+# --- explanations ----------------------------------------------------------------------------------------------------
 
 
 def test_a_waiting_task_is_explained_node_by_node(first):
@@ -73,14 +73,14 @@ def test_a_waiting_task_is_explained_node_by_node(first):
     first.docker("node update --label-rm disk host3")
 
 
-def test_a_reservation_that_fits_nowhere_is_told_in_figures(first):
+def test_a_reservation_that_fits_nowhere_is_explained_with_numbers(first):
     create(first, "huge", "--detach", "--reserve-memory", "100t")
     eventually(lambda: "insufficient resources" in first.exec(CTL, "explain", "huge").out)
     told = first.exec(CTL, "explain", "huge.1").out
     assert len(re.findall(r"host\d: 100 TiB of memory are to be reserved, [\d.]+ GiB are free", told)) == 3
 
 
-def test_the_story_of_a_slot_says_why_each_task_was_made(first):
+def test_a_slots_history_says_why_each_task_was_created(first):
     create(first, "web", "--restart-delay", "0s", "--constraint", "node.role==worker")
     born = running(first, "web")[0]
     first.docker("exec", born["id"], "kill", "-9", "1", check=False)
@@ -100,7 +100,7 @@ def test_the_story_of_a_slot_says_why_each_task_was_made(first):
 # --- rebalancing -----------------------------------------------------------------------------------------------------
 
 
-def test_a_returned_node_gets_its_share_when_it_is_asked_for(first):
+def test_rebalance_moves_tasks_to_a_reactivated_node(first):
     first.docker("node update --availability drain host3")
     create(first, "web", "--replicas", "6", "--update-order", "start-first", "--stop-grace-period", "0s")
     first.docker("node update --availability active host3")
@@ -116,7 +116,7 @@ def test_a_returned_node_gets_its_share_when_it_is_asked_for(first):
     assert "had more than its share (rebalancing)" in first.exec(CTL, "explain", moved["id"]).out
 
 
-def test_a_service_that_keeps_data_moves_only_by_name(first):
+def test_a_service_with_a_volume_is_rebalanced_only_when_named(first):
     first.docker("node update --availability drain host3")
     create(first, "data", "--replicas", "4", "--mount", "type=volume,target=/data", "--stop-grace-period", "0s")
     first.docker("node update --availability active host3")
@@ -126,7 +126,7 @@ def test_a_service_that_keeps_data_moves_only_by_name(first):
     eventually(lambda: on_each(first, "data").count("host3") == 1, timeout=60)
 
 
-def test_the_cluster_does_it_by_itself_when_it_is_told_to(first, tick):
+def test_the_cluster_rebalances_automatically_when_enabled(first, tick):
     first.docker("node update --availability drain host3")
     create(first, "web", "--replicas", "4", "--stop-grace-period", "0s")
     first.exec(CTL, "rebalance", "--auto", "on")
@@ -157,7 +157,7 @@ def test_an_update_that_finds_no_node_is_paused_with_the_reason(first):
     assert len(running(first, "web")) == 1, "the other task was not touched"
 
 
-def test_an_update_that_finds_no_node_is_rolled_back_when_it_shall_be(first):
+def test_an_update_that_finds_no_node_is_rolled_back_if_configured(first):
     create(
         first, "web", "--replicas", "2", "--label", "swarm.update.place_within=2s", "--stop-grace-period", "0s",
         "--update-failure-action", "rollback", "--rollback-monitor", "100ms", "--update-monitor", "100ms",
@@ -194,13 +194,13 @@ def test_a_scheduled_job_runs_at_once_when_it_is_forced(first):
         (["--label", "swarm.update.place_within=soon"], "'soon' is not a duration"),
     ],
 )
-def test_labels_that_cannot_be_read_are_refused_and_leave_no_trace(first, options, text):
+def test_invalid_labels_are_refused_and_leave_no_trace(first, options, text):
     refused = create(first, "odd", "--detach", *options, check=False)
     assert refused.code == 1 and text in refused.err, refused
     assert services(first) == []
 
 
-# --- how containers are made -----------------------------------------------------------------------------------------
+# --- container options -----------------------------------------------------------------------------------------------
 
 
 def test_devices_shared_memory_and_a_runtime_reach_the_container_and_change_with_the_label(first):
@@ -221,7 +221,7 @@ def test_devices_shared_memory_and_a_runtime_reach_the_container_and_change_with
     assert running(first, "box")[0]["id"] == after, "other labels replace nothing"
 
 
-def test_a_stack_file_says_it_in_labels_too(first, tmp_path):
+def test_task_labels_work_in_a_stack_file(first, tmp_path):
     (tmp_path / "stack.yml").write_text("""
         version: "3.8"
         services:
@@ -237,9 +237,9 @@ def test_a_stack_file_says_it_in_labels_too(first, tmp_path):
     first.docker("stack rm s")
 
 
-def test_privileges_are_asked_of_the_engine(first, lab):
+def test_the_privileged_label_is_passed_to_the_engine(first, lab):
     create(first, "strong", "--label", "swarm.task.privileged=true", "--replicas", "1", "--detach")
-    # Hosts that are containers themselves need not be able to give them: what counts is what the engine was asked.
+    # A host that is itself a container may be unable to grant privileges, so check only the request to the engine.
     eventually(lambda: [task for task in tasks(first, "strong") if task["node"]])
     task = tasks(first, "strong")[0]
     host = lab.host(task["node"])
@@ -248,14 +248,14 @@ def test_privileges_are_asked_of_the_engine(first, lab):
 
 
 @pytest.mark.parametrize(("label", "word"), [("runtime=nonesuch", "nonesuch"), ("gpus=all", "gpu")])
-def test_what_no_host_has_is_told_in_the_engines_words(first, label, word):
+def test_a_missing_runtime_or_gpu_is_reported_with_the_engines_error(first, label, word):
     create(first, "needy", "--detach", "--label", f"swarm.task.{label}", "--restart-condition", "none")
     error = eventually(lambda: next((it["error"] for it in tasks(first, "needy") if it["error"]), ""))
     assert word in error
     assert word in first.exec(CTL, "explain", "needy.1").out
 
 
-# --- a job that ran meanwhile ----------------------------------------------------------------------------------------
+# --- a job that ran during the other tests ---------------------------------------------------------------------------
 
 
 def test_a_job_with_a_schedule_runs_each_minute(first, tick):

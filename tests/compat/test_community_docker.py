@@ -1,4 +1,4 @@
-"""The Swarm modules of community.docker, made for Docker Swarm, on this cluster: nothing in them is changed."""
+"""Runs the unmodified Swarm modules of community.docker against this cluster."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def test_secrets_and_configs(call: Call) -> None:
 
 
 def a_service(secret: str, config: str) -> dict[str, Any]:
-    """Options of docker_swarm_service, most of those that there are."""
+    """A service that uses most options of docker_swarm_service."""
     return {
         "name": "web",
         "image": "redis:3.0.6",
@@ -151,7 +151,7 @@ def test_a_service_from_creation_to_removal(call: Call, first: Host) -> None:
     call("docker_config", name="conf", state="absent")
 
 
-def test_a_refused_service_is_told_in_swarms_words(call: Call) -> None:
+def test_a_refused_service_gets_swarms_error_message(call: Call) -> None:
     refused = call(
         "docker_swarm_service", name="x", image="redis:3.0.6", resolve_image=False, fails=True,
         placement={"constraints": ["node.role = manager"]},
@@ -177,10 +177,8 @@ def test_a_stack(call: Call, first: Host, tmp_path: Path) -> None:
     assert call("docker_stack", name="shop", state="absent")["changed"] is False
 
 
-def test_tasks_work_with_our_modules_after_a_change_of_the_name_alone(
-    call: Call, first: Host, lab: Lab, tmp_path: Path
-) -> None:
-    """What community.docker made is what our module of that kind finds declared, and one that it makes itself."""
+def test_community_docker_arguments_work_with_our_modules(call: Call, first: Host, lab: Lab, tmp_path: Path) -> None:
+    """Our modules take the same arguments, and they report no change for objects that community.docker created."""
 
     def ours(module: str, /, changed: bool, **given: Any) -> dict[str, Any]:
         command = [".venv/bin/ansible", "-i", str(lab.home.inventory), "host1", "-m", f"swarm.cluster.{module}"]

@@ -1,6 +1,6 @@
-"""Clients other than the newest CLI, on a running cluster: the docker command of the hosts themselves, docker-py.
+"""Clients other than the newest CLI, on a running cluster: the hosts' own docker command, and docker-py.
 
-`make test-oldest` runs this as well: there the command is Debian 12's, 20.10.
+`make test-oldest` also runs this file. There, the hosts have Debian 12's docker 20.10.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ def test_docker_py_sees_tasks_and_their_logs(client):
 
 
 def goes_through(service, change) -> bool:
-    """Whether a change was taken; the managers may have written the service since it was read, as in Swarm."""
+    """Try a change; return whether it was accepted. As in Swarm, a concurrent write by the managers can reject it."""
     service.reload()
     try:
         return bool(change())

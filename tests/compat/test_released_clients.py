@@ -33,7 +33,7 @@ def first(lab: Lab) -> Host:
 
 
 @pytest.mark.parametrize("client", CLIENTS, ids=lambda client: client.name)
-def test_the_calls_that_users_make_most(client: Client, installed: Path, first: Host) -> None:
+def test_the_most_common_calls_work(client: Client, installed: Path, first: Host) -> None:
     variables = environment(installed, first.socket())
     if client is COMMUNITY:
         del variables["PYTHONPATH"]  # Ansible has its own libraries
@@ -46,6 +46,6 @@ def test_the_calls_that_users_make_most(client: Client, installed: Path, first: 
     assert first.docker("service ls --quiet").out == ""
 
 
-def test_the_collection_is_of_the_version_that_the_table_names() -> None:
+def test_the_collection_has_the_documented_version() -> None:
     manifest = collection() / "ansible_collections" / "community" / "docker" / "MANIFEST.json"
     assert json.loads(manifest.read_text())["collection_info"]["version"] == COMMUNITY.version

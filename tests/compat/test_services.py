@@ -1,4 +1,4 @@
-"""Modes of services: global, both kinds of jobs; secrets and configs by every option of the docker CLI."""
+"""Global services, both kinds of jobs, and secrets and configs with every option of the docker CLI."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def replicas(first: Host, name: str) -> str:
 # --- global ----------------------------------------------------------------------------------------------------------
 
 
-def test_a_global_service_runs_once_on_every_host_that_may(first, lab):
+def test_a_global_service_runs_once_on_every_active_host(first, lab):
     assert "Service " in create(first, "every", "--mode", "global").out
     assert replicas(first, "every") == "global 3/3"
     assert {task["node"] for task in running(first, "every")} == {host.name for host in lab}
@@ -43,7 +43,7 @@ def test_a_global_service_runs_once_on_every_host_that_may(first, lab):
     eventually(lambda: len(running(first, "every")) == 3)
 
 
-def test_a_global_service_keeps_to_its_constraints(first):
+def test_a_global_service_respects_its_constraints(first):
     create(first, "workers", "--mode", "global", "--constraint", "node.role==worker")
     assert {task["node"] for task in running(first, "workers")} == {"host2", "host3"}
     refused = first.docker("service scale workers=2", check=False)
@@ -67,7 +67,7 @@ def test_a_replicated_job_completes_as_often_as_it_should(first):
     assert "JobIteration" in mode["JobStatus"]
 
 
-def test_a_job_that_fails_is_tried_again_as_often_as_allowed(first):
+def test_a_failing_job_is_retried_up_to_its_limit(first):
     create(
         first, "flaky", "--mode", "replicated-job", "--detach", "--restart-max-attempts", "2", "--restart-delay", "0s",
         command=("sh", "-c", "exit 3"),
@@ -133,7 +133,7 @@ def test_a_service_with_its_own_dns_servers_finds_other_services(first):
 
 @pytest.fixture
 def files(first):
-    """A secret and a config, gone when the test is over."""
+    """A secret and a config, removed after the test."""
     first.docker("secret", "create", "--label", "a=b", "key", "-", stdin="s3cret")
     first.docker("config", "create", "conf", "-", stdin="x=1\n")
     first.docker(
@@ -170,13 +170,13 @@ def test_secrets_and_configs_are_files_with_owner_and_mode(first, files):
     assert failed.code != 0
 
 
-def test_what_a_service_uses_cannot_be_removed(first, files):
+def test_secrets_and_configs_in_use_cannot_be_removed(first, files):
     create(first, "app", "--secret", "key", "--config", "conf", "--replicas", "0")
     assert "secret 'key' is in use by the following service: app" in first.docker("secret rm key", check=False).err
     assert "config 'conf' is in use by the following service: app" in first.docker("config rm conf", check=False).err
 
 
-def test_a_secret_is_exchanged_by_an_update(first, files):
+def test_an_update_replaces_a_secret(first, files):
     create(first, "app", "--secret", "key")
     first.docker("secret", "create", "newer", "-", stdin="fresh")
     first.docker("service update --secret-rm key --secret-add source=newer,target=key app", timeout=60)

@@ -90,7 +90,7 @@ def container(host: Host, service: str) -> str:
     return host.engine("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}").lines[0]
 
 
-def test_deploy_makes_everything_that_the_file_names(first, compose):
+def test_deploy_creates_everything_in_the_file(first, compose):
     said = compose().out
     for line in ("Creating network shop_front", "Creating network shop_back", "Creating secret shop_password",
                  "Creating config shop_settings", "Creating service shop_web",
@@ -110,7 +110,7 @@ def test_the_stack_answers_on_its_port_on_every_host(first, lab):
         assert eventually(lambda host=host: http(host, 8090))
 
 
-def test_labels_tell_which_stack_it_is(first):
+def test_labels_identify_the_stack(first):
     spec = first.docker("service inspect shop_web").json[0]["Spec"]
     assert spec["Labels"] == {
         "com.docker.stack.image": "whoami",
@@ -161,7 +161,7 @@ def test_prune_removes_what_the_file_no_longer_names(first, compose):
     assert names(first, "service") == {"shop_web", "shop_store"}
 
 
-def test_rm_removes_all_of_it(first, lab):
+def test_rm_removes_the_whole_stack(first, lab):
     said = first.docker("stack", "rm", "shop").out
     assert "Removing service shop_web" in said and "Removing network shop_back" in said
     for kind in ("service", "secret", "config"):

@@ -1,6 +1,6 @@
-"""The story every user starts with, typed into the real docker CLI: one manager, two workers.
+"""The beginner's tutorial, run with the real docker CLI on one manager and two workers.
 
-The tests run in the order they stand in, on one cluster; each goes on where the one before stopped.
+The tests run in file order on one cluster. Each continues from the state that the previous test left.
 """
 
 from __future__ import annotations
@@ -201,7 +201,7 @@ def test_scaling_spreads_over_all_hosts(host1):
     assert {task["node"] for task in running(host1, "hello")} == {"host1", "host2", "host3"}
 
 
-def test_scaling_down_keeps_the_lowest_count(host1, hosts):
+def test_scaling_down_removes_the_extra_tasks_and_containers(host1, hosts):
     host1.docker("service", "scale", "--detach", "hello=2")
     eventually(lambda: len(running(host1, "hello")) == 2)
     eventually(lambda: sum(len(task_containers(host, "hello")) for host in hosts) == 2)
@@ -267,7 +267,7 @@ def test_an_update_to_an_image_that_dies_is_paused(host1):
     assert [task["image"] for task in running(host1, "redis")].count("redis:3.0.7") >= 2
 
 
-def test_a_good_update_recovers_it(host1):
+def test_a_good_update_recovers_a_paused_service(host1):
     host1.docker("service", "update", "--detach", "--update-delay", "0s", "--image", "redis:3.0.6", "redis")
     eventually(lambda: [task["image"] for task in running(host1, "redis")] == ["redis:3.0.6"] * 3, timeout=90)
     eventually(
@@ -320,7 +320,7 @@ def task_container(host1, task) -> str:
     return found["Status"]["ContainerStatus"]["ContainerID"]
 
 
-def test_a_taken_port_is_refused_with_swarms_text(host1):
+def test_a_port_in_use_is_refused_with_swarms_error_message(host1):
     refused = host1.docker(
         "service", "create", "--detach", "--name", "web2", "--publish", "8080:80", "whoami", check=False
     )
@@ -379,7 +379,7 @@ def test_an_unknown_image_is_rejected_with_the_reason(host1):
     host1.docker("service", "rm", "nope")
 
 
-# --- the engine behind -----------------------------------------------------------------------------------------------
+# --- requests that pass through to the engine ------------------------------------------------------------------------
 
 
 def test_everything_else_passes_through_to_the_engine(host1, tmp_path):

@@ -1,6 +1,6 @@
 """The suite that has to pass on every supported engine: `make engines` runs it on each, and writes the docs' table.
 
-A test's marker `row` names its line there (tests/engines/matrix.py).
+A test's marker `row` names its row in that table (tests/engines/matrix.py).
 """
 
 from tests.lab.labkit import lab

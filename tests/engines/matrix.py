@@ -1,10 +1,10 @@
 """Runs the suite on hosts of every supported engine, and writes the results into docs/guide/compatibility.md.
 
-    python -m tests.engines.matrix                 # all of them side by side, each in a lab of its own
-    python -m tests.engines.matrix --engine 26.1   # one, and only its column
+    python -m tests.engines.matrix                 # all engines in parallel, each in its own lab
+    python -m tests.engines.matrix --engine 26.1   # one engine; updates only its column
 
-A line of the table is a `row` marker of tests in this folder, or the whole of the tutorial. It is good when all tests
-of the line passed. The exit code is 1 when a cell is not good.
+Each table row stands for the tests in this folder with that `row` marker, or for the whole tutorial. A cell passes when
+all tests of its row pass. The exit code is 1 if any cell does not pass.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ BEGIN, END = "<!-- written by `make engines` -->", "<!-- end of what `make engin
 TUTORIAL = "tests/compat/test_tutorial.py"
 UPGRADE = "in-place engine upgrade"
 GOOD, BAD = "✅", "❌"
-Cells = dict[str, dict[str, str]]  # line → engine → what the table shows
+Cells = dict[str, dict[str, str]]  # row → engine → what the table shows
 
 
 class Recorder:
-    """A pytest plugin: which lines of the table had which outcomes."""
+    """A pytest plugin that records the test outcomes for each table row."""
 
     def __init__(self) -> None:
         self.outcomes: dict[str, set[str]] = defaultdict(set)
@@ -50,11 +50,11 @@ class Recorder:
 
 
 def column(engine: str) -> dict[str, str]:
-    """Run the suite on hosts with this engine; the table's cells by line."""
+    """Run the suite on hosts with this engine. Return the table's cells by row."""
     lab = str(ROOT / "tests" / "lab" / "lab")
     run([lab, "up", "--engine", engine], timeout=1800)
     recorder = Recorder()
-    # The upgrade comes last: after it the hosts have another engine.
+    # The upgrade comes last: it changes the hosts' engine version.
     pytest.main(["-q", "-rf", "--rootdir", str(ROOT), str(ROOT / TUTORIAL), str(ROOT / "tests/engines")], [recorder])
     run([lab, "down"], timeout=300)
     return {
@@ -64,7 +64,7 @@ def column(engine: str) -> dict[str, str]:
 
 
 def read(page: str) -> Cells:
-    """The cells of the table that the page has."""
+    """Parse the cells of the page's table."""
     lines = re.findall(r"^\| (.+) \|$", page.partition(BEGIN)[2].partition(END)[0], re.MULTILINE)
     if not lines:
         return {}
@@ -83,14 +83,14 @@ def write(page: str, cells: Cells) -> str:
 
 
 def note(engine: str, column: dict[str, str]) -> bool:
-    """Write an engine's column into the page; whether all of it is good."""
+    """Write an engine's column into the page. Return whether all its cells pass."""
     with PAGE.open("r+") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)  # others may end at the same time
+        fcntl.flock(file, fcntl.LOCK_EX)  # runs for other engines may finish at the same time
         page = file.read()
         cells = read(page)
         for row, cell in column.items():
             cells.setdefault(row, {})[engine] = cell
-        # The newest engine is what the others are upgraded to.
+        # The other engines are upgraded to the newest, so its cell summarizes their results.
         upgrades = cells.setdefault(UPGRADE, {})
         others = {upgrades.get(old, "?") for old in ENGINES if old != NEWEST}
         upgrades[NEWEST] = others.pop() if len(others) == 1 else BAD if BAD in others else "?"
@@ -101,7 +101,7 @@ def note(engine: str, column: dict[str, str]) -> bool:
 
 
 def main(arguments: Iterable[str]) -> int:
-    """Run the command; its exit code."""
+    """Run the command and return its exit code."""
     parser = argparse.ArgumentParser(prog="tests.engines.matrix", description=__doc__.partition("\n")[0])
     parser.add_argument("--engine", choices=ENGINES, help="only this one")
     engine = parser.parse_args(list(arguments)).engine

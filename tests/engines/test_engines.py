@@ -1,7 +1,7 @@
-"""What users rely on, once for each line of the table in docs/guide/compatibility.md, in a minute or two.
+"""Tests each row of the engine table in docs/guide/compatibility.md, in a minute or two.
 
-One cluster of three hosts: `web` runs on host2 and host3 and publishes a port, `other` is on a network of its own. So
-host1 has no task of either, which is where an engine's own firewall rules are most in the way.
+The cluster has three hosts. `web` runs on host2 and host3 and publishes a port. `other` is on a separate network. host1
+has no task of either service; on such a host, the engine's own firewall rules are most likely to interfere.
 """
 
 from __future__ import annotations
@@ -22,15 +22,17 @@ from tests.lab.playbooks import play
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 
 PORT = 30080
-INSIDE = 8000  # of the containers of `web`, and not published as such
+INSIDE = 8000  # the container port of `web`; it is published under another number
 PRINT_PORT = ("python3", "-c", "import os; print(os.environ['PORT'])")
 WEB = ("--env", f"PORT={INSIDE}", "whoami")
 
 
 @pytest.fixture(scope="module")
 def first(lab: Lab) -> Iterator[Host]:
-    """The manager, host1, with the services, and plain containers that ask: `member` on each host, on the network of
-    `web`, and `plain`, on a network of the host's own engine.
+    """The manager, host1, with all services running.
+
+    Each host also has three plain containers as clients. `in-front` and `in-closed` are on the overlay networks `front`
+    and `closed`. `plain` is on a local network of the host's engine.
     """
     first = cluster(with_agents(lab))
     first.exec("printf sesame | docker --context swarm secret create word -")
@@ -65,7 +67,7 @@ def address(host: Host, container: str, network: str) -> str:
 
 
 def task(host: Host, service: str) -> str:
-    """The engine's name of a service's task on a host."""
+    """The container id of a service's task on a host."""
     return host.engine("ps", "-q", "--filter", f"label=com.docker.swarm.service.name={service}").out
 
 
@@ -77,13 +79,13 @@ def vip(first: Host, service: str, network: str) -> str:
 
 
 def asks(host: Host, container: str, place: str) -> bool:
-    """Whether a container gets an answer of `web` or its like over HTTP."""
+    """Whether a container gets an HTTP response from a whoami server at `place`."""
     done = host.engine("exec", container, "timeout", "2", "wget", "-q", "-O", "-", f"http://{place}/", check=False)
     return '"container"' in done.out
 
 
 def answers(lab: Lab, first: Host) -> None:
-    """The published port leads to every task from outside, through every host."""
+    """Check that outside clients reach every task through the published port of every host."""
     wanted = {task(lab.host(name), "web") for name in ("host2", "host3")}
     for host in lab:
         found: set[str] = set()
@@ -128,7 +130,7 @@ def test_names_lead_to_tasks_on_every_host(lab: Lab, first: Host) -> None:
 
 
 def reached(lab: Lab, first: Host, container: str, service: str, network: str) -> list[str]:
-    """Where containers of that name get at a service's tasks and VIP, as "host → address"."""
+    """The task addresses and VIP of a service that each host's `container` can reach, as "host → address"."""
     places = [vip(first, service, network)]
     places += [address(host, task(host, service), network) for host in lab if host is not first]
     ways = [(host, place) for host in lab for place in places]
@@ -138,14 +140,14 @@ def reached(lab: Lab, first: Host, container: str, service: str, network: str) -
 
 
 @pytest.mark.row("isolation between networks")
-def test_other_networks_do_not_get_at_tasks(lab: Lab, first: Host) -> None:
+def test_other_networks_cannot_reach_tasks(lab: Lab, first: Host) -> None:
     for container in ("plain", "in-front"):
         assert reached(lab, first, container, "other", "back") == []
 
 
 @pytest.mark.row("isolation between networks")
 def test_isolation_needs_no_chains_of_the_engine(lab: Lab, first: Host) -> None:
-    """Engines from 29 on have none that keep networks apart."""
+    """Engine 29 and later have no chains that isolate networks."""
     chains = [f"DOCKER-ISOLATION-STAGE-{stage}" for stage in (1, 2)]
     for host in lab:
         host.exec("; ".join(f"if iptables -S {chain}; then iptables -F {chain}; fi" for chain in chains))
@@ -161,7 +163,7 @@ def test_isolation_needs_no_chains_of_the_engine(lab: Lab, first: Host) -> None:
 def neighbour_asks(lab: Lab, host: Host, address: str) -> bool:
     """Whether this machine, the hosts' neighbour, gets an answer from an address behind a host.
 
-    The route counts for this lab's side of the machine alone, since other labs have the same addresses.
+    The route applies only to this machine's address in this lab, because other labs use the same container addresses.
     """
     machine = lab.machine_address
     table = str(int(IPv4Address(machine)))
@@ -188,12 +190,12 @@ def open_to_neighbours(lab: Lab, first: Host) -> list[str]:
 
 
 @pytest.mark.row("closed from outside")
-def test_a_neighbour_gets_at_nothing_but_published_ports(lab: Lab, first: Host) -> None:
+def test_a_neighbour_cannot_reach_task_addresses_or_vips(lab: Lab, first: Host) -> None:
     assert open_to_neighbours(lab, first) == []
 
 
 @pytest.mark.row("attach and connect")
-def test_containers_that_are_connected_while_they_run_reach_tasks_and_are_reached(lab: Lab, first: Host) -> None:
+def test_a_running_container_is_reachable_only_while_connected(lab: Lab, first: Host) -> None:
     first.docker("run", "-d", "--name", "joiner", "--network", "own", *WEB)
     try:
         first.docker("network connect front joiner")
@@ -207,7 +209,7 @@ def test_containers_that_are_connected_while_they_run_reach_tasks_and_are_reache
 
 
 @pytest.mark.row("internal network")
-def test_an_internal_network_has_names_and_no_way_out_or_in(lab: Lab, first: Host) -> None:
+def test_an_internal_network_resolves_names_and_is_isolated(lab: Lab, first: Host) -> None:
     for host in lab:
         assert asks(host, "in-closed", f"hidden:{INSIDE}"), host.name
         assert not asks(host, "in-closed", f"{lab.host('host2').address}:{PORT}"), host.name
@@ -237,7 +239,7 @@ def test_exec_and_logs_work_from_the_manager(lab: Lab, first: Host) -> None:
 
 
 @pytest.mark.row("flushed firewall")
-def test_tasks_are_reached_after_others_flushed_the_firewall(lab: Lab, first: Host) -> None:
+def test_tasks_are_reachable_after_an_external_firewall_flush(lab: Lab, first: Host) -> None:
     for host in lab:
         host.exec("iptables -P FORWARD DROP && iptables -F")
     try:
@@ -267,7 +269,7 @@ def test_names_and_ports_work_behind_a_firewall_that_lets_only_the_hosts_in(lab:
 
 @contextmanager
 def tasks_go_on(lab: Lab, first: Host) -> Iterator[None]:
-    """Tasks outlive what is done to their hosts, and are found as before."""
+    """Check that the tasks survive the block's actions, and are still reachable and isolated afterwards."""
     eventually(lambda: len(running(first, "web")) == 2)
     before = {host.name: task(host, "web") for host in lab}
     yield

@@ -1,13 +1,14 @@
-"""Coverage-guided fuzzing of everything that bytes from the network reach in the gossip: make fuzz
-(FUZZ_SECONDS=120).
+"""Coverage-guided fuzzing of all gossip code that handles network input. Run `make fuzz` (FUZZ_SECONDS=120).
 
     python tests/fuzz/gossip_packets.py CORPUS [-max_total_time=120] [libFuzzer options]
 
-The first byte chooses the way in: a datagram as it is; a payload under the right key; a TCP message; the answer to a
-TCP exchange of ours; the frames of a stream. A node with members, rows and a running suspicion receives it, then
-lives on for some seconds. What must hold is in `judge`: nothing escapes but what the driver expects, bytes of a
-stranger change nothing, memory and packets stay within their bounds. A crash leaves its input as a file; add it to
-`FOUND` in tests/unit/gossip/test_fuzz_cases.py, so that it stays a test.
+The first byte selects the entry point: a raw datagram, a payload sealed with the right key, a TCP message, the reply to
+one of our TCP exchanges, or the frames of a stream. A node with members, rows and an open suspicion receives the input
+and then runs for a few seconds.
+
+`judge` checks the invariants. Only exceptions that the driver expects may escape. Input without the key changes
+nothing. Memory and packets stay within their bounds. A crash saves its input to a file. Add that input to `FOUND` in
+tests/unit/gossip/test_fuzz_cases.py as a regression test.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ sys.path[:0] = [str(ROOT), str(ROOT / "agent")]
 
 try:
     import atheris
-except ImportError:  # the cases that were found run without it
+except ImportError:  # the regression tests run without atheris
     atheris = None
 
 if atheris is not None:
@@ -40,11 +41,11 @@ KEY = bytes(32)
 LABEL = b"fuzz"
 PEER = ("10.0.0.1", 7946)
 HEADER = m.begin(m.Header("n1", 5, 5, 3, 99))
-MOST_MEMBERS = 70_000  # a Sync of 64 KiB cannot name more; what one input may add
+MOST_MEMBERS = 70_000  # the most that one input may add; a Sync of 64 KiB cannot list more
 
 
 def node() -> GossipCore:
-    """A node that has something to lose: members alive, suspect, dead; own rows and others'."""
+    """A node with state to corrupt: alive, suspect and dead members, its own row and another node's row."""
     core = GossipCore(
         "me", "10.0.0.9", 7946, label=LABEL, ring=Keyring([KEY]), rng=random.Random(1), now=0.0, incarnation=100,
         session=b"m" * SESSION_SIZE,
@@ -70,7 +71,7 @@ def picture(core: GossipCore) -> object:
 
 
 def stream_frames(data: bytes) -> None:
-    """Frames as the server reads them: the first one sealed under the key, the rest as they come."""
+    """Feed two frames to the server: the input sealed with the key, then the raw input."""
     client = StreamSealer(LABEL, Keyring([KEY]), True, b"c" * 16)
     server = StreamSealer(LABEL, Keyring([KEY]), False, b"s" * 16)
     try:
@@ -87,7 +88,7 @@ def stream_frames(data: bytes) -> None:
 
 
 def judge(data: bytes) -> None:
-    """One input. Raises AssertionError, or whatever escaped."""
+    """Check one input. Raises AssertionError, or any exception that escapes from the gossip code."""
     way, data = (data[0] % 5, data[1:]) if data else (0, data)
     core = node()
     before = picture(core)
@@ -116,7 +117,7 @@ def judge(data: bytes) -> None:
 
 
 def live_on(core: GossipCore) -> None:
-    """Some seconds of life after the input, and the bounds."""
+    """Run the node for a few seconds after the input, and check its bounds."""
     now = 0.1
     for _ in range(25):
         deadline = core.next_deadline()
@@ -136,7 +137,7 @@ def live_on(core: GossipCore) -> None:
 
 
 def seeds() -> list[bytes]:
-    """One input per way and kind of message, to begin with."""
+    """The initial corpus: one input per entry point and message type."""
     said: list[m.Message] = [
         m.Ping(1, "me"), m.PingReq(2, "n3", "10.0.0.3", 7946), m.Ack(3), m.Nack(4),
         m.Alive("n9", 5, "10.0.0.1", 7946, 5, b"meta", 20), m.Alive("me", 500, "10.0.0.2", 7946, 500, b""),

@@ -1,7 +1,7 @@
-"""Another version of the engine, brought by swarm_engine and by playbooks/upgrade.yml, on hosts that have an old one.
+"""Upgrades an old engine with swarm_engine and with playbooks/upgrade.yml.
 
-The newest one's packages lie ready on such hosts. `make test-operations` makes them. That tasks outlive an upgrade
-without draining is in tests/engines.
+`make test-operations` creates hosts that have an old engine and the packages of the newest one. tests/engines checks
+that tasks survive an upgrade without draining.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ def first(lab: Lab) -> Iterator[Host]:
 
 
 def version(host: Host) -> str:
-    """Of the engine that runs."""
+    """The version of the running engine."""
     return host.engine("version --format {{.Server.Version}}").out
 
 
-def test_check_mode_tells_of_a_version_and_an_unknown_one_is_refused(first: Host, lab: Lab) -> None:
+def test_check_mode_reports_an_upgrade_and_an_unknown_version_is_refused(first: Host, lab: Lab) -> None:
     def engine(*arguments: str, wanted: str) -> tuple[int, str]:
         program = [".venv/bin/ansible", "-i", str(lab.home.inventory), "host1", "--diff", *arguments]
         done = run(
@@ -51,13 +51,13 @@ def test_check_mode_tells_of_a_version_and_an_unknown_one_is_refused(first: Host
     assert code != 0 and "No version 27.5 of docker.io is known to apt" in output and NEWEST in output
 
 
-def test_engines_are_upgraded_one_after_the_other_with_their_tasks_elsewhere(first: Host, lab: Lab) -> None:
+def test_hosts_are_drained_upgraded_and_reactivated(first: Host, lab: Lab) -> None:
     first.docker("service create --detach --name web --replicas 3 --stop-grace-period 1s alpine sleep 1d")
     eventually(lambda: len(running(first, "web")) == 3)
     options = ("-e", "swarm_upgrade_drain=true", "-e", f"swarm_upgrade_engine_version={NEWEST}")
     done = play("playbooks/upgrade.yml", *options)
     assert all(version(host).startswith(NEWEST) for host in lab)
-    # Drained, the engine, active again.
+    # Three changes per host: drain, upgrade the engine, activate.
     assert {name: done.changed[name] for name in lab.hosts} == dict.fromkeys(lab.hosts, 3), done.stdout
     states = [first.docker("node", "inspect", name).json[0]["Spec"] for name in lab.hosts]
     assert [(state["Availability"], state.get("Labels")) for state in states] == [("active", {})] * 3

@@ -1,7 +1,7 @@
-"""The first hour of an operator who has the collection's tarball and no clone, no root and no package index.
+"""The first hour of an operator who has only the collection's tarball: no clone, root login or package index.
 
-The hosts run Docker and containers already, and are reached by public addresses beside their private ones. They become
-a cluster, a manager dies for good and is replaced, and an upgrade follows. No container may notice.
+The hosts already run Docker and containers. They have private addresses, and Ansible reaches them at public ones. The
+test forms a cluster, replaces a manager that failed permanently, and upgrades. No container may be disturbed.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from tests.lab.upgrading import Load, containers, next_version, python_of
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-PUBLIC = "192.88.99"  # global for every program that asks, and used by nobody since RFC 7526
+PUBLIC = "192.88.99"  # programs treat this range as global, but it is unused since RFC 7526
 PASSWORD = "correct horse"
-UNREACHABLE = 4  # Ansible's exit code when all went well on the hosts that answered
+UNREACHABLE = 4  # Ansible's exit code when some hosts were unreachable and the others succeeded
 
 
 @dataclass
@@ -50,7 +50,7 @@ class Operator:
         (self.folder / "hosts.json").write_text(json.dumps({"all": {"vars": variables, "children": groups}}))
 
     def play(self, name: str, *options: str, code: int = 0) -> str:
-        """Run a playbook of the collection, as one types it in that folder."""
+        """Run a playbook of the collection, as an operator would from that folder."""
         self.write_inventory()
         program = str(ROOT / ".venv" / "bin" / "ansible-playbook")
         environment: dict[str, Any] = {name: value for name, value in os.environ.items() if "ANSIBLE" not in name}
@@ -68,7 +68,7 @@ def public(host: Host) -> str:
 
 
 def furnish(lab: Lab, host: Host) -> None:
-    """What the operator finds: a public address, a user who needs a password for sudo, and a container that works."""
+    """Prepare a host: a public address, a user who needs a password for sudo, and a running container."""
     host.exec(f"ip address replace {public(host)}/24 dev eth0")
     host.exec(
         "id deploy || useradd --create-home --shell /bin/bash --groups sudo deploy;"
@@ -84,14 +84,14 @@ def furnish(lab: Lab, host: Host) -> None:
 
 
 def started(lab: Lab) -> dict[str, str]:
-    """When the containers that were there before were started."""
+    """The start time and restart count of each host's pre-existing container."""
     form = "inspect --format '{{.State.StartedAt}} {{.RestartCount}}' before"
     return {host.name: host.engine(form).out for host in lab if host.state == "running"}
 
 
 @pytest.fixture
 def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
-    """Six hosts as described, three of them for later, and the collection in an empty folder."""
+    """An operator with six prepared hosts (three are added later) and the collection in an empty folder."""
     lab = Lab.up(6)
     bare(lab)
     bridge = run(["ip", "-json", "route", "get", lab.host("host1").address]).json[0]["dev"]
@@ -115,7 +115,7 @@ def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
 
 
 def bare(lab: Lab) -> None:
-    """Nothing of an earlier test's agent or cluster is on the hosts."""
+    """Remove any agent and cluster that an earlier test left on the hosts."""
     for host in lab:
         host.exec(
             "docker --host unix:///run/swarm-agent/docker.sock swarm leave --force;"
@@ -138,7 +138,7 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
     ]
     second.docker("service create --quiet --name web --replicas 4 --publish 30080:80 whoami", timeout=120)
 
-    # A manager dies for good. The run that brings its successor and more workers says that it is unreachable.
+    # A manager fails permanently. The run that adds its replacement and two workers reports it as unreachable.
     first.kill()
     del before["host1"]
     operator.managers.append("host4")

@@ -1,5 +1,8 @@
-"""Every declaring module on a live cluster: check, create, repeat, change, absent. The modules' own code runs in this
-process, as Ansible would run it, against the socket of host1; the way over ssh is in test_site and test_verbs."""
+"""Runs every declarative module on a live cluster: check, create, repeat, change and remove.
+
+The modules run in this process against host1's socket, as Ansible would run them. test_site and test_verbs cover the
+path over ssh.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,7 @@ def call(first: Host) -> Call:
 
 
 def lifecycle(call: Call, module: str, given: dict[str, Any], change: dict[str, Any] | None) -> list[dict[str, Any]]:
-    """Check, create, repeat, check nothing, change (in check mode, then for good), absent (so, too), absent again."""
+    """Create, change and remove an object. Run each step in check mode, then for real, then again with no effect."""
     told = call(module, check=True, **given)
     assert told["changed"] and told["actions"] and told["diff"]["after"]
     made = call(module, **given)
@@ -78,7 +81,7 @@ def test_secrets_and_configs(call: Call, kind: str) -> None:
 
 
 def test_a_secret_rotates_under_a_service_that_runs(call: Call, first: Host) -> None:
-    """New content, new version, the service is rolled over to it, the old one can go."""
+    """New content creates a new version. The service is updated to it, and then the old version can be removed."""
     service = {"name": "holder", "image": "alpine", "args": ["sleep", "1d"], "stop_grace_period": "1s", **FAST}
     for content in ("one", "two"):
         secret = call("swarm_secret", name="key", data=content, versioned=True, versions_to_keep=0)["secret_name"]
@@ -155,8 +158,8 @@ configs: {settings: {file: ./settings.ini}}
 """
 
 
-def test_a_stack_is_dockers_stack(call: Call, first: Host, tmp_path: Path) -> None:
-    """What docker stack deploy made needs no change, and what the module made docker stack knows."""
+def test_stacks_are_compatible_with_docker_stack_deploy(call: Call, first: Host, tmp_path: Path) -> None:
+    """The module finds no change in a stack from `docker stack deploy`, and that command accepts the module's stack."""
     (tmp_path / "password").write_text("s3cret")
     (tmp_path / "settings.ini").write_text("colour=blue\n")
     (tmp_path / "shop.yml").write_text('version: "3.8"\n' + COMPOSE)
@@ -175,7 +178,7 @@ def test_a_stack_is_dockers_stack(call: Call, first: Host, tmp_path: Path) -> No
     call("swarm_stack", **given)
     assert call("swarm_stack", **given)["changed"] is False and http(first, 8086)["env"]["B"] == "2"
     said = first.docker("stack", "deploy", "--detach=true", "-c", str(tmp_path / "shop.yml"), "shop", check=False)
-    # Our label says what a secret holds; Docker would drop it, which changes nothing in the services.
+    # Our label identifies a secret's content. Docker would drop the label, but that does not change the services.
     assert said.code == 0, said
     assert call("swarm_stack", **given, check=True)["changed"] is False
     assert call("swarm_stack", name="shop", state="absent")["changed"] is True
@@ -189,7 +192,7 @@ def test_nodes(call: Call, first: Host, lab: Lab) -> None:
     assert call("swarm_node", name="host3", role="manager")["changed"] is False
     found = call("swarm_node_info", name=["host3"])["nodes"][0]["Summary"]
     assert (found["role"], found["labels"]) == ("manager", {"disk": "ssd"})
-    # A manager that leaves hands its office over first; then it comes back as a worker.
+    # A manager is demoted before it leaves. Then it joins again as a worker.
     known = call("swarm_join_token_info")
     tokens = {key: known[key] for key in ("worker", "manager", "remote_addrs")}
     left = call("swarm_node", on=third, state="left")
@@ -226,7 +229,7 @@ def test_tokens_and_root(call: Call, tmp_path: Path) -> None:
     assert call("swarm_join_token_info")["manager"] != before["manager"]
 
 
-def test_a_gate_that_says_what_is_missing(call: Call, lab: Lab) -> None:
+def test_swarm_ready_reports_a_node_that_is_down(call: Call, lab: Lab) -> None:
     assert call("swarm_ready")["nodes"] == 3
     lab.host("host3").kill()
     try:

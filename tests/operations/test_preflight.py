@@ -1,4 +1,4 @@
-"""preflight on real hosts: what stands in the way is found, named with its remedy, and nothing has been changed."""
+"""Runs preflight on real hosts. It must report each problem with its fix, and change nothing."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def hosts(lab: Lab) -> Lab:
 
 
 def told(*arguments: str, well: bool = False, **env: str) -> str:
-    """What preflight says, in one line: Ansible breaks long ones where it likes."""
+    """Run preflight and return its output as one line, because Ansible wraps long lines at arbitrary places."""
     done = play("site.yml", "--tags", "preflight", *arguments, check=False, env=env)
     assert (done.returncode == 0) == well, done.stdout
     assert set(re.findall(r"changed=(\d+)", done.stdout)) == {"0"}
@@ -33,7 +33,7 @@ def told(*arguments: str, well: bool = False, **env: str) -> str:
 
 @pytest.fixture
 def twins(hosts: Lab) -> Iterator[tuple[Host, Host]]:
-    """host3 with the hostname and machine id of host2, as a copied disk has them."""
+    """host3 with the hostname and machine id of host2, as after cloning a disk."""
     _, second, third, *_ = hosts
     name, identity = third.exec("hostname").out, third.exec("cat /etc/machine-id").out
     third.exec("cat > /etc/machine-id && hostname host2", stdin=second.exec("cat /etc/machine-id").out + "\n")
@@ -43,7 +43,7 @@ def twins(hosts: Lab) -> Iterator[tuple[Host, Host]]:
 
 @pytest.fixture
 def squatter(hosts: Lab) -> Iterator[Host]:
-    """host1, where somebody else has the port that managers are reached on."""
+    """host1, with another program listening on the managers' port."""
     first, *_ = hosts
     first.exec("systemd-run --quiet --unit=squatter python3 -m http.server 2377")
     eventually(lambda: "2377" in first.exec("ss -ltn").out)
@@ -51,7 +51,7 @@ def squatter(hosts: Lab) -> Iterator[Host]:
     first.exec("systemctl stop squatter")
 
 
-def test_all_findings_of_all_hosts_come_at_once(twins: tuple[Host, Host], squatter: Host) -> None:
+def test_one_run_reports_all_findings_of_all_hosts(twins: tuple[Host, Host], squatter: Host) -> None:
     text = told()
     assert "found 2377/tcp is in use by python3 wanted a free port fix stop python3" in text
     assert "hostname host2, as on host3" in text and "hostname host2, as on host2" in text
@@ -67,15 +67,15 @@ def test_one_address_for_two_hosts(hosts: Lab) -> None:
     )
 
 
-def test_without_root_it_says_which_user_it_was(hosts: Lab) -> None:
+def test_without_root_the_finding_names_the_user(hosts: Lab) -> None:
     become = {"ansible_become_user": "nobody", "ansible_become_method": "su", "ansible_become_flags": "-s /bin/sh"}
     assert "found user nobody wanted root fix add --become" in told("-e", json.dumps(become))
 
 
-def test_a_finding_that_is_accepted_is_none(twins: tuple[Host, Host]) -> None:
+def test_accepted_findings_do_not_fail_preflight(twins: tuple[Host, Host]) -> None:
     told("-e", '{"swarm_preflight_accept": ["hostname", "machine_id"]}', well=True)
 
 
 @pytest.mark.parametrize("zone", ["Asia/Tokyo", "America/Los_Angeles"])
-def test_the_controllers_time_zone_is_no_difference_of_clocks(hosts: Lab, zone: str) -> None:
+def test_the_controllers_time_zone_is_not_reported_as_clock_skew(hosts: Lab, zone: str) -> None:
     told(well=True, TZ=zone)

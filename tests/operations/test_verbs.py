@@ -1,4 +1,4 @@
-"""The playbooks, a verb each, on real hosts: what they promise in docs/guide/hosts.md, in one life of a cluster."""
+"""Checks on real hosts that each playbook does what docs/guide/hosts.md says. The tests share one cluster."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def first(lab: Lab) -> Iterator[Host]:
 
 
 def changes(output: str) -> int:
-    """All `changed` of the recap."""
+    """The sum of all `changed` counts in the recap."""
     return sum(int(count) for count in re.findall(r"changed=(\d+)", output))
 
 
@@ -66,14 +66,14 @@ def test_services(first: Host, tmp_path: Path) -> None:
     assert changes(verb("services", "-e", f"@{file}", "--diff")) == 0
 
 
-def test_looking_only_and_where_the_time_went(first: Host) -> None:
+def test_preflight_changes_nothing_and_the_times_callback_reports(first: Host) -> None:
     done = play("site.yml", "--tags", "preflight", env={"ANSIBLE_CALLBACKS_ENABLED": "swarm.cluster.times"}).stdout
     assert changes(done) == 0 and "Read facts about the host" in done and "Run the agent" not in done
     assert re.search(r"^[0-9.]+ s in all, [0-9]+ tasks$", done, re.MULTILINE), done
 
 
 def test_an_inventory_from_the_cluster(first: Host, lab: Lab, tmp_path: Path) -> None:
-    """The manager that is asked first is nobody; the second one answers by ssh."""
+    """The first manager in the list is unreachable. The second one answers over ssh."""
     ssh_args = f"-i {lab.home.key} -o UserKnownHostsFile={lab.home.known_hosts} -o IdentitiesOnly=yes"
     file = tmp_path / "mine.swarm.yml"
     managers = ["ssh://root@127.0.0.1:1", f"ssh://root@{first.address}"]
@@ -85,7 +85,7 @@ def test_an_inventory_from_the_cluster(first: Host, lab: Lab, tmp_path: Path) ->
 
 
 def test_commands_of_troubleshooting(first: Host) -> None:
-    """Those that only look are typed as the page has them."""
+    """Run the page's read-only commands exactly as they are written."""
     looks = r"docker --context swarm (service ps .*|node ls)|curl .*|swarmctl .*|systemctl .*|journalctl .*"
     typed = sorted(set(of_page("troubleshooting.md", looks)))
     assert len(typed) >= 6
@@ -108,7 +108,7 @@ def test_an_upgrade_of_the_agent_under_load(first: Host, lab: Lab, tmp_path: Pat
     assert changes(verb("upgrade", "-e", f"swarm_agent_archive={archive}")) == 0
 
 
-def test_draining_and_back(first: Host, lab: Lab) -> None:
+def test_draining_and_reactivating_a_node(first: Host, lab: Lab) -> None:
     verb("drain", "-e", "swarm_node=host2")
     assert lab.host("host2").engine("ps -q --filter label=com.docker.swarm.task.id").out == ""
     assert changes(verb("drain", "-e", "swarm_node=host2")) == 0
@@ -146,7 +146,7 @@ docker service create --detach --name guarded --secret legacy_key --no-resolve-i
 """
 
 
-def test_a_host_goes_another_cluster_is_adopted_and_the_host_comes_back(first: Host, lab: Lab, tmp_path: Path) -> None:
+def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab: Lab, tmp_path: Path) -> None:
     third, archive = lab.host("host3"), pinned(lab)
     first.docker("node promote host3")
     eventually(lambda: first.docker("node", "inspect", "host3").json[0].get("ManagerStatus"))

@@ -1,8 +1,8 @@
-"""How cost grows with nodes and tasks: the real leader, real sessions over TLS, workers that only pretend to run.
+"""Measures how cost grows with nodes and tasks. The leader and its TLS sessions are real; tasks are simulated.
 
     sudo .venv/bin/python -m tests.bench.growth [--nodes 100 300 1000] [--tasks 10 30] [--out docs/benchmarks/growth.md]
 
-`leader.py` is a process with everything a leading manager has: the log on disk, the store, all control loops, the
-management plane. `workers.py` is another, with one real session client a node, each with a certificate that it got for
-a join token. What is left out is what every node does for itself: engines, gossip, the data plane.
+`leader.py` is a process with all parts of a leading manager: the log on disk, the store, all control loops and the
+management plane. `workers.py` is a second process with one real session client per node. Each node gets its certificate
+with a join token. Work that is local to each node is left out: engines, gossip and the data plane.
 """

@@ -1,7 +1,7 @@
-"""Runs each size once and writes docs/benchmarks/growth.md. See the package's own words for what is real in it.
+"""Runs each size once and writes docs/benchmarks/growth.md. The package's docstring says which parts are real.
 
-Both processes live in a network namespace of their own, so its loopback counts exactly what leader and nodes say to
-each other. With `--profile` py-spy (if it is installed) samples the leader while tasks are placed.
+Both processes share a separate network namespace, so its loopback counters show exactly the traffic between the leader
+and the nodes. With `--profile`, py-spy (which must be installed) samples the leader while it places tasks.
 """
 
 from __future__ import annotations
@@ -23,33 +23,33 @@ from typing import Any
 from tests.bench import report
 from tests.lab.labkit import ROOT
 
-SETTLING = 3.0  # seconds before a rest is measured
+SETTLING = 3.0  # seconds to wait before measuring idle cost
 POLL = 0.1
 LIMIT = 900.0  # seconds for any one step
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """What one size took. Seconds, processor seconds of the leader, MiB, and what its fields' names say."""
+    """The results for one size. Times are in seconds, CPU times are the leader's, and memory is in MiB."""
 
     nodes: int
     tasks: int
     join: float
-    idle_processor: float  # per cent of a core, nodes joined, nothing to run
-    idle_bytes: float  # a node and second, both directions, with TCP and IP headers
+    idle_processor: float  # percent of a core, with all nodes joined and no tasks
+    idle_bytes: float  # per node and second, both directions, with TCP and IP headers
     idle_memory: float
     placed: float  # from the request to the last task assigned
-    running: float  # … to the last task RUNNING in the store
-    processor: float  # spent until then
-    memory: float  # then
-    bytes_a_task: float  # on the wire, from the request until then
-    busy_processor: float  # per cent of a core, all tasks running, at rest
-    lost: float  # a node of them ends: until its tasks RUN elsewhere
+    running: float  # from the request to the last task RUNNING in the store
+    processor: float  # CPU time until all tasks run
+    memory: float  # when all tasks run
+    bytes_a_task: float  # on the wire, from the request until all tasks run
+    busy_processor: float  # percent of a core, idle with all tasks running
+    lost: float  # from the loss of one node until its tasks run elsewhere
     removed: float  # from the request to no task left
 
 
 class Child:
-    """One of the two processes, spoken to in JSON lines."""
+    """One of the two child processes. Requests and replies are JSON lines."""
 
     def __init__(self, process: asyncio.subprocess.Process) -> None:
         self._process = process
@@ -103,7 +103,7 @@ def loopback() -> int:
 
 
 class Size:
-    """One size of cluster: a leader and so many nodes."""
+    """Measures one cluster size, with a leader process and a workers process."""
 
     def __init__(self, leader: Child, workers: Child, profile: Path | None, rest: float) -> None:
         self._leader = leader
@@ -161,7 +161,7 @@ class Size:
         )
 
     async def _rest(self) -> tuple[float, float]:
-        """Per cent of a core that the leader takes at rest, and bytes a second of all nodes together."""
+        """The idle leader's CPU use in percent of a core, and the bytes per second of all nodes together."""
         await asyncio.sleep(SETTLING)
         first, sent = await self._leader.ask(usage=True), loopback()
         await asyncio.sleep(self._seconds)
@@ -175,7 +175,7 @@ class Size:
                 await asyncio.sleep(POLL)
 
     def _sample(self) -> Any:
-        """py-spy on the leader for ten seconds, beside what is measured."""
+        """Start py-spy to sample the leader for ten seconds during the measurement."""
         if self._profile is None:
             return None
         command = ["py-spy", "record", "--pid", str(self._leader.pid), "--duration", "10", "--format", "raw"]
@@ -191,7 +191,7 @@ class _Sampler:
 
 
 async def one_size(nodes: int, tasks: int, profile: Path | None, rest: float) -> Row:
-    """`rest`: seconds over which the leader is measured at rest."""
+    """Measure one size. `rest` is the number of seconds over which the idle leader is measured."""
     leader = await Child.start("leader")
     try:
         token = (await leader.hear())["token"]
@@ -205,7 +205,7 @@ async def one_size(nodes: int, tasks: int, profile: Path | None, rest: float) ->
 
 
 def exponent(rows: list[Row], of: Callable[[Row], float], by: Callable[[Row], float]) -> float:
-    """The k of y = c·x^k that fits best, by least squares of the logarithms: 1 is in proportion, 2 is quadratic."""
+    """The k of y = c·x^k that fits best, by least squares of the logarithms: 1 is linear, 2 is quadratic."""
     points = [(math.log(by(row)), math.log(max(of(row), 1e-9))) for row in rows]
     mean_x = sum(x for x, _ in points) / len(points)
     mean_y = sum(y for _, y in points) / len(points)
@@ -238,9 +238,9 @@ def by_nodes(row: Row) -> float:
 
 
 def beyond(rows: list[Row], nodes: int) -> str:
-    """An estimate, as a row of a table: what so many nodes with as many tasks each as in the largest size would take.
+    """A table row that estimates the costs for `nodes` nodes, with as many tasks per node as the largest size.
 
-    Grows by the fitted power, and at least in proportion; memory by what each node and each task added there.
+    Costs grow by the fitted exponent, but at least linearly. Memory grows by the measured cost per node and per task.
     """
     last, first = rows[-1], rows[0]
     factor = nodes / last.nodes

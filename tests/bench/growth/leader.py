@@ -1,8 +1,8 @@
-"""A leading manager in a process of its own, which answers questions on its standard input, a JSON line each.
+"""A leading manager in its own process. It reads requests from standard input, one JSON line each.
 
 {"call": ["POST", "/services/create", {...}]}     → the API's status and body
-{"count": true}                                   → tasks by observed state, of those that shall run; nodes ready
-{"usage": true}                                   → processor seconds used so far, resident MiB, seconds now
+{"count": true}                                   → tasks that should run, by observed state; ready nodes
+{"usage": true}                                   → CPU seconds used so far, resident MiB, current time
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ ADDRESS, PORT = "127.0.0.1", 2377
 
 
 async def found(folder: Path) -> ManagerRole:
-    """A cluster whose only manager is this process. Its node is drained: it has no worker."""
+    """Create a cluster whose only manager is this process. Its node is drained because it has no worker."""
     settings = bootstrap.with_defaults(InitRequest(availability="drain"))
     where = Resolved(ADDRESS, PORT, ADDRESS, PORT, ADDRESS)
     now = datetime.datetime.now(datetime.UTC)
@@ -66,7 +66,7 @@ async def found(folder: Path) -> ManagerRole:
 
 
 def usage() -> dict[str, float]:
-    """Of this process alone."""
+    """The CPU seconds and resident MiB of this process, and the current time."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     memory = pages * resource.getpagesize() / 2**20
@@ -74,8 +74,10 @@ def usage() -> dict[str, float]:
 
 
 class Tally:
-    """Where tasks and nodes stand, kept as they change: walking over all of them at each question would be the largest
-    cost that is measured here."""
+    """Counts of task and node states, updated on each change.
+
+    A full scan for each request would cost more than anything that this benchmark measures.
+    """
 
     def __init__(self, store: Store) -> None:
         self._states: Counter[TaskState] = Counter()
@@ -94,14 +96,14 @@ class Tally:
                     self._ready += sign * (obj.status.state == "ready")
 
     def answer(self) -> dict[str, Any]:
-        """Tasks that shall run, by observed state; how many of them have a node; nodes that are ready."""
+        """Count the tasks that should run by observed state, those of them that have a node, and the ready nodes."""
         states = {state: number for state, number in self._states.items() if number}
         assigned = sum(number for state, number in states.items() if state.rank >= TaskState.ASSIGNED.rank)
         return {"states": states, "assigned": assigned, "ready": self._ready}
 
 
 async def serve(role: ManagerRole) -> None:
-    """Answer questions until standard input ends."""
+    """Answer requests until standard input ends."""
     tally = Tally(role.store)
     while line := await asyncio.to_thread(sys.stdin.readline):
         asked = json.loads(line)

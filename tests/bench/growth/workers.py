@@ -1,8 +1,10 @@
-"""Many nodes in one process: each joins with the token, keeps a real session, and pretends to run its tasks.
+"""Many nodes in one process. Each joins with the token, keeps a real session and pretends to run its tasks.
 
-Standard input takes JSON lines: {"join": 100} (that many more; answers when all had their Welcome), {"lose": 1} (that
-many fall silent for good, their connections open: a host without power looks so). A task is told to be PREPARING when
-it comes and RUNNING a third of a second later, about what a container takes.
+Standard input takes JSON lines. {"join": 100} adds 100 nodes and replies when all have received their Welcome. {"lose":
+1} makes one node stop sending but leaves its connection open, like a host without power.
+
+A node reports a new task as PREPARING at once and as RUNNING a third of a second later. A real container takes about
+that long.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ class Session(SessionClient):
 
 
 class Worker:
-    """One node. It remembers what it last said of each task and says no less."""
+    """One node. It remembers the last state that it reported for each task and never reports an earlier one."""
 
     def __init__(self, name: str) -> None:
         self._name = name

@@ -1,4 +1,4 @@
-# What use_compose.sh runs: two services, a volume, a network of this host and one of the cluster's.
+# The project for use_compose.sh: two services, a volume, a local network and a cluster network.
 services:
   web:
     image: alpine

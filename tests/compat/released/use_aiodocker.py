@@ -1,4 +1,4 @@
-"""What users of aiodocker do most, against the engine of DOCKER_HOST."""
+"""Makes the most common aiodocker calls against the engine at DOCKER_HOST."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-# What users of the collection community.docker do most, against the engine of DOCKER_HOST.
+# Runs the most common community.docker tasks against the engine at DOCKER_HOST.
 - name: Use the engine and the cluster
   hosts: localhost
   connection: local

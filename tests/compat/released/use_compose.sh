@@ -1,5 +1,5 @@
 #!/bin/sh
-# What users of docker compose do most, against the engine of DOCKER_HOST.
+# Runs the most common docker compose commands against the engine at DOCKER_HOST.
 set -eux
 compose() { docker compose --file "$(dirname "$0")/compose.yml" --project-name composed "$@"; }
 

@@ -1,4 +1,4 @@
-"""What users of docker-py do most, against the engine of DOCKER_HOST."""
+"""Makes the most common docker-py calls against the engine at DOCKER_HOST."""
 
 import time
 

@@ -1,4 +1,4 @@
-// What users of dockerode do most, against the engine of DOCKER_HOST.
+// Makes the most common dockerode calls against the engine at DOCKER_HOST.
 const assert = require('node:assert')
 const { PassThrough } = require('node:stream')
 const Docker = require('dockerode')
@@ -14,7 +14,7 @@ async function soon (question) {
   throw new Error(`not so after 30 s: ${question}`)
 }
 
-// The first output of a stream of a container without a terminal.
+// Returns the first output chunk from the stream of a container that has no terminal.
 function output (stream) {
   const out = new PassThrough()
   docker.modem.demuxStream(stream, out, out)

@@ -1,4 +1,4 @@
-"""What users of python-on-whales do most, against the engine of DOCKER_HOST."""
+"""Makes the most common python-on-whales calls against the engine at DOCKER_HOST."""
 
 import time
 from importlib.metadata import version

@@ -1,9 +1,9 @@
-"""What all unit tests share."""
+"""Settings for all unit tests."""
 
 from __future__ import annotations
 
 from hypothesis import settings
 
-# How long an example takes says more about the machine than about the code.
+# The time that an example takes depends more on the machine than on the code.
 settings.register_profile("untimed", deadline=None)
 settings.load_profile("untimed")

@@ -1,4 +1,4 @@
-"""A search for a public class of the agent finds one definition."""
+"""Public class names in the agent are unique, so a search finds one definition."""
 
 from __future__ import annotations
 

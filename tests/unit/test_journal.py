@@ -1,4 +1,4 @@
-"""The agent's log reaches the journal in groups of lines, in order and without loss."""
+"""The agent writes its log to the journal in batches, in order and without loss."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarm_agent.journal import JournalHandler
 
 
 class Journal(io.StringIO):
-    """Remembers each write."""
+    """A fake journal that records each write."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -39,7 +39,7 @@ def log(journal: Journal) -> logging.Logger:
     return logger
 
 
-async def test_lines_of_one_moment_are_one_write(log: logging.Logger, journal: Journal) -> None:
+async def test_lines_logged_together_are_written_in_one_batch(log: logging.Logger, journal: Journal) -> None:
     log.info("one")
     log.info("two")
     assert journal.writes == []
@@ -62,7 +62,7 @@ async def test_a_thread_writes_at_once(log: logging.Logger, journal: Journal) ->
     assert journal.writes == ["one\ntwo\n"]
 
 
-def test_the_end_of_the_process_loses_no_line() -> None:
+def test_process_exit_loses_no_line() -> None:
     script = """
 import asyncio, logging, sys
 from swarm_agent.journal import JournalHandler

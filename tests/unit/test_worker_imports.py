@@ -1,4 +1,4 @@
-"""What a worker's agent loads. Its memory is mostly imported code, on every host of the cluster."""
+"""The modules that a worker's agent imports. They use most of its memory, on every host of the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fixtures: a front door before an engine that answers the few calls which merged answers need, and a real Swarm."""
+"""Fixtures: a front door with a fake engine behind it, and a real Docker Swarm to compare with."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ async def engine(tmp_path: Path) -> AsyncIterator[HttpEngine]:
 
 @pytest.fixture
 async def door(engine: HttpEngine, tmp_path: Path) -> AsyncIterator[Door]:
-    """Outside a cluster."""
+    """A front door on a host that is not in a cluster."""
     async with open_door(tmp_path, tmp_path / "engine.sock") as door:
         yield door
 
 
 @pytest.fixture
 async def swarm(door: Door) -> Door:
-    """On the only manager of a cluster."""
+    """A front door on the only manager of a cluster."""
     assert (await door.call("POST", "/swarm/init", {}))[0] == 200
     return door
 
@@ -42,7 +42,7 @@ exec dockerd --data-root {home}/data --exec-root {home}/exec --pidfile {home}/pi
 
 @pytest.fixture(scope="session")
 def real_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The socket of this machine's dockerd, started once more in swarm mode and namespaces of its own."""
+    """Start a second dockerd in swarm mode, in its own namespaces, and yield its socket."""
     if not all(shutil.which(program) for program in ("dockerd", "docker", "unshare", "ip")):
         pytest.skip("needs dockerd, docker, unshare and ip")
     if subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:

@@ -1,4 +1,4 @@
-"""A front door in this process: a real store in memory, a small node, and an engine on a unix socket."""
+"""A front door in this process, with a real in-memory store, a fake node and a fake engine on a unix socket."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Manager:
 
 @dataclass
 class SmallNode:
-    """A ClusterNode on a memory store: it founds its cluster with the first objects, as the real node does."""
+    """A fake ClusterNode on an in-memory store. Like the real node, it creates the first objects in `init`."""
 
     role: Manager | None = None
     local_state: str = "inactive"
@@ -81,11 +81,11 @@ class SmallNode:
     node_addr: str = ""
     error: str = ""
     joined: list[JoinRequest] = field(default_factory=list)
-    refusals: list[Exception] = field(default_factory=list)  # what the next joins end with
-    engines: dict[str, Path] = field(default_factory=dict)  # of other nodes, by node id
+    refusals: list[Exception] = field(default_factory=list)  # errors that the next joins raise
+    engines: dict[str, Path] = field(default_factory=dict)  # engine sockets of other nodes, by node id
 
     attachments: Any = None
-    asked: list[Request] = field(default_factory=list)  # of the leader
+    asked: list[Request] = field(default_factory=list)  # requests sent to the leader
 
     async def ask_leader(self, data: bytes) -> bytes:
         self.asked.append(msgspec.msgpack.decode(data, type=Request))
@@ -135,7 +135,7 @@ class SmallNode:
             raise Unavailable(errors.SWARM_EXISTS)
         if self.refusals:
             refusal = self.refusals.pop(0)
-            if str(refusal) == errors.JOIN_TIMEOUT:  # the attempt goes on
+            if str(refusal) == errors.JOIN_TIMEOUT:  # the node keeps trying to join
                 self.local_state = "pending"
             raise refusal
         self.joined.append(request)
@@ -156,7 +156,7 @@ class SmallNode:
 
 
 def first_objects(spec: Any) -> list[Any]:
-    """Cluster, first node and ingress network."""
+    """Return the cluster, the first node and the ingress network."""
     cluster = Cluster(
         id=CLUSTER_ID,
         spec=spec,
@@ -190,7 +190,7 @@ def make_node(id_: str, hostname: str, *, role: str = "worker", state: str = "re
 
 @dataclass
 class Door:
-    """An open front door and ways to talk to it."""
+    """A running front door, with helpers that send requests to it."""
 
     path: Path
     node: SmallNode
@@ -204,7 +204,7 @@ class Door:
     async def call(
         self, method: str, path: str, body: Any = None, *, headers: dict[str, str] | None = None
     ) -> tuple[int, Any]:
-        """Status and decoded JSON (or text, or None for nothing)."""
+        """Return the status and the body: decoded JSON, text, or None if the body is empty."""
         data = json.dumps(body).encode() if body is not None and not isinstance(body, bytes) else body
         headers = {"Content-Type": "application/json", **(headers or {})} if data is not None else headers or {}
         async with self.session.request(method, f"http://door{path}", data=data, headers=headers) as reply:
@@ -216,7 +216,7 @@ class Door:
         return reply.status, text
 
     async def raw(self, data: bytes, *, end: bool = False) -> bytes:
-        """Everything that comes back for these bytes until the front door closes the connection."""
+        """Send raw bytes and return everything that the front door sends until it closes the connection."""
         reader, writer = await asyncio.open_unix_connection(str(self.path))
         writer.write(data)
         if end:
@@ -257,7 +257,7 @@ Raw = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 @asynccontextmanager
 async def raw_engine(path: Path, talk: Raw) -> AsyncIterator[None]:
-    """An engine that does to each connection what `talk` does: for what happens on the wire."""
+    """Run a fake engine that handles each connection with `talk`, for tests of the raw bytes."""
     tasks: set[asyncio.Task[None]] = set()
 
     async def connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -283,7 +283,7 @@ async def raw_engine(path: Path, talk: Raw) -> AsyncIterator[None]:
 
 @dataclass
 class HttpEngine:
-    """The few calls of an engine that merged answers need, with networks that can be made and removed."""
+    """A fake engine with the few calls that merged responses need. Tests can create and remove its networks."""
 
     networks: list[dict[str, Any]] = field(default_factory=list)
     seen: list[tuple[str, str, str]] = field(default_factory=list)
@@ -315,11 +315,11 @@ class HttpEngine:
             return web.json_response(await self._answer(request, path), headers=headers)
         except LookupError as missing:
             return web.json_response({"message": str(missing.args[0])}, status=404, headers=ENGINE_HEADERS)
-        except (ValueError, TypeError) as error:  # the engine refuses what it cannot read
+        except (ValueError, TypeError) as error:  # the engine rejects a malformed request
             return web.json_response({"message": str(error)}, status=400, headers=ENGINE_HEADERS)
 
     async def _tell(self, request: web.Request) -> web.StreamResponse:
-        """Events as they are put into `events`; None ends the stream. A refused filter is an error before it."""
+        """Stream the events that are put into `events`, until None. An invalid filter gets an error instead."""
         if "refused" in request.query_string:
             return web.json_response({"message": "invalid filter 'refused'"}, status=400, headers=ENGINE_HEADERS)
         reply = web.StreamResponse(headers={**ENGINE_HEADERS, "Content-Type": "application/json"})
@@ -334,7 +334,7 @@ class HttpEngine:
 
     def _create(self, wanted: dict[str, Any]) -> Any:
         driver = wanted.get("Driver", "bridge")
-        if driver == "old-global":  # a plugin that spans hosts, with engines before 23
+        if driver == "old-global":  # a multi-host plugin on an engine before version 23
             raise ValueError('datastore for scope "global" is not initialized')
         id_ = self.add(wanted["Name"], driver)
         self.networks[-1]["Scope"] = "global" if driver == "global" else "local"

@@ -1,7 +1,7 @@
-"""What test_beside_swarm.py asks of both sides, in order. Requests are (method, path, body).
+"""The requests that test_beside_swarm.py sends to both clusters, in order. Each is (method, path, body).
 
-In paths NODE is the node's id, HOSTNAME its name in upper case, and @web, @swarm, @node (and so on) stand for the
-present version of that object.
+Paths have placeholders. NODE is the node's id, and HOSTNAME is its name in upper case. @web, @swarm, @node and so on
+are the current version of that object.
 """
 
 from __future__ import annotations
@@ -124,17 +124,17 @@ def delete(path: str) -> Step:
 
 
 SLOW: list[Step] = []
-"""Swarm looks for their driver for 15 s before it refuses them. They change nothing, so they may be asked early."""
+"""Requests that Swarm rejects only after a 15 s search for a driver. They change nothing, so they can run early."""
 
 
 def without_driver(path: str, body: Any) -> Step:
-    """POST of an object whose driver nobody has."""
+    """Return a POST that creates an object with an unknown driver, and add it to `SLOW`."""
     SLOW.append(post(path, body))
     return SLOW[-1]
 
 
 def listed(path: str, **filters: list[str]) -> Step:
-    """GET with filters, in whose names _ stands for -."""
+    """Return a GET with filters. A _ in a filter name becomes a -."""
     return get(f"{path}?filters={quote(json.dumps({key.replace('_', '-'): item for key, item in filters.items()}))}")
 
 
@@ -142,11 +142,11 @@ def new(**parts: Any) -> Step:
     return post("/services/create", web("other", **parts))
 
 
-NO_RUNS = {"ReplicatedJob": {"MaxConcurrent": 0, "TotalCompletions": 0}}  # for older clients a service of one replica
+NO_RUNS = {"ReplicatedJob": {"MaxConcurrent": 0, "TotalCompletions": 0}}  # older clients get a one-replica service
 
 
 def tried(**parts: Any) -> list[Step]:
-    """A service that may or may not be refused; it is gone afterwards."""
+    """Return steps that try to create a service, read it and remove it. The creation may fail."""
     return [new(**parts), get("/services/other"), delete("/services/other")]
 
 

@@ -1,4 +1,4 @@
-"""Every change leaves one line that names who asked for it, and no secret."""
+"""Every change writes one audit line. The line names the user and contains no secret."""
 
 from __future__ import annotations
 
@@ -14,9 +14,7 @@ def lines(caplog: pytest.LogCaptureFixture) -> list[dict[str, object]]:
     return [json.loads(record.getMessage()) for record in caplog.records if record.name == "swarm_agent.audit"]
 
 
-async def test_a_change_of_the_cluster_names_the_user_and_the_outcome(
-    swarm: Door, caplog: pytest.LogCaptureFixture
-) -> None:
+async def test_a_cluster_change_is_logged_with_user_and_status(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
     caplog.clear()
     assert (await swarm.call("POST", "/v1.41/secrets/create", {"Name": "key", "Data": "aGlkZGVu"}))[0] == 201
     assert (await swarm.call("DELETE", "/v1.41/secrets/key"))[0] == 204
@@ -31,13 +29,13 @@ async def test_a_change_of_the_cluster_names_the_user_and_the_outcome(
     assert "aGlkZGVu" not in caplog.text
 
 
-async def test_reading_leaves_no_line(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
+async def test_reads_are_not_logged(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
     caplog.clear()
     assert (await swarm.call("GET", "/v1.41/services"))[0] == 200
     assert lines(caplog) == []
 
 
-async def test_what_goes_to_the_engine_is_written_down_too(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
+async def test_changes_proxied_to_the_engine_are_logged(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
     caplog.clear()
     await swarm.call("POST", "/v1.41/containers/prune")
     (line,) = lines(caplog)

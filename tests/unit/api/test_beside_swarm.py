@@ -1,8 +1,8 @@
-"""The same requests to a real Docker Swarm and to our front door; status and JSON have to be the same.
+"""Send the same requests to a real Docker Swarm and to our front door. Status and JSON must match.
 
-Swarm is this machine's dockerd in swarm mode (conftest.py). Ours is the front door on a
-store in memory, without orchestrators: so what the allocator and the updater add is left out, as is what names a
-machine. Every other difference is listed in `ACCEPTED`, with its reason. What is asked is in swarm_story.py.
+Swarm is this machine's dockerd in swarm mode (conftest.py). Our front door uses an in-memory store without control
+loops. The comparison therefore ignores the fields that the allocator and the updater set, and fields that identify a
+machine. `ACCEPTED` lists every other difference with its reason. The requests are in swarm_story.py.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ ACCEPTED = [
 
 
 def normal(value: Any, key: str = "") -> Any:
-    """Without what must differ: ids, times, versions, and what `ELSEWHERE` names; objects in order of name."""
+    """Mask ids, times and versions, drop the fields in `ELSEWHERE`, and sort objects by name."""
     if isinstance(value, dict):
         return {name: normal(item, name) for name, item in value.items() if name not in ELSEWHERE}
     if isinstance(value, list):
@@ -97,7 +97,7 @@ def is_accepted(call: str, difference: str) -> bool:
 
 @dataclass
 class Side:
-    """One of the two, and the versions that its objects have now."""
+    """A client of one of the two clusters. It fills in the placeholders in paths, such as current versions."""
 
     session: aiohttp.ClientSession
 
@@ -132,7 +132,7 @@ class Side:
 
 
 def _is_unsettled(answer: Any) -> bool:
-    """A network that Swarm has yet to allocate, or tasks of a removed service that it has yet to delete."""
+    """Return whether Swarm must still allocate this network, or still delete tasks of a removed service."""
     if isinstance(answer, dict):
         return bool(answer.get("Driver") == "")
     return isinstance(answer, list) and any(
@@ -142,7 +142,7 @@ def _is_unsettled(answer: Any) -> bool:
 
 @pytest.fixture
 async def sides(real_swarm: Path, tmp_path: Path) -> AsyncIterator[tuple[Side, Side]]:
-    """Real and ours, both with nothing in them but the cluster itself."""
+    """The real cluster and ours, both empty."""
     async with (
         aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(real_swarm))) as session,
         http_engine(tmp_path / "engine.sock") as engine,
@@ -153,7 +153,7 @@ async def sides(real_swarm: Path, tmp_path: Path) -> AsyncIterator[tuple[Side, S
         yield Side(session), Side(door.session)
 
 
-async def test_both_answer_alike(sides: tuple[Side, Side]) -> None:
+async def test_responses_match_docker_swarm(sides: tuple[Side, Side]) -> None:
     real, ours = sides
     early = {id(step): asyncio.create_task(real.ask(step)) for step in SLOW}
     found = []

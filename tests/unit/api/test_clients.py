@@ -1,4 +1,4 @@
-"""Docker's own clients at the front door, before this machine's engine: both command lines and docker-py."""
+"""Docker's clients (each installed CLI and docker-py) use the front door, with this machine's engine behind it."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ PROGRAMS = sorted({path for name in ("/usr/local/bin/docker", "/usr/bin/docker")
 
 @dataclass(frozen=True, slots=True)
 class Cli:
-    """A docker program that talks to the front door."""
+    """A docker CLI that talks to the front door."""
 
     program: str
     socket: Path
 
     async def __call__(self, *arguments: str, code: int = 0, stdin: bytes = b"") -> str:
-        """What it printed; both outputs together when it is to fail."""
+        """Run the CLI and return stdout. If `code` expects a failure, return stdout and stderr together."""
         process = await asyncio.create_subprocess_exec(
             self.program,
             "--host",
@@ -51,7 +51,7 @@ class Cli:
 
 @pytest.fixture
 async def real_door(tmp_path: Path) -> AsyncIterator[Door]:
-    """A manager before this machine's engine."""
+    """A manager's front door with this machine's engine behind it."""
     with socket.socket(socket.AF_UNIX) as probe:
         if probe.connect_ex(str(ENGINE)) != 0:
             pytest.skip(f"no engine at {ENGINE}")
@@ -114,7 +114,7 @@ async def test_services(cli: Cli) -> None:
 
 @pytest.mark.parametrize("program", PROGRAMS)
 async def test_options_that_only_newer_engines_have(tmp_path: Path, program: str) -> None:
-    """The lab's engines speak 1.41, so the CLI refuses these there by itself."""
+    """The lab cannot test these options: its engines have API 1.41, so the CLI itself rejects them."""
     engine = HttpEngine(api_version="1.50")
     runner = web.ServerRunner(web.Server(engine.handle), shutdown_timeout=0.1)
     await runner.setup()
@@ -197,8 +197,8 @@ async def test_the_engines_own_commands_pass_through(cli: Cli, tmp_path: Path) -
         assert proxied == expected
 
 
-async def test_a_large_file_goes_in_and_out_of_a_container(cli: Cli, tmp_path: Path) -> None:
-    """A container that never runs, of an image that holds one file: uploads and downloads as with `build` or `load`."""
+async def test_a_large_file_is_copied_to_and_from_a_container(cli: Cli, tmp_path: Path) -> None:
+    """Uploads and downloads stream as for `build` or `load`. The image has one file; the container never runs."""
     image = f"frontdoor-test-{tmp_path.name}:{Path(cli.program).parent.parent.name or 'usr'}"
     big = tmp_path / "big"
     big.write_bytes(bytes(range(256)) * 80_000)
@@ -254,7 +254,7 @@ async def test_docker_py_manages_services(real_door: Door) -> None:
     await in_thread(real_door, work)
 
 
-async def test_docker_py_sees_a_version_conflict_as_it_expects_it(real_door: Door) -> None:
+async def test_docker_py_gets_swarms_version_conflict_error(real_door: Door) -> None:
     def work(client: docker.DockerClient) -> Any:
         service = client.services.create("alpine", name="web")
         stale = client.api.inspect_service("web")["Version"]["Index"]
@@ -268,7 +268,7 @@ async def test_docker_py_sees_a_version_conflict_as_it_expects_it(real_door: Doo
     assert error.status_code == 500
 
 
-async def test_docker_py_manages_the_rest(real_door: Door) -> None:
+async def test_docker_py_manages_secrets_configs_networks_and_nodes(real_door: Door) -> None:
     def work(client: docker.DockerClient) -> None:
         secret = client.secrets.create(name="key", data=b"hidden", labels={"a": "b"})
         config = client.configs.create(name="conf", data=b"shown")
@@ -312,7 +312,7 @@ async def test_events_of_cluster_and_engine_in_one_stream(cli: Cli) -> None:
 
 
 async def _first_line(lines: asyncio.StreamReader, cli: Cli) -> None:
-    """Makes secrets until the stream tells of one: only then does it surely stand, for the client does not say."""
+    """Create secrets until the stream reports one. The CLI gives no other sign that it is connected."""
     waiting = asyncio.ensure_future(lines.readline())
     number = 0
     while not waiting.done():

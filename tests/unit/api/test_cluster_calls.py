@@ -1,4 +1,4 @@
-"""The cluster's calls over HTTP: shapes, filters, versions and errors that clients depend on."""
+"""The cluster API over HTTP: the response formats, filters, versions and errors that clients depend on."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ async def created(door: Door, document: dict[str, Any] | None = None, version: s
     return id_
 
 
-async def test_the_front_door_knows_every_call_of_the_cluster(door: Door) -> None:
+async def test_the_front_door_routes_every_cluster_call(door: Door) -> None:
     for method, path in CLUSTER:
         if path.startswith("/networks"):
             continue  # these pass through local_networks.py
@@ -55,7 +55,7 @@ async def message(door: Door, method: str, path: str, body: Any = None) -> tuple
 # --- services --------------------------------------------------------------------------------------------------------
 
 
-async def test_a_new_service_as_swarm_shows_it(swarm: Door) -> None:
+async def test_a_new_service_has_swarms_format(swarm: Door) -> None:
     id_ = await created(swarm)
     status, service = await swarm.call("GET", f"/v1.41/services/{id_}")
     assert status == 200
@@ -85,7 +85,7 @@ async def fetch(door: Door, term: str) -> dict[str, Any]:
     return found
 
 
-async def test_a_service_is_found_by_id_name_and_beginning(swarm: Door) -> None:
+async def test_a_service_is_found_by_id_name_and_id_prefix(swarm: Door) -> None:
     id_ = await created(swarm)
     for term in (id_, "web", id_[:5]):
         assert (await fetch(swarm, term))["ID"] == id_
@@ -172,7 +172,7 @@ async def test_status_of_global_services_and_jobs(swarm: Door) -> None:
     }
 
 
-async def test_updates_need_the_version_that_is_current(swarm: Door) -> None:
+async def test_updates_need_the_current_version(swarm: Door) -> None:
     await created(swarm)
     assert await swarm.call("POST", "/services/web/update?version=2", web(Labels={"a": "b"})) == (
         200,
@@ -201,7 +201,7 @@ async def test_updates_need_the_version_that_is_current(swarm: Door) -> None:
         ("/configs/c/update", "invalid config version"),
     ],
 )
-async def test_versions_that_are_no_numbers(swarm: Door, path: str, text: str) -> None:
+async def test_non_numeric_versions_are_rejected(swarm: Door, path: str, text: str) -> None:
     status, answer = await message(swarm, "POST", path, {})
     assert status == 400 and answer.startswith(text)
 
@@ -224,7 +224,7 @@ async def test_registry_credentials_are_kept_but_never_shown(swarm: Door) -> Non
     assert "c2VjcmV0" not in json.dumps(await fetch(swarm, id_))
 
 
-async def test_older_clients_do_not_set_what_their_version_lacks(swarm: Door) -> None:
+async def test_fields_newer_than_the_clients_api_version_are_dropped(swarm: Door) -> None:
     document = web(
         container={"Sysctls": {"a": "1"}, "CapabilityAdd": ["CAP_X"], "Init": True},
         template={"Resources": {"Limits": {"Pids": 9}}, "Placement": {"MaxReplicas": 2}},
@@ -240,7 +240,7 @@ async def test_older_clients_do_not_set_what_their_version_lacks(swarm: Door) ->
     assert spec["Placement"] == {"MaxReplicas": 2}
 
 
-async def test_networks_at_the_top_of_old_specs_move_to_the_task(swarm: Door) -> None:
+async def test_top_level_networks_of_old_specs_move_to_the_task_template(swarm: Door) -> None:
     _, network = await swarm.call("POST", "/networks/create", {"Name": "back", "Driver": "overlay"})
     await created(swarm, web(Networks=[{"Target": "back"}]), "/v1.29")
     spec = (await fetch(swarm, "web"))["Spec"]
@@ -248,7 +248,7 @@ async def test_networks_at_the_top_of_old_specs_move_to_the_task(swarm: Door) ->
     assert "Networks" not in spec
 
 
-async def test_a_network_of_one_host_is_not_for_services(swarm: Door, engine: HttpEngine) -> None:
+async def test_services_cannot_use_a_local_network(swarm: Door, engine: HttpEngine) -> None:
     engine.add("mine")
     document = web(template={"Networks": [{"Target": "mine"}]})
     status, text = await message(swarm, "POST", "/services/create", document)
@@ -269,7 +269,7 @@ async def test_a_service_is_removed_by_name(swarm: Door) -> None:
     assert await message(swarm, "DELETE", "/services/web") == (404, "service web not found")
 
 
-async def test_logs_are_refused_in_words_and_only_for_what_exists(swarm: Door) -> None:
+async def test_logs_need_an_existing_task_and_a_stream(swarm: Door) -> None:
     await created(swarm)
     assert await message(swarm, "GET", "/tasks/none/logs?stdout=1") == (404, "task none not found")
     no_stream = (500, "Bad parameters: you must choose at least one stream")
@@ -286,7 +286,7 @@ async def test_logs_are_refused_in_words_and_only_for_what_exists(swarm: Door) -
         (b'{"Mode":{"Replicated":{"Replicas":1e30}}}', "application/json", "invalid JSON: Expected `int"),
     ],
 )
-async def test_bodies_that_cannot_be_read(swarm: Door, body: bytes, content_type: str, text: str) -> None:
+async def test_malformed_bodies_are_rejected(swarm: Door, body: bytes, content_type: str, text: str) -> None:
     async with swarm.session.post(
         "http://door/services/create", data=body, headers={"Content-Type": content_type}
     ) as reply:
@@ -300,7 +300,7 @@ async def test_nulls_are_zero_values_and_unknown_fields_are_ignored(swarm: Door)
     assert (await fetch(swarm, "web"))["Spec"]["Labels"] == {}
 
 
-async def test_case_does_not_matter_in_field_names_but_in_keys_of_maps(swarm: Door) -> None:
+async def test_field_names_ignore_case_but_map_keys_do_not(swarm: Door) -> None:
     document = {
         "name": "web",
         "labels": {"Key": "1", "key": "2"},
@@ -349,7 +349,7 @@ async def test_task_filters(swarm: Door) -> None:
     )
 
 
-async def test_up_to_date_tasks_are_those_of_the_present_spec(swarm: Door) -> None:
+async def test_the_up_to_date_filter_selects_tasks_of_the_current_spec(swarm: Door) -> None:
     id_ = await created(swarm)
     await put_task(swarm, id_, "t1", TaskState.RUNNING, TaskState.RUNNING)
     await swarm.call("POST", "/services/web/update?version=2", web(container={"Image": "alpine:3"}))
@@ -358,7 +358,7 @@ async def test_up_to_date_tasks_are_those_of_the_present_spec(swarm: Door) -> No
     assert [task["ID"] for task in (await swarm.call("GET", query))[1]] == ["t2"]
 
 
-async def test_a_task_as_swarm_shows_it(swarm: Door) -> None:
+async def test_a_task_has_swarms_format(swarm: Door) -> None:
     task = Task(id="t1", service_id="s", status=TaskStatus(state=TaskState.NEW, timestamp="now"), spec=TaskSpec())
     await swarm.store.update(lambda tx: tx.create(task))
     status, shown = await swarm.call("GET", "/tasks/t1")
@@ -419,7 +419,7 @@ async def test_a_node_is_changed_and_removed_by_hostname(swarm: Door) -> None:
 DATA = base64.b64encode(b"very secret").decode()
 
 
-async def test_a_secrets_data_never_comes_back(swarm: Door) -> None:
+async def test_secret_data_is_never_returned(swarm: Door) -> None:
     status, answer = await swarm.call("POST", "/secrets/create", {"Name": "s", "Data": DATA, "Labels": {"a": "b"}})
     assert status == 201 and set(answer) == {"ID"}
     for path in ("/secrets", "/secrets/s"):
@@ -429,7 +429,7 @@ async def test_a_secrets_data_never_comes_back(swarm: Door) -> None:
     assert await swarm.call("DELETE", "/secrets/s") == (204, None)
 
 
-async def test_a_configs_data_comes_back(swarm: Door) -> None:
+async def test_config_data_is_returned(swarm: Door) -> None:
     await swarm.call("POST", "/configs/create", {"Name": "c", "Data": DATA})
     assert (await swarm.call("GET", "/configs/c"))[1]["Spec"] == {"Name": "c", "Labels": {}, "Data": DATA}
     assert await swarm.call("POST", "/configs/c/update?version=2", {"Name": "c", "Labels": {"x": "y"}}) == (200, None)
@@ -448,7 +448,7 @@ async def test_secret_filters(swarm: Door) -> None:
 # --- the cluster -----------------------------------------------------------------------------------------------------
 
 
-async def test_tokens_are_shown_to_managers_and_keys_to_nobody(swarm: Door) -> None:
+async def test_swarm_inspect_shows_join_tokens_but_not_the_ca_key(swarm: Door) -> None:
     status, cluster = await swarm.call("GET", "/swarm")
     assert status == 200
     assert cluster["JoinTokens"] == {"Worker": "SWMTKN-1-digest-worker", "Manager": "SWMTKN-1-digest-manager"}
@@ -466,7 +466,7 @@ async def test_a_token_is_rotated(swarm: Door) -> None:
     assert after["Spec"] == before["Spec"]
 
 
-async def test_without_quorum_calls_fail_with_swarms_text(swarm: Door) -> None:
+async def test_without_quorum_calls_fail_with_swarms_message(swarm: Door) -> None:
     swarm.store.proposer.refusal = NoLeader()  # type: ignore[union-attr]
     for method, path, body in (("GET", "/services", None), ("POST", "/services/create", web())):
         status, text = await message(swarm, method, path, body)
@@ -474,7 +474,7 @@ async def test_without_quorum_calls_fail_with_swarms_text(swarm: Door) -> None:
         assert text.endswith("Make sure more than half of the managers are online.")
 
 
-async def test_a_follower_sends_changes_to_the_leader_and_reads_itself(tmp_path: Any, engine: HttpEngine) -> None:
+async def test_a_follower_forwards_writes_to_the_leader_and_serves_reads(tmp_path: Any, engine: HttpEngine) -> None:
     async with open_door(tmp_path, tmp_path / "engine.sock") as door:
         await door.call("POST", "/swarm/init", {})
         assert isinstance(door.node.role, Manager)

@@ -50,7 +50,7 @@ async def until(condition: Any) -> None:
             await asyncio.sleep(0)
 
 
-async def test_both_kinds_of_events_arrive_as_they_happen(swarm: Door, engine: HttpEngine) -> None:
+async def test_engine_and_cluster_events_arrive_live(swarm: Door, engine: HttpEngine) -> None:
     async with listening(swarm) as events:
         await engine.events.put({"Type": "container", "Action": "start"})
         assert await events.next() == {"Type": "container", "Action": "start"}
@@ -66,20 +66,20 @@ async def test_both_kinds_of_events_arrive_as_they_happen(swarm: Door, engine: H
         assert (await events.next())["Action"] == "remove"
 
 
-async def test_the_stream_ends_with_the_engines(swarm: Door, engine: HttpEngine) -> None:
+async def test_the_stream_ends_when_the_engines_stream_ends(swarm: Door, engine: HttpEngine) -> None:
     async with swarm.session.get("http://door/events?until=1") as reply:
         await engine.events.put(None)
         assert await reply.read() == b""
 
 
 def told(text: str) -> list[str]:
-    """What a listing of the past says, in short."""
+    """Summarize each event of a response as "type action name"."""
     events = [json.loads(line) for line in text.splitlines()]
     return [f"{event['Type']} {event['Action']} {event['Actor']['Attributes'].get('name')}" for event in events]
 
 
-async def test_the_past_is_told_to_those_who_ask(swarm: Door, engine: HttpEngine) -> None:
-    """In the order in which it happened, and the engine's own events in their places."""
+async def test_since_and_until_return_past_events(swarm: Door, engine: HttpEngine) -> None:
+    """Events come in time order, with the engine's events merged in."""
 
     def container(name: str, at: int) -> dict[str, Any]:
         return {
@@ -114,7 +114,7 @@ async def test_the_past_is_told_to_those_who_ask(swarm: Door, engine: HttpEngine
     assert await listing("", ran) == ["container start c"]
 
 
-async def test_the_past_does_not_wait_for_the_engine(swarm: Door, engine: HttpEngine) -> None:
+async def test_past_cluster_events_do_not_wait_for_the_engine(swarm: Door, engine: HttpEngine) -> None:
     await swarm.call("POST", "/secrets/create", {"Name": "one", "Data": "YQ=="})
     filters = quote(json.dumps({"type": ["secret"]}))
     async with listening(swarm, f"/events?since=1&filters={filters}") as events:
@@ -123,7 +123,7 @@ async def test_the_past_does_not_wait_for_the_engine(swarm: Door, engine: HttpEn
         assert (await events.next())["Actor"]["Attributes"] == {"name": "two"}
 
 
-async def test_a_manager_remembers_no_more_than_swarm(swarm: Door) -> None:
+async def test_the_event_history_is_limited_as_in_swarm(swarm: Door) -> None:
     history = swarm.node.manager().history
     for number in range(History.LIMIT + 5):
         await swarm.store.update(lambda tx, number=number: tx.create(make_node(f"n{number}", f"h{number}")))
@@ -131,8 +131,8 @@ async def test_a_manager_remembers_no_more_than_swarm(swarm: Door) -> None:
     assert len(known) == History.LIMIT and known[-1]["Actor"]["ID"] == f"n{History.LIMIT + 4}"
 
 
-async def test_a_manager_that_starts_does_not_take_old_removals_for_new() -> None:
-    """It reads in its log what was made when, but not when it was removed."""
+async def test_a_starting_manager_does_not_report_old_removals_as_new() -> None:
+    """The raft log has the time when an object was created, but not the time when it was removed."""
     then, now = [1_000 * times.SECOND], [50_000 * times.SECOND]
     store = memory_store(clock=lambda: times.rfc3339(then[0]))
     history = History(store, clock=lambda: now[0])
@@ -149,23 +149,23 @@ async def test_a_manager_that_starts_does_not_take_old_removals_for_new() -> Non
 @pytest.mark.parametrize(
     ("text", "nanoseconds"), [("", 0), ("0", 0), ("12", 12 * 10**9), ("12.5", 12_500_000_000), ("soon", 0)]
 )
-def test_moments(text: str, nanoseconds: int) -> None:
+def test_timestamps_are_parsed(text: str, nanoseconds: int) -> None:
     assert moment(text) == nanoseconds
 
 
-async def test_a_client_that_leaves_is_forgotten(swarm: Door, engine: HttpEngine) -> None:
+async def test_a_client_that_disconnects_is_unsubscribed(swarm: Door, engine: HttpEngine) -> None:
     async with listening(swarm):
         await until(lambda: engine.listeners == 1)
-    await until(lambda: len(swarm.store._subscribers) == 1)  # the manager's own memory
+    await until(lambda: len(swarm.store._subscribers) == 1)  # only the event history remains
 
     def engine_noticed() -> bool:
-        engine.events.put_nowait({"Type": "container"})  # it notices when it writes to a closed connection
+        engine.events.put_nowait({"Type": "container"})  # a write detects the closed connection
         return engine.listeners == 0
 
     await until(engine_noticed)
 
 
-async def test_filters_hold_for_both(swarm: Door, engine: HttpEngine) -> None:
+async def test_filters_apply_to_engine_and_cluster_events(swarm: Door, engine: HttpEngine) -> None:
     filters = quote(json.dumps({"type": ["config"]}))
     async with listening(swarm, f"/events?filters={filters}") as events:
         await swarm.call("POST", "/secrets/create", {"Name": "key", "Data": "YQ=="})
@@ -175,7 +175,7 @@ async def test_filters_hold_for_both(swarm: Door, engine: HttpEngine) -> None:
     assert unquote(query) == 'filters={"type": ["config"]}'
 
 
-async def test_what_the_engine_refuses_is_refused(swarm: Door) -> None:
+async def test_the_engines_filter_error_reaches_the_client(swarm: Door) -> None:
     filters = quote(json.dumps({"refused": ["x"]}))
     assert await swarm.call("GET", f"/events?filters={filters}") == (400, {"message": "invalid filter 'refused'"})
 
@@ -187,7 +187,7 @@ async def test_old_clients_get_the_engines_events_only(swarm: Door, engine: Http
         assert await events.next() == {"Type": "container"}
 
 
-def test_what_an_update_tells() -> None:
+def test_an_update_event_lists_the_changed_attributes() -> None:
     changed = replace(WEB, update_status=UpdateStatus(state="updating"))
     event = event_of(Change(Service, WEB, changed), 1)
     assert event is not None
@@ -210,8 +210,8 @@ def test_what_an_update_tells() -> None:
     }
 
 
-def test_what_a_managers_update_tells() -> None:
-    """Leadership and reachability of managers; a node that becomes one, or is one no more, changes its role."""
+def test_a_manager_event_lists_role_leader_and_reachability_changes() -> None:
+    """A promotion reports only the role. Leadership and reachability are reported for a node that stays a manager."""
     worker, leader = make_node("n1", "host"), make_node("n1", "host", role="manager")
     event = event_of(Change(Node, worker, leader), 1)
     assert event is not None

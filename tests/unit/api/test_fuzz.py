@@ -1,4 +1,4 @@
-"""Whatever a client sends, a refusal is one of Swarm's, and leaves no trace."""
+"""Fuzz the API handlers: they fail only with Swarm's errors, and a rejected request changes nothing."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ SCALARS = st.one_of(
 
 
 def field_names(kind: type[Any], seen: set[type[Any]] | None = None) -> set[str]:
-    """All JSON names that occur in a struct and those within it."""
+    """Return all JSON field names of a struct and its nested structs."""
     seen = set() if seen is None else seen
     if kind in seen:
         return set()
@@ -74,7 +74,7 @@ NAMES = sorted(set().union(*(field_names(kind) for kind in BODIES)))
 
 
 def shaped(kind: Any, depth: int = 6) -> st.SearchStrategy[Any]:
-    """Documents that nearly fit: the right field names, mostly values of the right kind."""
+    """Generate almost valid documents: the field names are correct, and most values have the correct type."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct) and depth:
         fields = {item.encode_name: shaped(item.type, depth - 1) for item in msgspec.structs.fields(kind)}
         return st.fixed_dictionaries({}, optional=fields)
@@ -180,5 +180,5 @@ def test_no_filter_breaks_a_list(kind: str, filters: str) -> None:
     asyncio.run(run())
 
 
-def test_the_names_are_those_of_the_api() -> None:
+def test_the_fuzzer_uses_the_field_names_of_the_api() -> None:
     assert {"TaskTemplate", "ContainerSpec", "NanoCPUs", "IPAM", "HeartbeatPeriod"} <= set(NAMES)

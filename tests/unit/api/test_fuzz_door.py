@@ -1,12 +1,15 @@
-"""Ten thousand mangled requests through the real front door, on its socket, in front of the real control and store.
+"""Send ten thousand mangled requests to the real front door's socket, with the real control API and store behind it.
 
-Every call of the endpoint table (api/cluster.py, api/local.py) is taken in turn, with a body that is first right and
-then mangled: fields dropped, doubled, misspelt or of another type, numbers out of range, half a document, no document.
-Paths, queries, versions, content types and framings are mangled too. After it: no answer was a 500 of our own, no
-refused request left a trace in the store, and nothing was left behind: tasks, files, memory.
+The test takes each call of the endpoint table (api/cluster.py, api/local.py) in turn and mangles a valid body. It
+drops, doubles or misspells fields, changes their type, puts numbers out of range, or sends half a document or none.
+It also mangles paths, queries, versions, content types and framing. It then checks three things:
 
-The seed is in the name of the failing request's message; test_fuzz.py does the same to the handlers alone, with
-Hypothesis, which finds the smallest document that breaks them.
+- every 500 response is one that Swarm also gives;
+- no rejected request changed the store;
+- no asyncio tasks, files or memory leaked.
+
+A failure message names the seed. test_fuzz.py fuzzes the handlers alone with Hypothesis, which finds the smallest
+document that breaks them.
 """
 
 from __future__ import annotations
@@ -38,8 +41,8 @@ REQUESTS = 10_000
 CLIENTS = 8
 
 SWARMS_OWN_500 = (
-    "rpc error: code = Unknown desc = ",  # a version conflict, or a constraint that cannot be read
-    "Invalid ",  # words in filters
+    "rpc error: code = Unknown desc = ",  # a version conflict or an invalid constraint
+    "Invalid ",  # invalid filter values
     "Bad parameters: you must choose at least one stream",
     "tail value must be",
     "negative tail values",
@@ -85,12 +88,12 @@ RIGHT: dict[str, Any] = {
     "/networks/{id}/disconnect": {"Container": "x", "Force": True},
 }
 STREAMS = ("/events", "/swarm-agent/v1/snapshot", "/swarm-agent/v1/restore")
-"""Answers without an end, and calls that tests of their own mangle."""
+"""Calls to skip: endless streams, and calls that have their own fuzz tests."""
 LEAVES = ("/swarm/leave",)
 
 
 def calls(api: LocalApi) -> list[tuple[str, str]]:
-    """Method and path (with {id}) of everything that the front door answers itself."""
+    """Return the method and path (with {id}) of each call that the front door handles itself."""
     table = [*cluster.CLUSTER, *api._calls]
     table += [("GET", "/networks"), ("GET", "/networks/{id}")]
     table += [("GET", "/services/{id}/logs"), ("GET", "/tasks/{id}/logs"), ("POST", "/containers/create")]
@@ -105,7 +108,7 @@ class Mangler:
         self._rng = rng
 
     def request(self, method: str, path: str, terms: list[str], versions: list[str]) -> bytes:
-        """The bytes of one request that is more or less wrong. The server can tell where it ends."""
+        """Return the bytes of one randomly mangled request. Its framing is valid, so the server finds its end."""
         rng = self._rng
         body = self._body(path) if method == "POST" else b""
         target = path.replace("{id}", quote(rng.choice([*terms, self._junk()]), safe="") or "x")
@@ -146,7 +149,7 @@ class Mangler:
         return data
 
     def _mangled(self, value: Any) -> Any:
-        """One change somewhere in a document."""
+        """Make one change at a random place in a document."""
         rng = self._rng
         spots = list(_spots(value))
         if not spots:
@@ -191,7 +194,7 @@ QUERIES = [
 
 
 def _spots(value: Any):  # type: ignore[no-untyped-def]
-    """(owner, key) of every member and item within a document."""
+    """Yield (container, key) for every field and list item in a document."""
     items = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
     for key, inner in list(items):
         yield value, key
@@ -199,7 +202,7 @@ def _spots(value: Any):  # type: ignore[no-untyped-def]
 
 
 async def ask(door: Door, data: bytes) -> tuple[int, Any]:
-    """Status and JSON of the answer to these bytes."""
+    """Send raw bytes and return the status and JSON of the response."""
     reader, writer = await asyncio.open_unix_connection(str(door.path))
     try:
         writer.write(data)
@@ -234,8 +237,10 @@ async def fill(door: Door) -> None:
 
 
 async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
-    """Send them, one after the other, so that a trace in the store can be told whose it is. Returns how many answers
-    there were of each status."""
+    """Send mangled requests and return the number of responses for each status.
+
+    Requests go one at a time, so each change in the store belongs to a known request.
+    """
     mangler, rng = Mangler(random.Random(seed)), random.Random(seed)
     table = calls(door.api)
     seen: dict[int, int] = {}
@@ -266,7 +271,7 @@ async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
 @pytest.mark.timeout(300)
 async def test_ten_thousand_mangled_requests(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "swarm_agent.audit")  # pytest would keep its lines in memory
-    await run_requests(swarm, 500, seed=1)  # what is loaded once is loaded now
+    await run_requests(swarm, 500, seed=1)  # warm up lazy imports and caches
     tasks, files = await settled(lambda: (len(asyncio.all_tasks()), open_files()))
     gc.collect()
     tracemalloc.start()
@@ -290,7 +295,7 @@ async def test_ten_thousand_mangled_requests(swarm: Door, caplog: pytest.LogCapt
 
 
 async def purge(door: Door) -> None:
-    """Remove what the requests made, and forget the log, which a real store keeps on disk."""
+    """Remove the objects that the requests created. Clear the raft log, which a real store keeps on disk."""
     for kind in ("services", "secrets", "configs"):
         for item in (await door.call("GET", f"/{kind}"))[1]:
             await door.call("DELETE", f"/{kind}/{item['ID']}")
@@ -299,7 +304,7 @@ async def purge(door: Door) -> None:
 
 
 async def settled(look: Callable[[], tuple[int, int]]) -> tuple[int, int]:
-    """The value when it has stopped to fall: connections end a little after their answers."""
+    """Poll `look` until its value is stable. Connections close shortly after their responses."""
     last = look()
     for _ in range(100):
         await asyncio.sleep(0.05)

@@ -1,4 +1,4 @@
-"""Heads of requests, and where bodies end."""
+"""Parsing of HTTP request heads and of body framing."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def head(text: str) -> bytes:
     return text.replace("\n", "\r\n").encode() + b"\r\n\r\n"
 
 
-def test_a_head_is_read() -> None:
+def test_a_head_is_parsed() -> None:
     parsed = parse_head(head("POST /v1.41/build?t=a HTTP/1.1\nHost: docker\nX-Meta-Thing:  a b \nX-Two: 1\nX-Two: 2"))
     assert (parsed.method, parsed.target, parsed.minor) == ("POST", "/v1.41/build?t=a", 1)
     assert parsed.get("x-meta-thing") == "a b"
@@ -65,7 +65,7 @@ def test_the_engine_closes_the_connection_when_it_refuses_an_upgrade(connection:
         ("GET / HTTP/1.0\nConnection: Keep-Alive", True),
     ],
 )
-def test_who_keeps_the_connection(text: str, keep: bool) -> None:
+def test_keep_alive_depends_on_version_and_connection_header(text: str, keep: bool) -> None:
     assert parse_head(head(text)).keep_alive is keep
 
 
@@ -78,7 +78,7 @@ def test_who_keeps_the_connection(text: str, keep: bool) -> None:
         ("Transfer-Encoding: Chunked", Framing(chunked=True)),
     ],
 )
-def test_where_a_body_ends(headers: str, expected: Framing) -> None:
+def test_body_framing_is_read_from_the_headers(headers: str, expected: Framing) -> None:
     assert framing(parse_head(head(f"POST / HTTP/1.1\n{headers}".strip()))) == expected
 
 
@@ -96,7 +96,7 @@ def test_where_a_body_ends(headers: str, expected: Framing) -> None:
         "Content-Length: 9999999999999999999",
     ],
 )
-def test_no_guessing_where_a_body_ends(headers: str) -> None:
+def test_ambiguous_or_invalid_framing_is_rejected(headers: str) -> None:
     with pytest.raises(ProtocolError):
         framing(parse_head(head(f"POST / HTTP/1.1\n{headers}")))
 
@@ -109,7 +109,7 @@ def test_chunk_sizes() -> None:
 
 
 @given(st.binary(max_size=300))
-def test_no_bytes_make_the_parser_fail_otherwise(data: bytes) -> None:
+def test_the_parser_raises_only_protocol_errors(data: bytes) -> None:
     try:
         framing(parse_head(data + b"\r\n\r\n"))
     except ProtocolError:

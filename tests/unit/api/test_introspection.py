@@ -1,4 +1,4 @@
-"""The front door's calls for people and for Prometheus."""
+"""The front door's diagnostic calls and Prometheus metrics."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ STAMP = "2026-01-02T03:04:05.000000006Z"
 
 
 def frames(data: bytes) -> list[tuple[int, str]]:
-    """What Docker's clients make of a multiplexed stream."""
+    """Split a multiplexed stream into (stream, text) frames, as Docker's clients do."""
     found = []
     while data:
         stream, length = struct.unpack(">BxxxL", data[:8])
@@ -38,15 +38,15 @@ def frames(data: bytes) -> list[tuple[int, str]]:
 
 @dataclass
 class LogEngine:
-    """An engine with containers that have said something: id → (stream, details, line)."""
+    """A fake engine that serves container logs. `logs` maps a container id to (stream, details, line) entries."""
 
     logs: dict[str, list[tuple[int, str, str]]] = field(default_factory=dict)
     queries: list[dict[str, str]] = field(default_factory=list)
     tty: bool = False
     more: asyncio.Queue[tuple[int, str, str] | None] = field(default_factory=asyncio.Queue)
     open: int = 0
-    created: set[str] = field(default_factory=set)  # not started: their logs end at once, followed or not
-    refusal: str = ""  # what it says instead of any log
+    created: set[str] = field(default_factory=set)  # not started yet: their logs end at once, even with follow
+    refusal: str = ""  # if set, every request fails with this message
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         container = request.path.split("/")[-2]
@@ -152,7 +152,7 @@ async def test_lines_of_all_nodes_come_with_their_origin(world):
     )
 
 
-async def test_time_stamps_come_first_and_without_details_there_are_no_pairs(world):
+async def test_timestamps_come_first_and_details_only_on_request(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"))
     first.logs["aa"] = [(1, "", "two  words \n")]
@@ -161,14 +161,14 @@ async def test_time_stamps_come_first_and_without_details_there_are_no_pairs(wor
     assert frames(body) == [(1, f"{STAMP} {origin(1)} two  words \n")]
 
 
-async def test_a_task_alone(world):
+async def test_task_logs_contain_only_that_task(world):
     door, first, second = world
     await put(door, task_of(1, container="aa"), task_of(2, OTHER, container="bb"))
     first.logs["aa"], second.logs["bb"] = [(1, "", "one\n")], [(1, "", "two\n")]
     assert frames((await get(door, f"/tasks/task{2:021d}/logs?stdout=1"))[2]) == [(1, "two\n")]
 
 
-async def test_the_engine_is_asked_for_what_the_client_wants(world):
+async def test_the_clients_options_are_passed_to_the_engine(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"))
     first.logs["aa"] = []
@@ -197,7 +197,7 @@ async def test_the_engine_is_asked_for_what_the_client_wants(world):
         ("stdout=1&until=never", 'could not parse until timestamp: strconv.ParseInt: parsing "never": invalid syntax'),
     ],
 )
-async def test_what_cannot_be_read_is_refused(world, query, text):
+async def test_invalid_options_are_rejected(world, query, text):
     assert await world[0].call("GET", f"/services/web/logs?{query}") == (500, {"message": text})
 
 
@@ -207,12 +207,12 @@ async def test_unknown_services_and_tasks(world):
 
 
 def incomplete(*reasons: str) -> tuple[int, str]:
-    """The last frame of a log that lacks something."""
+    """Return the last frame of an incomplete log."""
     text = "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
     return 3, f"Error grabbing logs: rpc error: code = Unknown desc = {text}{', '.join(reasons)}\n"
 
 
-async def test_what_is_missing_is_said_at_the_end(world):
+async def test_the_last_frame_lists_missing_logs(world):
     door, first, second = world
     gone = make_node("node00000000000000000000c", "third", state="down")
     await put(door, gone, task_of(1, container="aa"), task_of(2, OTHER, "bb"), task_of(3, gone.id, "cc"))
@@ -222,7 +222,7 @@ async def test_what_is_missing_is_said_at_the_end(world):
     assert end == incomplete(f"node {gone.id} is not available", f"task task{2:021d}: {second.refusal}")
 
 
-async def test_a_node_that_goes_away_while_it_is_read_is_named(world):
+async def test_a_node_that_disconnects_mid_stream_is_reported(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"))
     first.logs["aa"] = [(1, "", "cut off\n")]
@@ -231,8 +231,8 @@ async def test_a_node_that_goes_away_while_it_is_read_is_named(world):
     assert frames((await get(door, "/services/web/logs?stdout=1"))[2]) == [end]
 
 
-async def test_a_task_that_waits_for_a_node_lacks_in_its_own_log_only(world):
-    """As in Swarm, where a service's log is of the tasks that have begun: `docker service logs` ends with 0."""
+async def test_an_unscheduled_task_is_reported_only_in_its_own_log(world):
+    """As in Swarm, a service's log covers only tasks that have started, so `docker service logs` exits with 0."""
     door, first, _ = world
     waiting = replace(task_of(4, node_id=""), status=TaskStatus(state=TaskState.PENDING))
     await put(door, task_of(1, container="aa"), waiting)
@@ -242,14 +242,14 @@ async def test_a_task_that_waits_for_a_node_lacks_in_its_own_log_only(world):
     assert frames((await get(door, f"/tasks/{waiting.id}/logs?stdout=1"))[2]) == [end]
 
 
-async def test_a_container_that_is_gone_is_no_problem(world):
+async def test_a_removed_container_is_skipped(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"), task_of(2, container="removed"))
     first.logs["aa"] = [(1, "", "hello\n")]
     assert frames((await get(door, "/services/web/logs?stdout=1"))[2]) == [(1, "hello\n")]
 
 
-async def test_a_terminals_log_is_passed_on_as_it_is(world):
+async def test_a_tty_log_is_passed_on_unchanged(world):
     door, first, _ = world
     spec = TaskSpec(container_spec=ContainerSpec(image="alpine", tty=True))
     await put(door, Service(id=WEB, spec=ServiceSpec(name="web", task_template=spec)))
@@ -276,7 +276,7 @@ async def until(condition: Any) -> None:
             await asyncio.sleep(0.01)
 
 
-async def test_following_takes_in_tasks_that_appear_later_and_lets_engines_go(world):
+async def test_follow_adds_later_tasks_and_closes_engine_streams(world):
     door, first, second = world
     await put(door, task_of(1, container="aa"), task_of(2, OTHER))
     first.logs["aa"] = [(1, "", "old\n")]
@@ -293,7 +293,7 @@ async def test_following_takes_in_tasks_that_appear_later_and_lets_engines_go(wo
 
 
 @pytest.mark.parametrize("tty", [False, True])
-async def test_following_does_not_lose_a_container_that_has_yet_to_start(world, monkeypatch, tty):
+async def test_follow_waits_for_a_container_that_has_not_started(world, monkeypatch, tty):
     monkeypatch.setattr(logs, "RETRY", 0.01)
     door, first, _ = world
     first.tty, first.logs["aa"] = tty, []
@@ -311,7 +311,7 @@ async def test_following_does_not_lose_a_container_that_has_yet_to_start(world, 
             assert (await reply.content.readline()).endswith(b"begun\n")
         asked = len(first.queries)
         first.more.put_nowait(None)
-        if tty:  # a terminal's log that has begun is not asked for again: there is no telling where
+        if tty:  # a TTY log has no position to resume from, so it is not requested again after output
             await door.store.update(lambda tx: tx.delete(Service, WEB))
             async with asyncio.timeout(10):
                 assert await reply.content.read() == b""
@@ -321,7 +321,7 @@ async def test_following_does_not_lose_a_container_that_has_yet_to_start(world, 
         reply.close()
 
 
-async def test_following_ends_with_the_service(world):
+async def test_follow_ends_when_the_service_is_removed(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"))
     first.logs["aa"] = [(1, "", "last\n")]
@@ -333,15 +333,15 @@ async def test_following_ends_with_the_service(world):
             assert await reply.content.read() == b""
 
 
-async def test_following_ends_at_the_moment_until_which_was_asked_for(world):
+async def test_follow_ends_at_the_until_time(world):
     door, first, _ = world
     await put(door, task_of(1, container="aa"), task_of(2, OTHER))
     first.logs["aa"] = [(1, "", "old\n")]
-    first.more.put_nowait(None)  # as the engine ends its stream
+    first.more.put_nowait(None)  # the engine ends its stream
     assert frames((await get(door, "/services/web/logs?stdout=1&follow=1&until=1700000000"))[2]) == [(1, "old\n")]
 
 
-async def test_a_broken_stream_goes_on_where_it_stopped(world, monkeypatch):
+async def test_a_broken_stream_resumes_where_it_stopped(world, monkeypatch):
     monkeypatch.setattr(logs, "RETRY", 0.01)
     door, first, _ = world
     await put(door, task_of(1, container="aa"))
@@ -363,7 +363,7 @@ async def test_a_broken_stream_goes_on_where_it_stopped(world, monkeypatch):
         reply.close()
 
 
-def test_frames_are_split_wherever_the_bytes_were_cut():
+def test_frames_are_parsed_at_any_chunk_boundary():
     data = logs.frame(1, b"one") + logs.frame(2, b"") + logs.frame(2, b"three")
     for cut in range(len(data)):
         found, rest = logs.split_frames(data[:cut])
@@ -371,7 +371,7 @@ def test_frames_are_split_wherever_the_bytes_were_cut():
         assert (found + more, rest) == ([(1, b"one"), (2, b""), (2, b"three")], b"")
 
 
-def test_details_are_escaped_and_in_order():
+def test_details_are_escaped_and_sorted():
     options = logs.Options(stdout=True, stderr=True, follow=False, timestamps=False, details=True, tail="all", since="")
     payload = logs.render(f"{STAMP} z=1,a=%3D line".encode(), {"m&n": "x y"}, options)
     assert payload == b"a=%3D,m%26n=x+y,z=1 line"

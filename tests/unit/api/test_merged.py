@@ -1,4 +1,4 @@
-"""Answers in which the cluster's part is joined to the engine's: /_ping, /version, /info, /networks."""
+"""Responses that merge the cluster's data with the engine's: /_ping, /version, /info, /networks."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ async def headers_of(door: Door, method: str, path: str) -> tuple[int, Any, str]
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD"])
-async def test_ping_tells_versions_and_the_clusters_state(door: Door, method: str) -> None:
+async def test_ping_reports_versions_and_cluster_state(door: Door, method: str) -> None:
     status, headers, text = await headers_of(door, method, "/_ping")
     assert (status, text) == (200, "OK" if method == "GET" else "")
     assert headers["Api-Version"] == "1.41"
@@ -63,7 +63,7 @@ async def test_the_swarm_header(door: Door, state: str, manager: bool, word: str
     assert (await headers_of(door, "GET", "/_ping"))[1]["Swarm"] == word
 
 
-async def test_without_an_engine_ping_fails_but_still_tells(tmp_path: Path) -> None:
+async def test_without_an_engine_ping_fails_but_has_its_headers(tmp_path: Path) -> None:
     async with open_door(tmp_path, tmp_path / "none.sock") as door:
         status, headers, _ = await headers_of(door, "HEAD", "/_ping")
         assert status == 500, "the CLI reads the headers of 200 and 500"
@@ -88,11 +88,11 @@ async def test_every_answer_has_the_engines_headers(swarm: Door) -> None:
         ),
     ],
 )
-async def test_versions_that_are_not_spoken(swarm: Door, path: str, message: str) -> None:
+async def test_unsupported_api_versions_are_rejected(swarm: Door, path: str, message: str) -> None:
     assert await swarm.call("GET", path) == (400, {"message": message})
 
 
-def test_a_newer_engine_is_not_announced_beyond_what_we_speak() -> None:
+def test_a_newer_engines_api_version_is_capped_at_ours() -> None:
     details = {"Name": "Engine", "Details": {"ApiVersion": "1.60"}}
     answer = limit_version({"ApiVersion": "1.60", "Components": [details]})
     assert answer["ApiVersion"] == "1.51"
@@ -109,7 +109,7 @@ async def swarm_of(door: Door) -> dict[str, Any]:
     return section
 
 
-async def test_info_outside_a_cluster_is_the_engines(door: Door) -> None:
+async def test_info_outside_a_cluster_comes_from_the_engine(door: Door) -> None:
     assert await swarm_of(door) == {"LocalNodeState": "inactive"}
 
 
@@ -130,7 +130,7 @@ async def test_info_on_a_manager(swarm: Door) -> None:
     assert "private" not in str(section)
 
 
-async def test_two_managers_are_warned_about(swarm: Door) -> None:
+async def test_info_warns_about_two_managers(swarm: Door) -> None:
     await swarm.store.update(lambda tx: tx.create(make_node(WORKER, "second", role="manager")))
     (warning,) = (await swarm_of(swarm))["Warnings"]
     assert warning == (
@@ -148,7 +148,7 @@ async def test_info_on_a_worker(door: Door) -> None:
     assert "Cluster" not in section and "Nodes" not in section
 
 
-async def test_info_without_quorum_tells_what_is_known_and_why(swarm: Door) -> None:
+async def test_info_without_quorum_reports_local_state_and_the_error(swarm: Door) -> None:
     swarm.store.proposer.refusal = NoLeader()  # type: ignore[union-attr]
     section = await swarm_of(swarm)
     assert section["Nodes"] == 1
@@ -159,7 +159,7 @@ def asked_for_info(engine: HttpEngine) -> int:
     return sum(path == "/info" for _, path, _ in engine.seen)
 
 
-async def test_the_engines_part_of_info_is_kept_for_a_moment(swarm: Door, engine: HttpEngine) -> None:
+async def test_the_engines_info_is_cached_briefly(swarm: Door, engine: HttpEngine) -> None:
     clock = [100.0]
     swarm.api.engine_info = EngineInfo(swarm.api.engine, clock=lambda: clock[0])
     for _ in range(3):
@@ -173,9 +173,7 @@ async def test_the_engines_part_of_info_is_kept_for_a_moment(swarm: Door, engine
     assert asked_for_info(engine) == 2
 
 
-async def test_a_change_of_the_engine_through_the_front_door_shows_in_info_at_once(
-    swarm: Door, engine: HttpEngine
-) -> None:
+async def test_a_write_to_the_engine_invalidates_the_info_cache(swarm: Door, engine: HttpEngine) -> None:
     swarm.api.engine_info = EngineInfo(swarm.api.engine, clock=lambda: 100.0)
     await swarm_of(swarm)
     for method, path in (("POST", "/containers/x/start"), ("DELETE", "/images/x"), ("POST", "/networks/prune")):
@@ -185,7 +183,7 @@ async def test_a_change_of_the_engine_through_the_front_door_shows_in_info_at_on
         assert asked_for_info(engine) == asked + 1, path
     asked = asked_for_info(engine)
     await swarm.call("GET", "/containers/json")
-    with swarm.api.engine_info.during("POST"):  # as long as an upload lasts
+    with swarm.api.engine_info.during("POST"):  # simulates an upload in progress
         await swarm_of(swarm)
         await swarm_of(swarm)
     assert asked_for_info(engine) == asked + 2
@@ -207,7 +205,7 @@ async def overlay(door: Door, name: str = "back", **parts: Any) -> str:
     return id_
 
 
-async def test_outside_a_cluster_networks_are_the_engines(door: Door, engine: HttpEngine) -> None:
+async def test_outside_a_cluster_network_calls_go_to_the_engine(door: Door, engine: HttpEngine) -> None:
     assert await names(door) == ["bridge", "host", "none"]
     await door.call("POST", "/networks/create", {"Name": "x", "Driver": "overlay"})
     assert ("POST", "/networks/create", "") in engine.seen
@@ -240,7 +238,7 @@ async def test_network_filters(swarm: Door, filters: str, overlays: list[str]) -
     assert [name for name in await names(swarm, filters) if name not in local] == overlays
 
 
-async def test_a_network_is_found_by_name_id_and_beginning(swarm: Door) -> None:
+async def test_a_network_is_found_by_name_id_and_id_prefix(swarm: Door) -> None:
     id_ = await overlay(swarm)
     for term in (id_, "back", id_[:8]):
         status, found = await swarm.call("GET", f"/networks/{term}")
@@ -249,7 +247,7 @@ async def test_a_network_is_found_by_name_id_and_beginning(swarm: Door) -> None:
     assert await swarm.call("GET", "/networks/nope") == (404, {"message": "network nope not found"})
 
 
-async def test_scope_tells_networks_of_one_name_apart(swarm: Door, engine: HttpEngine) -> None:
+async def test_scope_selects_between_networks_with_the_same_name(swarm: Door, engine: HttpEngine) -> None:
     id_ = await overlay(swarm)
     engine.add("back")
     status, answer = await swarm.call("GET", "/networks/back")
@@ -258,7 +256,7 @@ async def test_scope_tells_networks_of_one_name_apart(swarm: Door, engine: HttpE
     assert (await swarm.call("GET", "/networks/back?scope=local"))[1]["Scope"] == "local"
 
 
-async def test_services_may_ask_for_a_hosts_own_network_by_name(swarm: Door, engine: HttpEngine) -> None:
+async def test_the_host_network_has_swarm_scope_but_user_networks_do_not(swarm: Door, engine: HttpEngine) -> None:
     _, found = await swarm.call("GET", "/networks/host?scope=swarm")
     assert (found["Id"], found["Scope"]) == ("host", "swarm")
     engine.add("mine")
@@ -282,7 +280,7 @@ async def test_an_overlay_shows_this_hosts_containers(swarm: Door, engine: HttpE
     }
 
 
-async def test_a_name_is_taken_on_either_side(swarm: Door) -> None:
+async def test_local_and_overlay_networks_cannot_share_a_name(swarm: Door) -> None:
     await overlay(swarm)
     taken = (409, {"message": "network with name back already exists"})
     for driver in ("overlay", "bridge"):
@@ -293,14 +291,14 @@ async def test_a_name_is_taken_on_either_side(swarm: Door) -> None:
 
 
 async def test_an_overlay_is_created_again_right_after_its_removal(swarm: Door, engine: HttpEngine) -> None:
-    """This host's bridge of the old one is still there, until the last container has left it."""
+    """The old overlay's bridge stays on this host until its last container leaves."""
     engine.add("back", labels={NETWORK_LABEL: await overlay(swarm)})
     assert await swarm.call("DELETE", "/networks/back") == (204, None)
     assert (await swarm.call("POST", "/networks/create", {"Name": "back", "Driver": "overlay"}))[0] == 201
 
 
 @pytest.mark.parametrize("driver", ["global", "old-global"])
-async def test_a_network_plugin_that_spans_hosts_is_refused_in_swarms_words(
+async def test_a_multi_host_network_plugin_is_rejected_with_swarms_message(
     swarm: Door, engine: HttpEngine, driver: str
 ) -> None:
     wanted = {"Name": "far", "Driver": driver}
@@ -325,7 +323,7 @@ async def test_overlays_are_removed_here_and_others_by_the_engine(swarm: Door, e
     assert engine.seen[-1][:2] == ("DELETE", f"/networks/{id_}")
 
 
-async def test_pruning_spares_our_bridges_and_the_ingress_network(swarm: Door, engine: HttpEngine) -> None:
+async def test_prune_keeps_our_bridges_and_the_ingress_network(swarm: Door, engine: HttpEngine) -> None:
     await overlay(swarm)
     await overlay(swarm, "kept", Labels={"keep": ""})
     status, answer = await swarm.call("POST", '/networks/prune?filters={"label!":{"keep":true}}')
@@ -344,18 +342,18 @@ async def test_outside_a_cluster_there_is_no_cluster_state(door: Door, path: str
     assert answer["message"].startswith('This node is not a swarm manager. Use "docker swarm init"')
 
 
-async def test_init_answers_the_node_id_once(door: Door) -> None:
+async def test_init_returns_the_node_id_and_fails_the_second_time(door: Door) -> None:
     assert await door.call("POST", "/swarm/init", {}) == (200, NODE_ID)
     status, answer = await door.call("POST", "/swarm/init", {})
     assert status == 503 and answer["message"].startswith("This node is already part of a swarm.")
 
 
-async def test_leave_and_unlock_outside(door: Door) -> None:
+async def test_leave_and_unlock_fail_outside_a_cluster(door: Door) -> None:
     assert await door.call("POST", "/swarm/leave") == (503, {"message": "This node is not part of a swarm"})
     assert (await door.call("POST", "/swarm/unlock", {"UnlockKey": "x"}))[0] == 503
 
 
-async def test_a_cluster_that_is_not_locked(swarm: Door) -> None:
+async def test_an_unlocked_cluster_rejects_unlock_and_has_no_key(swarm: Door) -> None:
     assert await swarm.call("POST", "/swarm/unlock", {"UnlockKey": "x"}) == (409, {"message": "swarm is not locked"})
     assert await swarm.call("GET", "/swarm/unlockkey") == (200, {"UnlockKey": ""})
 
@@ -368,9 +366,7 @@ async def test_join_passes_the_request_on(door: Door) -> None:
 
 
 @pytest.mark.parametrize("filters", ["{", '{"label!":"x"}', '{"odd":["x"]}', "[" * 5000])
-async def test_a_prune_whose_filters_are_not_understood_removes_nothing(
-    swarm: Door, engine: HttpEngine, filters: str
-) -> None:
+async def test_prune_with_invalid_filters_removes_nothing(swarm: Door, engine: HttpEngine, filters: str) -> None:
     engine.seen.clear()
     status, answer = await swarm.call("POST", f"/networks/prune?filters={quote(filters)}")
     assert status == 400 and answer["message"].startswith("invalid filter")
@@ -390,7 +386,7 @@ async def test_a_prune_whose_filters_are_not_understood_removes_nothing(
         ('limit=²&filters={"is-task":["true"]}', ["task1", "task2"], "filters={}"),
     ],
 )
-async def test_containers_of_tasks_are_told_from_others(
+async def test_the_is_task_filter_separates_task_containers_from_others(
     swarm: Door, engine: HttpEngine, query: str, names: list[str], asked: str
 ) -> None:
     engine.containers = [
@@ -415,7 +411,7 @@ async def test_containers_of_tasks_are_told_from_others(
 async def test_containers_on_an_overlay_are_found_by_its_id(
     swarm: Door, engine: HttpEngine, wanted: str, asked: list[str]
 ) -> None:
-    """Which the engine does not know: to it the network is our bridge."""
+    """The engine does not know the overlay's id. It knows only our bridge."""
     engine.add("back", labels={NETWORK_LABEL: OVERLAY})
     filters = quote(json.dumps({"network": [wanted], "name": ["x"]}))
     status, _ = await swarm.call("GET", f"/containers/json?filters={filters}")
@@ -425,11 +421,11 @@ async def test_containers_on_an_overlay_are_found_by_its_id(
     assert json.loads(unquote(query.partition("=")[2])) == {"network": asked, "name": ["x"]}
 
 
-async def test_outside_a_cluster_lists_of_containers_pass(door: Door) -> None:
+async def test_outside_a_cluster_container_lists_are_proxied(door: Door) -> None:
     assert not door.api.handler("GET", "/containers/json", 'filters={"network":["x"]}')
 
 
-async def test_a_word_that_is_neither_true_nor_false_is_refused(swarm: Door) -> None:
+async def test_a_non_boolean_is_task_filter_is_rejected(swarm: Door) -> None:
     status, answer = await swarm.call("GET", '/containers/json?filters={"is-task":["perhaps"]}')
     assert (status, answer) == (400, {"message": "invalid filter 'is-task=[perhaps]'"})
 
@@ -508,7 +504,7 @@ async def test_auxiliary_addresses_are_kept_and_shown(swarm: Door) -> None:
         ),
     ],
 )
-async def test_what_an_overlay_cannot_be_is_refused(swarm: Door, body: dict[str, Any], status: int, words: str) -> None:
+async def test_invalid_overlay_options_are_rejected(swarm: Door, body: dict[str, Any], status: int, words: str) -> None:
     answered, answer = await swarm.call("POST", "/networks/create", {"Name": "net", "Driver": "overlay", **body})
     assert answered == status and words in answer["message"], answer
     assert swarm.store.view().by_name(Network, "net") is None

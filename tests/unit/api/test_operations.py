@@ -1,4 +1,4 @@
-"""Explanations and rebalancing through the API, on a store that was brought into each situation."""
+"""The explain and rebalance calls of the API. Each test prepares a store with the situation that it needs."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ def a_task(service: Service, id_: str, *, slot: int = 1, node: str = "", made: i
 
 
 class Swarm:
-    """A store with these objects, and its API."""
+    """A store and the API on top of it."""
 
     def __init__(self, store: Store) -> None:
         self.store = store
@@ -119,7 +119,7 @@ class Swarm:
 
 async def swarm(*objects: Any) -> Swarm:
     store = memory_store()
-    # As written by managers; `created_at` of a create would be now.
+    # A create sets `created_at` to the current time, so the second loop restores the test's values.
     for obj in (Cluster(id="c"), *objects):
         await store.update(lambda tx, obj=obj: tx.create(obj))  # type: ignore[misc]
     for obj in objects:
@@ -132,7 +132,7 @@ def objections(answer: dict[str, Any]) -> dict[str, list[str]]:
     return {node["Hostname"]: node["Objections"] for node in answer["Nodes"]}
 
 
-async def test_a_pending_task_is_told_what_each_node_lacks() -> None:
+async def test_explain_lists_why_each_node_rejects_a_pending_task() -> None:
     wanted = ResourceRequirements(
         reservations=Resources(
             nano_cpus=3 * 10**9,
@@ -175,7 +175,7 @@ async def test_a_pending_task_is_told_what_each_node_lacks() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-async def test_it_objects_to_a_node_exactly_when_the_scheduler_does(seed: int) -> None:
+async def test_explain_agrees_with_the_scheduler_about_nodes(seed: int) -> None:
     rng = random.Random(seed)
     nodes = [
         a_node(f"n{number}", rng.choice(("ready", "ready", "ready", "down")), rng.choice(("active", "active", "pause")),
@@ -217,7 +217,7 @@ async def test_it_objects_to_a_node_exactly_when_the_scheduler_does(seed: int) -
         ("update", {"state": S.SHUTDOWN}, "an update replaced the task before it"),
     ],
 )  # fmt: skip
-async def test_each_way_of_being_replaced_is_told(cause: str, before: dict[str, Any], why: str) -> None:
+async def test_explain_reports_each_cause_of_replacement(cause: str, before: dict[str, Any], why: str) -> None:
     web = a_service()
     old = a_task(web, "old", node="a", desired=S.SHUTDOWN, made=1, **before)
     new = a_task(web, "new", node="b", made=9, cause=cause)
@@ -230,7 +230,7 @@ async def test_each_way_of_being_replaced_is_told(cause: str, before: dict[str, 
     assert (await s.explain("a"))["Story"][0]["Why"] == why
 
 
-async def test_a_service_tells_its_update_and_what_waits() -> None:
+async def test_explain_reports_a_services_update_and_pending_tasks() -> None:
     web = replace(
         a_service(replicas=3, placement=Placement(constraints=["node.labels.x==1"])),
         update_status=UpdateStatus(state="paused", message="update paused because task t found no node"),
@@ -246,14 +246,14 @@ async def test_a_service_tells_its_update_and_what_waits() -> None:
     assert objections(answer) == {"a": ["constraint node.labels.x==1 does not hold: it is not set"]}
 
 
-async def test_slots_that_nobody_fills_again_are_told() -> None:
+async def test_explain_reports_slots_that_stay_empty() -> None:
     web = a_service(restart_policy=RestartPolicy(condition="none"))
     s = await swarm(a_node("a"), web, a_task(web, "t", node="a", state=S.FAILED, desired=S.SHUTDOWN, err="exit 1"))
     assert any("slots stay empty" in fact for fact in (await s.explain("web"))["Facts"])
     assert "it is not replaced: its restart policy is none" in (await s.explain("t"))["Facts"]
 
 
-async def test_a_scheduled_job_tells_its_next_run() -> None:
+async def test_explain_reports_the_next_run_of_a_scheduled_job() -> None:
     spec = ServiceSpec(
         name="night", labels={"swarm.job.cron": "0 3 1 1 *"}, mode=ServiceMode(replicated_job=ReplicatedJob())
     )
@@ -263,7 +263,7 @@ async def test_a_scheduled_job_tells_its_next_run() -> None:
     assert fact.endswith("last run 2026-01-01T03:00:00Z")
 
 
-async def test_who_is_meant() -> None:
+async def test_a_name_resolves_to_a_service_unless_a_kind_is_given() -> None:
     web = a_service("same")
     s = await swarm(a_node("same"), web)
     assert (await s.explain("same"))["Kind"] == "service"
@@ -274,7 +274,7 @@ async def test_who_is_meant() -> None:
     assert wrong.status == 400
 
 
-async def test_a_place_means_the_last_task_that_was_made_for_it() -> None:
+async def test_a_slot_name_resolves_to_its_newest_task() -> None:
     web = a_service("web", replicas=2)
     ended = replace(a_task(web, "t1", slot=1, node="a", state=S.FAILED), created_at="2026-01-01T00:00:00.000000000Z")
     waiting = replace(a_task(web, "t2", slot=1, state=S.PENDING), created_at="2026-01-01T00:00:01.000000000Z")
@@ -285,7 +285,7 @@ async def test_a_place_means_the_last_task_that_was_made_for_it() -> None:
     assert (missing.status, msgspec.json.decode(missing.body)["message"]) == (404, "no service, task or node web.3")
 
 
-async def test_a_dry_run_tells_and_changes_nothing_and_the_real_one_marks() -> None:
+async def test_a_dry_run_changes_nothing_and_a_real_rebalance_marks_the_service() -> None:
     web, one = a_service(replicas=4), a_service("one", replicas=1)
     tasks = [a_task(web, f"t{n}", slot=n, node="a") for n in (1, 2, 3, 4)]
     s = await swarm(a_node("a"), a_node("b"), web, one, *tasks)
@@ -301,8 +301,8 @@ async def test_a_dry_run_tells_and_changes_nothing_and_the_real_one_marks() -> N
     assert b"Rebalance" not in (await s.call("GET", "/services/web")).body
 
 
-async def test_explanations_are_made_beside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    """With 100,000 tasks one takes longer than the loop may be held."""
+async def test_explain_runs_outside_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With 100,000 tasks, one explanation would block the event loop for too long."""
     threads = []
 
     def noted(*given: Any) -> Any:

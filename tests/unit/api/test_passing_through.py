@@ -1,4 +1,4 @@
-"""Requests of the engine's, on the wire: what the engine gets and what the client gets."""
+"""Requests that are proxied to the engine: the bytes that the engine and the client receive."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.unit.api.kit import Door, http_engine, open_door, raw_engine
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A request as the engine gets it: its head, and the reader for what follows."""
+    """A request as the engine receives it: its head, and a reader for the rest."""
 
     head: bytes
     reader: asyncio.StreamReader
@@ -38,7 +38,7 @@ async def connect(door: Door) -> tuple[asyncio.StreamReader, asyncio.StreamWrite
 
 async def through(tmp_path: Path, talk: Talk, client: Callable[[Door], Awaitable[None]]) -> None:
     async def engine(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        # The front door's own look at the engine when it opens.
+        # The front door pings the engine when it starts.
         head = await head_of(reader)
         if b"/_ping" in head:
             writer.write(OK)
@@ -66,7 +66,7 @@ async def test_bytes_arrive_as_they_were_sent(tmp_path: Path) -> None:
     await through(tmp_path, talk, client)
 
 
-async def test_an_upgraded_stream_is_carried_both_ways_and_may_end_one_way(tmp_path: Path) -> None:
+async def test_an_upgraded_stream_is_bidirectional_and_supports_half_close(tmp_path: Path) -> None:
     async def talk(request: Asked, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
         while data := await request.reader.read(100):
@@ -87,7 +87,7 @@ async def test_an_upgraded_stream_is_carried_both_ways_and_may_end_one_way(tmp_p
     await through(tmp_path, talk, client)
 
 
-async def test_a_large_upload_arrives_whole_while_the_engine_is_slow(tmp_path: Path) -> None:
+async def test_a_large_upload_arrives_intact_at_a_slow_engine(tmp_path: Path) -> None:
     size, digests = 30_000_000, []
 
     async def talk(request: Asked, writer: asyncio.StreamWriter) -> None:
@@ -114,7 +114,7 @@ async def test_a_large_upload_arrives_whole_while_the_engine_is_slow(tmp_path: P
     await through(tmp_path, talk, client)
 
 
-async def test_an_engine_that_does_not_read_holds_the_client_back(tmp_path: Path) -> None:
+async def test_an_engine_that_does_not_read_applies_backpressure(tmp_path: Path) -> None:
     release = asyncio.Event()
 
     async def talk(request: Asked, writer: asyncio.StreamWriter) -> None:
@@ -155,7 +155,7 @@ async def test_an_answer_that_comes_before_the_upload_ends_reaches_the_client(tm
     await through(tmp_path, talk, client)
 
 
-async def test_a_client_that_goes_away_ends_the_engines_stream(tmp_path: Path) -> None:
+async def test_a_client_disconnect_closes_the_engines_stream(tmp_path: Path) -> None:
     ended = asyncio.Event()
 
     async def talk(request: Asked, writer: asyncio.StreamWriter) -> None:
@@ -173,7 +173,7 @@ async def test_a_client_that_goes_away_ends_the_engines_stream(tmp_path: Path) -
     await through(tmp_path, talk, client)
 
 
-async def test_a_client_that_only_ends_its_input_still_gets_the_output(tmp_path: Path) -> None:
+async def test_a_client_that_half_closes_still_gets_the_output(tmp_path: Path) -> None:
     async def talk(request: Asked, writer: asyncio.StreamWriter) -> None:
         assert await request.reader.read() == b"question"
         writer.write(b"answer")
@@ -186,7 +186,7 @@ async def test_a_client_that_only_ends_its_input_still_gets_the_output(tmp_path:
 
 
 @pytest.mark.parametrize("leftover", [False, True])
-async def test_without_an_engine_the_answer_says_so(tmp_path: Path, leftover: bool) -> None:
+async def test_an_unreachable_engine_gives_503(tmp_path: Path, leftover: bool) -> None:
     socket = tmp_path / "engine.sock"
     if leftover:  # the socket file of an engine that was killed
         socket.unlink(missing_ok=True)
@@ -200,7 +200,7 @@ async def test_without_an_engine_the_answer_says_so(tmp_path: Path, leftover: bo
         assert (await door.raw(upload, end=True)).startswith(b"HTTP/1.1 503 ")
 
 
-async def test_one_connection_carries_the_clusters_calls_and_then_an_engines(tmp_path: Path) -> None:
+async def test_one_connection_carries_cluster_calls_and_then_an_engine_call(tmp_path: Path) -> None:
     async with http_engine(tmp_path / "engine.sock"), open_door(tmp_path, tmp_path / "engine.sock") as door:
         await door.call("POST", "/swarm/init", {})
         create = b'{"Name":"a","TaskTemplate":{"ContainerSpec":{"Image":"x"}}}'
@@ -235,7 +235,7 @@ async def test_one_connection_carries_the_clusters_calls_and_then_an_engines(tmp
         (b"GET /info HT", b"400"),
     ],
 )
-async def test_requests_that_cannot_be_read(door: Door, sent: bytes, status: bytes) -> None:
+async def test_malformed_or_oversized_requests_are_rejected(door: Door, sent: bytes, status: bytes) -> None:
     answer = await door.raw(sent, end=True)
     head, _, body = answer.partition(b"\r\n\r\n")
     assert head.split()[1] == status
@@ -243,7 +243,7 @@ async def test_requests_that_cannot_be_read(door: Door, sent: bytes, status: byt
     assert body.startswith(b'{"message":"')
 
 
-async def test_a_client_that_waits_to_be_told_may_go_on(swarm: Door) -> None:
+async def test_expect_100_continue_is_answered(swarm: Door) -> None:
     reader, writer = await connect(swarm)
     body = b'{"Name":"a","Data":"aGk="}'
     writer.write(

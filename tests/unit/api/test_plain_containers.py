@@ -1,4 +1,4 @@
-"""Creating and connecting plain containers: what the engine is asked when a network is the cluster's."""
+"""Creating and connecting plain containers: the requests that the engine gets for a cluster network."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Place:
 
 
 class Attachments:
-    """The managers' side: `open` may be attached, `closed` not, others are not there."""
+    """Fake managers. The network `open` is attachable, `closed` is not, and no other network exists."""
 
     def __init__(self) -> None:
         self.bound: list[tuple[str, str]] = []
@@ -64,12 +64,12 @@ class Attachments:
 
 
 class Engine:
-    """Keeps what it was asked; `refuse` makes creation and connection fail."""
+    """A fake engine that records requests. `refuse` makes create and connect fail."""
 
     def __init__(self) -> None:
         self.seen: list[tuple[str, Any]] = []
         self.refuse = False
-        self.refuses = "?"  # the end of a path
+        self.refuses = "?"  # requests whose path ends with this fail
         self.on: dict[str, Any] = {}  # the container's networks
         self.running = False
 
@@ -110,7 +110,7 @@ async def door(engine: Engine, tmp_path: Path) -> AsyncIterator[Door]:
 
 
 def created(network: str, **endpoint: Any) -> dict[str, Any]:
-    """What `docker run --network NET` sends."""
+    """Return the body that `docker run --network NET` sends."""
     return {
         "Image": "alpine",
         "HostConfig": {"NetworkMode": network, "Memory": 1 << 40},
@@ -118,7 +118,7 @@ def created(network: str, **endpoint: Any) -> dict[str, Any]:
     }
 
 
-async def test_the_engine_gets_its_own_name_and_the_managers_address(door, engine):
+async def test_the_engine_gets_the_local_network_name_and_the_allocated_address(door, engine):
     body = created("open", Aliases=["pair"])
     assert await door.call("POST", "/v1.41/containers/create?name=box", body) == (201, {"Id": "c0ffee"})
     ((path, sent),) = engine.seen
@@ -143,7 +143,7 @@ async def test_newer_engines_get_the_mac_with_the_network(door, engine):
 
 
 @pytest.mark.parametrize("network", ["mine", "f" * 12, "bridge", "default", "host", "container:abc", "nowhere"])
-async def test_what_is_the_engines_is_passed_on_as_it_came(door, engine, network):
+async def test_requests_for_non_cluster_networks_pass_unchanged(door, engine, network):
     body = {**created(network), "Weird": {"order": [3, 1, 2]}}
     assert (await door.call("POST", "/v1.41/containers/create", body))[0] == 201
     assert json.dumps(engine.seen[0][1]) == json.dumps(body)
@@ -168,7 +168,7 @@ async def test_a_network_that_is_not_attachable_is_refused(door, engine):
     assert engine.seen == []
 
 
-async def test_a_place_is_given_back_when_the_engine_refuses(door, engine):
+async def test_the_attachment_is_released_when_the_engine_refuses(door, engine):
     engine.refuse = True
     assert (await door.call("POST", "/v1.41/containers/create", created("open")))[0] == 404
     assert (await door.call("POST", "/v1.41/networks/open/connect", {"Container": "box"}))[0] == 404
@@ -176,7 +176,7 @@ async def test_a_place_is_given_back_when_the_engine_refuses(door, engine):
     assert door.node.attachments.bound == []
 
 
-async def test_an_address_is_asked_for(door):
+async def test_a_requested_address_is_passed_to_the_managers(door):
     body = created("open", IPAMConfig={"IPv4Address": "10.0.1.99"})
     assert (await door.call("POST", "/v1.41/containers/create", body))[0] == 201
     config = {"Container": "box", "EndpointConfig": {"IPAMConfig": {"IPv4Address": "10.0.1.98"}}}
@@ -191,14 +191,14 @@ async def test_an_address_is_asked_for(door):
         ({"IPv6Address": "fd00::9"}, "are derived from IPv4"),
     ],
 )
-async def test_addresses_that_are_none_or_cannot_be_chosen(door, given, text):
+async def test_invalid_ipv4_and_explicit_ipv6_addresses_are_rejected(door, given, text):
     status, answer = await door.call("POST", "/v1.41/containers/create", created("open", IPAMConfig=given))
     assert status == 400 and text in answer["message"]
     assert door.node.attachments.asked == []
 
 
 @pytest.mark.parametrize("config", ["x", 7, [1], {"IPAMConfig": "x"}, {"Aliases": 5}, {"Aliases": [5]}])
-async def test_settings_that_cannot_be_read_are_the_clients_mistake(door, engine, config):
+async def test_malformed_endpoint_settings_give_400(door, engine, config):
     for path, body in (
         ("networks/open/connect", {"Container": "box", "EndpointConfig": config}),
         ("networks/open/disconnect", {"Container": [config]}),
@@ -225,8 +225,8 @@ async def test_connecting_and_disconnecting(door, engine):
     assert door.node.attachments.left == ["box"]
 
 
-async def test_a_container_that_has_not_started_gets_further_aliases_where_it_is(door, engine):
-    """The engine answered "done" and kept the old ones."""
+async def test_a_container_that_has_not_started_gets_more_aliases_and_keeps_its_address(door, engine):
+    """Regression: the engine reported success but kept the old aliases."""
     place = {"IPAMConfig": {"IPv4Address": "10.0.1.7"}, "Aliases": ["first"]}
     engine.on = {"net-here": place}
     config = {"Container": "box", "EndpointConfig": {"Aliases": ["late"], "IPAMConfig": {}}}
@@ -241,7 +241,7 @@ async def test_a_container_that_has_not_started_gets_further_aliases_where_it_is
     assert status == 409 and "has address 10.0.1.7 on network net-here" in answer["message"]
 
 
-async def test_a_container_stays_where_it_is_when_its_new_settings_are_refused(door, engine):
+async def test_a_container_is_reconnected_when_its_new_settings_are_refused(door, engine):
     engine.on = {"net-here": {"Aliases": ["first"]}}
     engine.refuses = "/connect"
     config = {"Container": "box", "EndpointConfig": {"Aliases": ["?"]}}
@@ -259,8 +259,8 @@ async def test_a_running_container_is_connected_once(door, engine):
     assert engine.seen == [] and door.node.attachments.asked == []
 
 
-async def test_a_network_is_found_by_its_name_when_the_engine_calls_it_otherwise(door, engine):
-    """The engine has it under its id while the name is taken, for example by what is left of a removed network."""
+async def test_a_network_is_found_by_name_when_its_engine_name_differs(door, engine):
+    """The engine's network is named after the id while the name is in use, for example by a removed network."""
     door.node.attachments.networks = [Network(id=OPEN.id, spec=NetworkSpec(name="front"))]
     await door.call("POST", "/v1.41/networks/front/disconnect", {"Container": "box"})
     assert engine.seen == [("/networks/net-here/disconnect", {"Container": "box"})]
@@ -268,8 +268,8 @@ async def test_a_network_is_found_by_its_name_when_the_engine_calls_it_otherwise
 
 @pytest.mark.parametrize(("forced", "status"), [(True, 200), (False, 404)])
 async def test_the_load_balancer_can_be_disconnected_by_force_as_in_swarm(door, engine, forced, status):
-    """community.docker does so with everything that the network shows, before it removes the network."""
-    engine.refuse = True  # it has no such endpoint
+    """Before community.docker removes a network, it disconnects every endpoint that the network lists."""
+    engine.refuse = True  # the engine has no such endpoint
     body = {"Container": "open-endpoint", "Force": forced}
     assert (await door.call("POST", "/v1.41/networks/open/disconnect", body))[0] == status
 
@@ -281,7 +281,7 @@ async def test_the_engines_own_networks_are_connected_by_the_engine(door, engine
     assert door.node.attachments.asked == []
 
 
-def test_a_place_on_a_network_with_ipv6_has_both_addresses() -> None:
+def test_an_attachment_to_an_ipv6_network_has_both_addresses() -> None:
     place = Place(ip6="fd00:1::7")
     assert _endpoint({}, place, (1, 41))["IPAMConfig"] == {"IPv4Address": "10.0.1.7", "IPv6Address": "fd00:1::7"}
 

@@ -1,4 +1,4 @@
-"""What is asked before a change is made: the raft group before managers go, external CAs before they are relied on."""
+"""Checks before a change: removing a manager must keep the quorum, and a new external CA must be reachable."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ async def test_a_raft_member_is_not_removed(swarm: Door) -> None:
     assert "is a cluster manager and is a member of the raft cluster" in answer["message"]
 
 
-async def test_an_external_ca_that_does_not_answer_is_not_relied_on(swarm: Door) -> None:
+async def test_an_unreachable_external_ca_is_rejected(swarm: Door) -> None:
     present, outer = (Authority.create(datetime.datetime.now(datetime.UTC)) for _ in range(2))
     (cluster,) = swarm.store.view().all(Cluster)
     await swarm.store.update(lambda tx: tx.update(replace(cluster, ca_cert=present.cert, ca_key=present.key)))
@@ -60,7 +60,7 @@ async def test_an_external_ca_that_does_not_answer_is_not_relied_on(swarm: Door)
 
 
 async def test_a_node_with_many_large_tasks_can_be_removed(swarm: Door) -> None:
-    """All of them do not fit into the log entry that removes it; those are for the dispatcher to orphan."""
+    """The tasks do not all fit into the log entry that removes the node. The dispatcher orphans the rest."""
     spec = TaskSpec(container_spec=ContainerSpec(env=["X=" + "x" * 20_000]))
     await swarm.store.update(lambda tx: tx.create(make_node(SECOND, "second", state="down")))
     for number in range(100):

@@ -1,6 +1,6 @@
-"""What Swarm's API refuses, as a table: a request, the status and the words of the answer.
+"""A table of requests that Swarm's API rejects, each with its status and error message.
 
-Where a real Swarm's answer differs from Docker's API reference (constraints, task states), the table has the real one.
+Where a real Swarm differs from Docker's API reference (constraints, task states), the table follows the real Swarm.
 """
 
 from __future__ import annotations
@@ -306,8 +306,8 @@ def _name(row: tuple[Any, ...]) -> str:
 
 
 @pytest.mark.parametrize("row", ROWS, ids=_name)
-async def test_it_is_refused_as_the_reference_says(stocked: Door, row: Row) -> None:
-    """And nothing of it is left behind."""
+async def test_an_invalid_request_gets_swarms_status_and_message(stocked: Door, row: Row) -> None:
+    """The request also leaves the store unchanged."""
     method, path, body, status, words = row
     if "VERSION" in path:
         _, found = await stocked.call("GET", path.partition("/update")[0])

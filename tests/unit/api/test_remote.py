@@ -1,4 +1,4 @@
-"""Containers of tasks on other hosts: which host a call goes to, and what its engine gets."""
+"""Calls for task containers on other hosts: which host gets the call, and what its engine receives."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ EXEC = "e" * 64
 
 
 class Engine:
-    """An engine with some containers; it tells what it was asked."""
+    """A fake engine with some containers. It records its requests."""
 
     def __init__(self, versions: tuple[str, ...], *containers: str) -> None:
         self.versions = versions
@@ -53,7 +53,7 @@ class Engine:
 
 @pytest.fixture
 async def engines(tmp_path: Path) -> AsyncIterator[tuple[Engine, Engine]]:
-    """This host's and the other one's, listening. They have no API version in common."""
+    """Running engines of this host and the other host. They have no API version in common."""
     runners, made = [], []
     for name, engine in (("engine", Engine(("v1.47",), "mine")), (OTHER, Engine((), CONTAINER))):
         runner = web.ServerRunner(web.Server(engine.handle), shutdown_timeout=0.1)
@@ -103,7 +103,7 @@ async def door(engines: tuple[Engine, Engine], tmp_path: Path) -> AsyncIterator[
         CONTAINER[:12],
     ],
 )
-async def test_a_container_elsewhere_is_found_by(door, engines, term):
+async def test_a_remote_container_is_found_by_task_or_container_reference(door, engines, term):
     status, answer = await door.call("GET", f"/v1.47/containers/{term}/top?ps_args=aux")
     assert status == 200
     assert answer["path"] == f"/containers/{CONTAINER}/top"
@@ -111,7 +111,7 @@ async def test_a_container_elsewhere_is_found_by(door, engines, term):
 
 
 async def test_a_tasks_id_shows_the_task_with_its_container(door, engines):
-    """`docker inspect ID` asks for a container first, and `docker exec ID` asks the same."""
+    """`docker inspect ID` looks for a container first, and `docker exec ID` sends the same request."""
     for term in ("task000000000000000000001", "task00000000000000000000"):
         status, answer = await door.call("GET", f"/v1.47/containers/{term}/json?size=1")
         assert status == 200
@@ -125,7 +125,7 @@ async def test_a_tasks_id_shows_the_task_with_its_container(door, engines):
         assert "DesiredState" not in (await door.call("GET", f"/containers/{term}/json"))[1]
 
 
-async def test_a_task_on_a_lost_node_is_no_container_so_that_inspect_goes_on_to_the_task(door):
+async def test_a_task_on_a_lost_node_gives_404_so_inspect_falls_back_to_the_task(door):
     door.node.engines.clear()
     status, answer = await door.call("GET", f"/containers/{task().id}/json")
     assert status == 404 and f"node {OTHER} is not available" in answer["message"]
@@ -145,7 +145,7 @@ async def test_a_task_of_this_host_is_found_by_its_id_too(door, engines, tmp_pat
     assert (await door.call("GET", f"/v1.47/containers/{here.id}/json"))[1]["path"] == "/containers/mine/json"
 
 
-async def test_what_nobody_knows_is_answered_by_this_hosts_engine(door, engines):
+async def test_unknown_containers_go_to_the_local_engine(door, engines):
     for term in ("nothing", "web.7", "web.²", "db.1", "ab"):
         assert await door.call("GET", f"/containers/{term}/json") == (
             404,
@@ -162,7 +162,7 @@ async def test_several_matches_are_refused(door):
     )
 
 
-async def test_a_task_without_a_container_says_so(door):
+async def test_a_task_without_a_container_gives_404_with_its_state(door):
     await door.store.update(lambda tx: tx.create(task(id="task4", status=TaskStatus(state=TaskState.REJECTED))))
     assert await door.call("GET", "/containers/task4/json") == (
         404,
@@ -180,7 +180,7 @@ async def test_a_node_that_cannot_be_reached_is_an_error(door):
         )
 
 
-async def test_an_exec_is_remembered(door, engines):
+async def test_calls_for_an_exec_go_to_the_host_that_created_it(door, engines):
     assert await door.call("POST", "/containers/web.1/exec", {"Cmd": ["ls"]}) == (201, {"Id": EXEC})
     assert (await door.call("GET", f"/exec/{EXEC}/json"))[1]["by"] == [CONTAINER]
     assert (await door.call("POST", f"/exec/{EXEC}/resize?h=1&w=2"))[1]["by"] == [CONTAINER]
@@ -196,7 +196,7 @@ async def test_an_exec_that_was_made_before_a_restart_is_found(door, engines):
     assert (await door.call("POST", "/exec/nobodys/start", {}))[0] == 404
 
 
-async def test_lists_and_creation_stay_here(door, engines):
+async def test_list_create_and_prune_go_to_the_local_engine(door, engines):
     engines[0].containers = ("json", "create", "prune")
     for method, path in (("GET", "json"), ("POST", "create"), ("POST", "prune")):
         assert (await door.call(method, f"/containers/{path}"))[0] == 200
@@ -209,7 +209,7 @@ async def test_a_worker_asks_its_own_engine_only(door, engines):
     assert engines[1].seen == []
 
 
-async def test_upgraded_connections_are_joined(door, tmp_path):
+async def test_upgraded_connections_are_proxied(door, tmp_path):
     async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n" + head.split(b" ")[1])

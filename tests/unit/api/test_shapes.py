@@ -1,6 +1,6 @@
-"""Which members of objects are there even when empty, and which are not: clients compare literally.
+"""Which empty fields a response includes and which it omits. Clients compare responses literally.
 
-The objects are written into the store as they are, so nothing is filled in by those who make them.
+The tests write objects directly into the store, so no code fills in defaults.
 """
 
 from __future__ import annotations
@@ -167,7 +167,9 @@ ROWS: list[tuple[Stored, dict[str, Any]]] = [
 
 
 @pytest.mark.parametrize(("obj", "members"), ROWS, ids=lambda value: getattr(value, "KIND", ""))
-async def test_empty_members_are_there_or_not_as_in_swarm(swarm: Door, obj: Stored, members: dict[str, Any]) -> None:
+async def test_empty_fields_are_included_or_omitted_as_in_swarm(
+    swarm: Door, obj: Stored, members: dict[str, Any]
+) -> None:
     await swarm.store.update(lambda tx: tx.create(obj))
     status, shown = await swarm.call("GET", f"/{obj.KIND}s/{obj.id}")
     assert status == 200 and tuple(shown)[:4] == META
@@ -198,11 +200,11 @@ async def test_an_overlay_that_is_not_allocated_yet(swarm: Door) -> None:
 
 
 @pytest.mark.parametrize("path", ["/services", "/tasks", "/secrets", "/configs", '/nodes?filters={"id":["x"]}'])
-async def test_lists_of_nothing_are_lists(swarm: Door, path: str) -> None:
+async def test_empty_lists_are_json_arrays(swarm: Door, path: str) -> None:
     assert await swarm.call("GET", path) == (200, [])
 
 
-async def test_answers_to_creation(swarm: Door) -> None:
+async def test_create_responses_have_swarms_fields(swarm: Door) -> None:
     service = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "alpine"}}}
     _, answer = await swarm.call("POST", "/services/create", service)
     assert set(answer) == {"ID", "Warnings"} and answer["Warnings"] is None

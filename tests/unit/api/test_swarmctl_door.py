@@ -1,4 +1,4 @@
-"""swarmctl through a real front door, beside a real leader: what an operator sees while tasks wait, move and run."""
+"""swarmctl with a real front door and real control loops: its output while tasks wait, move and run."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ replace = msgspec.structs.replace
 
 
 class Agents:
-    """All nodes' agents: what is assigned runs, what is not wanted any more has stopped."""
+    """Simulates the agents of all nodes: it runs assigned tasks and stops tasks that are no longer wanted."""
 
     def __init__(self, door: Door) -> None:
         self.store = door.store
@@ -61,7 +61,7 @@ class Agents:
 
 @pytest.fixture
 async def led(swarm: Door) -> AsyncIterator[Door]:
-    """A cluster of two nodes that is led."""
+    """A cluster of two nodes, with the leader's control loops running."""
     store = swarm.store
     await store.update(lambda tx: tx.create(make_node("second000000000000000000", "second")))
     agents = Agents(swarm)
@@ -84,7 +84,7 @@ async def led(swarm: Door) -> AsyncIterator[Door]:
 
 
 async def ctl(door: Door, *words: str) -> str:
-    """What `swarmctl WORDS` prints on a wide terminal."""
+    """Return the output of `swarmctl WORDS` on a wide terminal."""
     printed = io.StringIO()
     arguments = build_parser().parse_args(["--socket", str(door.path), *words])
     run = VERBS[arguments.verb].run
@@ -93,7 +93,7 @@ async def ctl(door: Door, *words: str) -> str:
 
 
 async def shows(door: Door, text: str, *words: str) -> str:
-    """Ask until it says so."""
+    """Repeat the command until its output contains `text`."""
     printed = ""
     for _ in range(400):
         printed = await ctl(door, *words)
@@ -118,7 +118,7 @@ async def set_node(door: Door, hostname: str, **changes: Any) -> None:
     await door.store.update(run)
 
 
-async def test_a_waiting_task_is_explained_until_it_runs_and_after_it_had_to_go(led: Door) -> None:
+async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Door) -> None:
     await create(led, "picky", 1, template={"Placement": {"Constraints": ["node.labels.disk==ssd"]}})
     printed = await shows(led, "no suitable node (scheduling constraints not satisfied on 2 nodes)", "explain", "picky")
     assert "0 of 1 replicas run" in printed
@@ -134,7 +134,7 @@ async def test_a_waiting_task_is_explained_until_it_runs_and_after_it_had_to_go(
         await ctl(led, "explain", "nobody")
 
 
-async def test_tasks_are_spread_on_request_and_the_node_tells_why_they_came(led: Door) -> None:
+async def test_rebalance_spreads_tasks_and_explain_reports_the_reason(led: Door) -> None:
     await set_node(led, "second", availability="drain")
     await create(led, "web", 4, UpdateConfig={"Order": "start-first", "Parallelism": 1})
     await shows(led, "4 of 4 replicas run", "explain", "web")
@@ -151,7 +151,7 @@ async def test_tasks_are_spread_on_request_and_the_node_tells_why_they_came(led:
     await shows(led, "4 of 4 replicas run", "explain", "web")
 
 
-async def test_the_clusters_setting_is_written_and_taken_back(led: Door) -> None:
+async def test_automatic_rebalancing_is_turned_on_and_off(led: Door) -> None:
     assert "automatic rebalancing is on" in await ctl(led, "rebalance", "--auto", "on")
     assert (await led.call("GET", "/v1.41/swarm"))[1]["Spec"]["Labels"] == {"swarm.rebalance": "auto"}
     await ctl(led, "rebalance", "--auto", "off")
@@ -162,7 +162,7 @@ async def test_the_clusters_setting_is_written_and_taken_back(led: Door) -> None
     assert status == 400 and "'sometimes' is neither auto nor off" in answer["message"]
 
 
-async def test_a_schedule_is_refused_or_told(led: Door) -> None:
+async def test_an_invalid_schedule_is_rejected_and_a_valid_one_is_explained(led: Door) -> None:
     spec = {"Name": "night", "TaskTemplate": {"ContainerSpec": {"Image": "x"}}, "Mode": {"ReplicatedJob": {}}}
     bad = {**spec, "Labels": {"swarm.job.cron": "61 * * * *"}}
     status, answer = await led.call("POST", "/v1.41/services/create", bad)

@@ -1,4 +1,4 @@
-"""HTTP as clients really speak it: odd but legal requests, and the same bytes sent to a real Docker Swarm."""
+"""Unusual but valid HTTP requests from real clients. Most tests send the same bytes to a real Docker Swarm."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def post(path: str, body: bytes, headers: bytes = b"Host: x\r\n") -> bytes:
 
 
 async def send(socket: Path, *parts: bytes, end: bool = False) -> tuple[bytes, bool]:
-    """What comes back for these parts, sent one after the other, and whether the connection was closed then."""
+    """Send the parts one after the other. Return the response, and whether the server closed the connection."""
     reader, writer = await asyncio.open_unix_connection(str(socket))
     answer, closed = b"", False
 
@@ -54,7 +54,7 @@ def statuses(answer: bytes) -> list[int]:
     return [int(status) for status in re.findall(rb"HTTP/1\.[01] (\d+) ", answer)]
 
 
-# --- the cluster's calls, beside a real Swarm ------------------------------------------------------------------------
+# --- cluster calls, compared with a real Swarm -----------------------------------------------------------------------
 
 SECRET = b'{"Name":"%s","Data":"aGk="}'
 CHUNKED = (
@@ -92,23 +92,23 @@ ENDED: dict[str, bytes] = {
 
 
 @pytest.mark.parametrize("case", WIRE)
-async def test_both_take_the_same_bytes(case: str, real_swarm: Path, swarm: Door) -> None:
+async def test_raw_requests_are_handled_as_in_swarm(case: str, real_swarm: Path, swarm: Door) -> None:
     (real, real_closed), (ours, our_closed) = await asyncio.gather(
         send(real_swarm, *WIRE[case]), send(swarm.path, *WIRE[case])
     )
     assert (statuses(ours), our_closed) == (statuses(real), real_closed)
     kept = re.compile(rb"^connection: (keep-alive|close)", re.IGNORECASE | re.MULTILINE)
-    if b"HTTP/1.0" not in WIRE[case][0] or not our_closed:  # a client of HTTP/1.0 expects the end without a word
+    if b"HTTP/1.0" not in WIRE[case][0] or not our_closed:  # HTTP/1.0 closes without a header
         assert kept.findall(ours) == kept.findall(real)
 
 
 @pytest.mark.parametrize("case", ENDED)
-async def test_both_answer_a_client_that_sends_no_more(case: str, real_swarm: Path, swarm: Door) -> None:
+async def test_a_half_closed_client_is_handled_as_in_swarm(case: str, real_swarm: Path, swarm: Door) -> None:
     real, ours = await asyncio.gather(send(real_swarm, ENDED[case], end=True), send(swarm.path, ENDED[case], end=True))
     assert (statuses(ours[0]), ours[1]) == (statuses(real[0]), real[1])
 
 
-async def test_a_stream_goes_on_when_the_client_sends_more_or_ends_its_side(swarm: Door) -> None:
+async def test_a_stream_continues_when_the_client_sends_more_or_half_closes(swarm: Door) -> None:
     reader, writer = await asyncio.open_unix_connection(str(swarm.path))
     writer.write(b"GET /events HTTP/1.1\r\nHost: x\r\n\r\n")
     await reader.readuntil(b"\r\n\r\n")
@@ -120,7 +120,7 @@ async def test_a_stream_goes_on_when_the_client_sends_more_or_ends_its_side(swar
     writer.close()
 
 
-# --- an engine's calls -----------------------------------------------------------------------------------------------
+# --- engine calls ----------------------------------------------------------------------------------------------------
 
 
 def docker(socket: Path, *arguments: str, stdin: bytes = b"") -> str:
@@ -131,7 +131,7 @@ def docker(socket: Path, *arguments: str, stdin: bytes = b"") -> str:
 
 @pytest.fixture
 async def before_engine(real_swarm: Path, tmp_path: Path) -> AsyncIterator[Door]:
-    """Our front door before a real engine, which has a small image."""
+    """Our front door, with a real engine behind it that has a small image."""
     if not docker(real_swarm, "images", "--quiet", IMAGE):
         docker(real_swarm, "import", "-", IMAGE, stdin=root_filesystem())
     async with open_door(tmp_path, real_swarm) as door:
@@ -141,8 +141,8 @@ async def before_engine(real_swarm: Path, tmp_path: Path) -> AsyncIterator[Door]
 OPTIONS = b'{"stream":true,"stdin":true,"stdout":true}'
 
 
-async def test_options_of_attach_in_a_body_are_not_the_containers_input(before_engine: Door, real_swarm: Path) -> None:
-    """dockerode sends them so. The engine takes the connection over without reading the body."""
+async def test_attach_options_in_the_body_do_not_reach_stdin(before_engine: Door, real_swarm: Path) -> None:
+    """dockerode sends the options in the body. The engine hijacks the connection without reading the body."""
     container = docker(real_swarm, "run", "--detach", "--interactive", "--network=none", IMAGE, "cat")
     path = f"/containers/{container}/attach?stream=1&stdin=1&stdout=1"
     whole = post(path, OPTIONS, UPGRADE)
@@ -165,8 +165,8 @@ async def test_options_of_attach_in_a_body_are_not_the_containers_input(before_e
         docker(real_swarm, "rm", "--force", container)
 
 
-async def test_after_a_refused_upgrade_the_next_request_is_seen_here(before_engine: Door) -> None:
-    """Else it would go to the engine on the same connection, which knows nothing of this cluster."""
+async def test_a_refused_upgrade_closes_the_connection(before_engine: Door) -> None:
+    """Otherwise the next request on this connection would go to the engine, which does not know this cluster."""
     answer, closed = await send(before_engine.path, post("/exec/nope/start", b"{}", UPGRADE), NEXT)
     assert statuses(answer) == [404] and closed
     head, _, body = answer.partition(b"\r\n\r\n")
@@ -175,7 +175,7 @@ async def test_after_a_refused_upgrade_the_next_request_is_seen_here(before_engi
 
 @pytest.mark.parametrize("framing", [b"", b"Transfer-Encoding: chunked\r\n"])
 async def test_a_build_session_speaks_http2_from_its_first_byte(before_engine: Door, framing: bytes) -> None:
-    """JavaScript clients send an empty chunked body, whose end must not get into the session."""
+    """JavaScript clients send an empty chunked body. Its final chunk must not reach the session."""
     for _ in range(5):
         names = f"X-Docker-Expose-Session-Uuid: {uuid4()}\r\nX-Docker-Expose-Session-Name: n\r\n".encode()
         head = b"POST /session HTTP/1.1\r\n" + UPGRADE.replace(b"tcp", b"h2c") + names + framing + b"\r\n"
@@ -185,5 +185,5 @@ async def test_a_build_session_speaks_http2_from_its_first_byte(before_engine: D
             assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"HTTP/1.1 101 ")
             await reader.readuntil(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
             writer.write(b"\0\0\0\4\0\0\0\0\0")  # our settings
-            await reader.readuntil(b"\0\0\0\4\1\0\0\0\0")  # taken
+            await reader.readuntil(b"\0\0\0\4\1\0\0\0\0")  # the engine's acknowledgement
         writer.close()

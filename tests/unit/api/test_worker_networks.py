@@ -1,4 +1,4 @@
-"""/networks on a worker, which knows the overlays that it has: those that the leader told of, and our bridges."""
+"""/networks on a worker. A worker knows only its own overlays, from the leader's messages and from our bridges."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ SHOWN = {
 
 @pytest.fixture
 def worker(door: Door, engine: HttpEngine) -> Door:
-    """With one overlay, and the bridge for it."""
+    """A worker with one overlay and its bridge."""
     door.node.local_state = "active"
     door.node.attachments = SimpleNamespace(networks=[BACK])
     engine.add("back", labels={NETWORK_LABEL: ID})
@@ -55,7 +55,7 @@ async def listed(door: Door, filters: str = "{}") -> list[dict[str, Any]]:
     return [item for item in found if item["Name"] not in ("bridge", "host", "none")]  # this engine does not filter
 
 
-async def test_an_overlay_stands_in_the_place_of_our_bridge(worker: Door) -> None:
+async def test_the_overlay_is_listed_instead_of_our_bridge(worker: Door) -> None:
     assert await listed(worker) == [SHOWN]
 
 
@@ -73,18 +73,18 @@ async def test_an_overlay_stands_in_the_place_of_our_bridge(worker: Door) -> Non
         ('{"dangling":["false"]}', 1),
     ],
 )
-async def test_filters_are_about_the_overlay(worker: Door, filters: str, found: int) -> None:
+async def test_filters_apply_to_the_overlay(worker: Door, filters: str, found: int) -> None:
     assert len(await listed(worker, filters)) == found
 
 
-async def test_an_overlay_is_found_by_name_id_and_beginning(worker: Door) -> None:
+async def test_an_overlay_is_found_by_name_id_and_id_prefix(worker: Door) -> None:
     for term in ("back", ID, "overlay00", "back?scope=swarm", "back?verbose=true"):
         status, found = await worker.call("GET", f"/networks/{term}")
         assert (status, found) == (200, {**SHOWN, "Containers": {}}), term
     assert (await worker.call("GET", "/networks/back?scope=local"))[0] == 404
 
 
-async def test_a_bridge_of_which_nothing_was_told_is_shown_as_an_overlay(worker: Door, engine: HttpEngine) -> None:
+async def test_a_bridge_without_data_from_the_leader_is_shown_as_an_overlay(worker: Door, engine: HttpEngine) -> None:
     worker.node.attachments = None
     engine.networks[-1] |= {
         "Created": "2026-01-01T00:00:00Z",
@@ -105,8 +105,8 @@ NOT_A_MANAGER = "This node is not a swarm manager. Worker nodes can't"
 
 @pytest.mark.parametrize("told", [True, False])
 @pytest.mark.parametrize("term", ["back", ID])
-async def test_a_worker_removes_no_overlay(worker: Door, engine: HttpEngine, told: bool, term: str) -> None:
-    """Least of all the bridge alone, which would cut its own containers off."""
+async def test_a_worker_cannot_remove_an_overlay(worker: Door, engine: HttpEngine, told: bool, term: str) -> None:
+    """It must not remove only the bridge either, because that would disconnect its own containers."""
     if not told:
         worker.node.attachments = None
     status, answer = await worker.call("DELETE", f"/networks/{term}")
@@ -114,12 +114,12 @@ async def test_a_worker_removes_no_overlay(worker: Door, engine: HttpEngine, tol
     assert not [call for call in engine.seen if call[0] == "DELETE"]
 
 
-async def test_a_worker_creates_no_overlay(worker: Door) -> None:
+async def test_a_worker_cannot_create_an_overlay(worker: Door) -> None:
     status, answer = await worker.call("POST", "/networks/create", {"Name": "x", "Driver": "overlay"})
     assert status == 503 and answer["message"].startswith(NOT_A_MANAGER)
 
 
-async def test_a_manager_without_a_quorum_shows_what_it_has_and_removes_nothing(
+async def test_a_manager_without_quorum_lists_local_overlays_and_removes_nothing(
     swarm: Door, engine: HttpEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def lost(*_: Any) -> None:

@@ -1,4 +1,4 @@
-"""`swarmctl dns`: which full names are asked for, and what is shown, with a real server on loopback."""
+"""`swarmctl dns` against a real server on loopback: the full names that it queries, and its output."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Door(Agent):
 
 @pytest.fixture
 def server(monkeypatch):
-    """The agent's server in a thread of its own, as in another process; its port is in the settings."""
+    """Run the agent's DNS server in its own thread, like a separate process, and put its port in the settings."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
@@ -63,16 +63,16 @@ def shown(capsys, *words: str) -> list[list[str]]:
     return [line.split() for line in capsys.readouterr().out.splitlines()[1:]]
 
 
-def test_a_name_is_looked_for_on_every_network(server, capsys):
+def test_a_name_is_looked_up_on_every_network(server, capsys):
     assert shown(capsys, "web") == [["web.net1", "A", "2", "10.0.1.5"]]
     assert shown(capsys, "tasks.db.net2") == [["tasks.db.net2", "A", "2", "10.0.2.11"]]
 
 
-def test_an_address_tells_its_names(server, capsys):
+def test_an_address_is_resolved_to_its_names(server, capsys):
     assert shown(capsys, "10.0.1.5") == [["5.1.0.10.in-addr.arpa", "PTR", "2", "web.net1."]]
 
 
-def test_nothing_found_and_nobody_there_are_told_apart(server, capsys, monkeypatch):
+def test_a_missing_record_and_a_missing_server_give_different_errors(server, capsys, monkeypatch):
     with pytest.raises(CommandError, match="no A record of nobody"):
         shown(capsys, "nobody")
     monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=1))

@@ -1,4 +1,4 @@
-"""`swarmctl members` against answers of the agent."""
+"""`swarmctl members` against a fake agent."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def member(id: str, state: str = "alive", **other: Any) -> dict[str, Any]:
 
 
 class Agent:
-    """Counters grow by 10 with each look."""
+    """A fake agent. Its counters grow by 10 with each request for the members."""
 
     def __init__(self, manager: bool = True) -> None:
         self.manager = manager
@@ -67,13 +67,13 @@ def test_on_a_worker_it_works_without_names() -> None:
     assert "suspect" in text and "host1" not in text and "packets/s" not in text
 
 
-def test_explain_prints_what_the_agent_says_as_it_is() -> None:
+def test_explain_prints_the_agents_lines_unchanged() -> None:
     agent = Agent()
     assert show(agent, "--explain", "a/b").splitlines()[1] == "[brackets] stay"
     assert agent.asked == ["/swarm-agent/v1/explain?term=a/b"]
 
 
-def test_explain_of_nothing_is_refused() -> None:
+def test_explain_rejects_an_empty_term() -> None:
     with pytest.raises(CommandError, match="needs a node or a task"):
         show(Agent(), "--explain", " ")
 

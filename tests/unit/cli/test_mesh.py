@@ -44,11 +44,11 @@ def test_the_table_names_tasks_hosts_states_and_connections():
 
 
 @pytest.mark.parametrize("what", ["8080", "8080/tcp", "web"])
-def test_one_port_or_service_may_be_asked_for(what):
+def test_output_can_be_filtered_by_port_or_service(what):
     assert "web.2" in printed(what)
     assert '"programmed": "ipvs 0x8001"' in printed(what, as_json=True)
 
 
-def test_what_is_not_balanced_is_an_error():
+def test_an_unknown_port_is_an_error():
     with pytest.raises(CommandError, match="9999"):
         printed("9999")

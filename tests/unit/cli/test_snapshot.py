@@ -1,4 +1,4 @@
-"""`swarmctl snapshot save` gives a file its name only when all of it came and can be read."""
+"""`swarmctl snapshot save` writes the target file only if the snapshot is complete and readable."""
 
 import http.server
 import socketserver
@@ -15,7 +15,7 @@ PASSPHRASE = "correct horse battery"
 
 
 class Server(socketserver.ThreadingMixIn, socketserver.UnixStreamServer):
-    """An agent that answers with given bytes: whole, cut short, or with a refusal."""
+    """A fake agent that sends given bytes: a complete snapshot, a truncated one, or an error."""
 
     daemon_threads = True
 
@@ -32,7 +32,7 @@ async def content():
 
 @pytest.fixture
 def serve(tmp_path):
-    """Start an agent on a socket: `serve(body, status=200, claimed=None)` claims another length than it sends."""
+    """Start a fake agent on a socket with `serve(body, status=200, claimed=None)`. `claimed` fakes the length."""
     servers = []
 
     def start(body, status=200, claimed=None):
@@ -67,7 +67,7 @@ def passphrase(monkeypatch):
     monkeypatch.setenv("SWARMCTL_PASSPHRASE", PASSPHRASE)
 
 
-def test_a_good_snapshot_gets_its_name_and_is_private(serve, content, tmp_path, capsys):
+def test_a_valid_snapshot_is_saved_with_mode_0600(serve, content, tmp_path, capsys):
     target = tmp_path / "saved"
     main(["--socket", serve(content), "snapshot", "save", str(target)])
     assert target.read_bytes() == content and target.stat().st_mode & 0o777 == 0o600
@@ -75,7 +75,7 @@ def test_a_good_snapshot_gets_its_name_and_is_private(serve, content, tmp_path, 
 
 
 @pytest.mark.parametrize("kind", ["cut", "short", "refused", "garbage"])
-def test_anything_else_leaves_an_earlier_file_as_it_was(serve, content, tmp_path, kind):
+def test_a_failed_save_keeps_the_existing_file(serve, content, tmp_path, kind):
     target = tmp_path / "saved"
     target.write_bytes(b"the one from yesterday")
     socket = {
@@ -96,7 +96,7 @@ def test_check_needs_no_agent(content, tmp_path, capsys):
     assert "by host1" in capsys.readouterr().out
 
 
-def test_a_key_files_line_end_does_not_count(content, tmp_path):
+def test_a_trailing_newline_in_the_key_file_is_ignored(content, tmp_path):
     (tmp_path / "saved").write_bytes(content)
     (tmp_path / "key").write_text(PASSPHRASE + "\n")
     main(["snapshot", "check", "--key-file", str(tmp_path / "key"), str(tmp_path / "saved")])

@@ -1,4 +1,4 @@
-"""`swarmctl` against a real unix socket: what it prints, and what it says when there is nobody."""
+"""`swarmctl` against a real unix socket: its output, and its error when no agent listens."""
 
 import http.server
 import json
@@ -94,7 +94,7 @@ def test_without_an_agent_it_says_where_to_look():
         main(["--socket", "/nowhere/a.sock", "status"])
 
 
-def test_the_agents_refusal_is_passed_on(agent, monkeypatch):
+def test_the_agents_error_is_shown(agent, monkeypatch):
     monkeypatch.delitem(ANSWERS, "/info")
     with pytest.raises(SystemExit, match="swarmctl: page not found"):
         main(["--socket", str(agent), "status"])
@@ -107,7 +107,7 @@ def test_an_unknown_verb_is_a_usage_error(capsys):
     assert "invalid choice" in capsys.readouterr().err
 
 
-def test_explain_shows_facts_nodes_and_story(agent, capsys):
+def test_explain_shows_facts_nodes_and_task_history(agent, capsys):
     main(["--socket", str(agent), "explain", "web"])
     printed = capsys.readouterr().out
     assert "1 task: it waits for a node: no suitable node [x] :cd:" in printed
@@ -128,19 +128,19 @@ def test_rebalance_says_what_moves_and_what_does_not(agent, capsys):
 
 
 @pytest.mark.parametrize(("word", "labels"), [("on", {"a": "b", "swarm.rebalance": "auto"}), ("off", {"a": "b"})])
-def test_auto_writes_the_clusters_label_and_keeps_all_else(agent, word, labels):
+def test_auto_changes_only_the_rebalance_label(agent, word, labels):
     POSTED.clear()
     main(["--socket", str(agent), "rebalance", "--auto", word])
     assert [("/swarm/update?version=7", {"Name": "default", "Labels": labels, "Raft": {"X": 1}})] == POSTED
 
 
-def test_auto_goes_with_nothing_else(agent):
+def test_auto_cannot_be_combined_with_a_service(agent):
     with pytest.raises(SystemExit, match="--auto is a setting of the cluster"):
         main(["--socket", str(agent), "rebalance", "web", "--auto", "on"])
 
 
 @pytest.mark.parametrize("options", [["--cert", "a"], ["--listen", ":0", "--key", "a"], ["--cert", "a", "--key", "a"]])
-def test_the_page_refuses_half_of_a_certificate(options: list[str]) -> None:
+def test_ui_needs_cert_key_and_listen_together(options: list[str]) -> None:
     with pytest.raises(SystemExit, match="use --cert, --key and --listen together"):
         main(["--socket", "/nowhere", "ui", *options])
 

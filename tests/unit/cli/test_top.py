@@ -1,4 +1,4 @@
-"""`swarmctl top`: what the screen shows at each size, and the live screen in a real terminal at a real front door."""
+"""`swarmctl top`: the screen at each size, and the live screen in a real terminal with a real front door."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ REASON = "no suitable node (insufficient resources on 2 nodes; host not availabl
 
 
 def state(hosts: int, services: int) -> dict[str, Any]:
-    """Each service has three tasks. One of web7 waits for a host. The last host is down."""
+    """Build a state with three tasks per service. One task of web7 waits for a host. The last host is down."""
     nodes = {
         f"n{n}": {"id": f"n{n}", "name": f"host{n}", "role": "leader" if n == 1 else "worker", "availability": "active",
                   "state": "down" if n == hosts else "ready"}
@@ -96,14 +96,14 @@ def test_changes_replace_and_remove_objects() -> None:
 
 @pytest.fixture
 async def door(tmp_path: Path) -> AsyncIterator[Door]:
-    """On the only manager of a cluster."""
+    """A front door on the only manager of a cluster."""
     async with http_engine(tmp_path / "engine.sock"), open_door(tmp_path, tmp_path / "engine.sock") as door:
         assert (await door.call("POST", "/swarm/init", {}))[0] == 200
         yield door
 
 
-async def test_it_is_live_in_a_terminal(door: Door) -> None:
-    """The screen follows changes and the terminal's size. `q` ends it and leaves the terminal as it was."""
+async def test_top_updates_live_in_a_terminal(door: Door) -> None:
+    """The screen follows changes and the terminal's size. `q` quits and restores the terminal."""
     terminal, side = pty.openpty()
     before = termios.tcgetattr(side)
     fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", 24, 80, 0, 0))
@@ -127,7 +127,7 @@ async def test_it_is_live_in_a_terminal(door: Door) -> None:
         assert (await door.call("POST", f"/nodes/{node.id}/update?version={node.version.index}", spec))[0] == 200
         await until("leader, drain")
         fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", 3, 40, 0, 0))
-        process.send_signal(signal.SIGWINCH)  # the kernel sends it only to those who have this controlling terminal
+        process.send_signal(signal.SIGWINCH)  # the kernel does not send it: this is not its controlling terminal
         await until("…")  # the first line is too long now
         os.write(terminal, b"q")
         assert await asyncio.wait_for(process.wait(), 30) == 0
@@ -140,7 +140,7 @@ async def test_it_is_live_in_a_terminal(door: Door) -> None:
         os.close(terminal)
 
 
-async def test_it_prints_plain_lines_for_other_programs(door: Door, capsys: pytest.CaptureFixture[str]) -> None:
+async def test_top_prints_plain_lines_without_a_terminal(door: Door, capsys: pytest.CaptureFixture[str]) -> None:
     agent = top.Agent(door.path)
     arguments = build_parser().parse_args(["top"])
     await asyncio.to_thread(top.run, agent, arguments, console_for(sys.stdout))

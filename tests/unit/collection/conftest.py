@@ -1,4 +1,4 @@
-"""Modules run as Ansible runs them, against the agent's own front door on a memory store."""
+"""Fixtures that run modules as Ansible does, against the agent's real front door with an in-memory store."""
 
 from __future__ import annotations
 
@@ -23,8 +23,11 @@ MODULES = "ansible_collections.swarm.cluster.plugins.modules"
 
 
 def run_module(name: str, arguments: dict[str, Any], check: bool) -> dict[str, Any]:
-    """What the module printed. It runs beside the main thread, the only one that may set the handlers of signals that
-    ansible-core 2.22 wants to set."""
+    """Run a module and return its result.
+
+    `signal.signal` is patched: ansible-core 2.22 sets signal handlers, which only the main thread may do, and modules
+    often run in another thread here.
+    """
     module = importlib.import_module(f"{MODULES}.{name}")
     printed, warned = io.StringIO(), io.StringIO()
     options = {**arguments, "_ansible_check_mode": check, "_ansible_diff": True}
@@ -37,10 +40,10 @@ def run_module(name: str, arguments: dict[str, Any], check: bool) -> dict[str, A
     ):
         module.main()
     told = json.loads(printed.getvalue().splitlines()[-1])
-    # Where another test has loaded the controller's code, warnings are shown at once and not in the result.
+    # If another test has imported the controller's code, warnings go to stderr instead of into the result.
     if warned.getvalue():
         told["warnings"] = [*told.get("warnings", []), warned.getvalue()]
-    # Ansible takes out what begins so: it is between the module and the controller, such as secrets to be masked.
+    # Ansible removes these keys. They carry internal data for the controller, such as secrets to mask.
     return {key: value for key, value in told.items() if not key.startswith("_ansible_")}
 
 
@@ -53,14 +56,14 @@ async def door(tmp_path: Path) -> AsyncIterator[Door]:
 
 @pytest.fixture
 async def swarm(door: Door) -> Door:
-    """On the only manager of a cluster."""
+    """A front door on the only manager of a cluster."""
     assert (await door.call("POST", "/swarm/init", {}))[0] == 200
     return door
 
 
 @pytest.fixture
 def module(door: Door) -> Module:
-    """`await module("swarm_node", name=…)` runs it against the front door, beside the loop that serves it."""
+    """`await module("swarm_node", name=…)` runs a module in a thread, while the event loop serves the front door."""
 
     async def run(module: str, /, *, check: bool = False, **arguments: Any) -> dict[str, Any]:
         return await asyncio.to_thread(run_module, module, {"socket": str(door.path), **arguments}, check)

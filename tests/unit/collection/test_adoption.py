@@ -1,4 +1,4 @@
-"""Adopting what another cluster holds, the gate of an upgrade, and an agent that goes."""
+"""Adopting another cluster's objects, the health gate of an upgrade, and removing an agent."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .conftest import Module, run_module
 
 
 async def old_cluster(module: Module) -> dict[str, Any]:
-    """A cluster with one of each, and what it exports."""
+    """Create objects of each kind and return the cluster's export."""
     await module("swarm_network", name="back", attachable=True, subnets=[{"subnet": "10.44.0.0/24"}])
     await module("swarm_secret", name="key", data="s3cret")
     await module("swarm_config", name="ini", data="colour=blue")
@@ -40,7 +40,7 @@ async def test_an_export_has_names_and_no_secrets(swarm: Door, module: Module) -
     assert config["ConfigName"] == "ini" and "ConfigID" not in config
 
 
-async def test_another_cluster_takes_it(swarm: Door, module: Module, tmp_path: Path) -> None:
+async def test_another_cluster_imports_the_export(swarm: Door, module: Module, tmp_path: Path) -> None:
     export = await old_cluster(module)
     folder = tmp_path / "new"
     folder.mkdir()
@@ -74,7 +74,7 @@ async def test_another_cluster_takes_it(swarm: Door, module: Module, tmp_path: P
         assert (await take(services=["gone"]))["skipped"] == ["there is no service gone in what was exported"]
 
 
-def test_what_is_missing_is_named() -> None:
+def test_missing_references_are_reported() -> None:
     spec = {"Name": "web", "TaskTemplate": {"Networks": [{"Target": "a"}], "ContainerSpec": {"Image": "w"}}}
     _spec, missing = adoption.localized(spec, {"network": {}, "secret": {}, "config": {}})
     assert missing == ["network a"]
@@ -84,10 +84,10 @@ async def test_an_engine_without_swarm_cannot_be_adopted(door: Door, module: Mod
     assert "cannot export the cluster" in (await module("swarm_export_info"))["msg"]
 
 
-# --- the gate --------------------------------------------------------------------------------------------------------
+# --- the health gate -------------------------------------------------------------------------------------------------
 
 
-async def test_a_gate_waits_for_the_nodes_that_are_named(swarm: Door, module: Module) -> None:
+async def test_the_gate_waits_for_the_named_nodes(swarm: Door, module: Module) -> None:
     down = make_node("n2", "host2", state="down")
     await swarm.store.update(lambda tx: [tx.create(down)])
     assert (await module("swarm_ready", nodes=["first"]))["nodes"] == 2
@@ -113,7 +113,7 @@ def service(running: int, desired: int, update: str = "", mode: str = "Replicate
         (service(2, 2, "updating"), "service web is being changed (updating)"),
     ],
 )
-def test_services_at_the_gate(found: dict[str, Any], text: str) -> None:
+def test_the_gate_reports_unhealthy_services(found: dict[str, Any], text: str) -> None:
     leader = {"ID": "n", "Status": {"State": "ready"}, "Spec": {"Role": "manager"},
               "ManagerStatus": {"Leader": True, "Reachability": "reachable"}}  # fmt: skip
     assert problems([leader], [found]) == ([text] if text else [])
@@ -121,11 +121,11 @@ def test_services_at_the_gate(found: dict[str, Any], text: str) -> None:
     assert problems([], []) == ["there is no leader"]
 
 
-# --- an agent that goes ----------------------------------------------------------------------------------------------
+# --- removing an agent -----------------------------------------------------------------------------------------------
 
 
-def test_nothing_of_an_agent_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """systemctl is a small program here that says what systemd would, and remembers what it was told."""
+def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake systemctl answers like systemd and records its arguments."""
     from ansible_collections.swarm.cluster.plugins.modules import swarm_agent
 
     program = tmp_path / "bin" / "systemctl"
@@ -152,6 +152,6 @@ def test_nothing_of_an_agent_stays(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assert "stop swarm-agent.service" in said and "disable swarm-agent.service" in said and "daemon-reload" in said
 
 
-def test_an_archive_is_needed_to_be_present() -> None:
+def test_state_present_needs_an_archive() -> None:
     refused = run_module("swarm_agent", {"settings": {}}, False)
     assert refused["failed"] and "archive" in refused["msg"]

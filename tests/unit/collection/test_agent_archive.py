@@ -1,4 +1,4 @@
-"""The agent's archive: what the controller builds becomes commands that run on a host, without pip or an index."""
+"""The agent's archive. The controller builds it, and a host installs it without pip or a package index."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 
 class Module:
-    """What Home asks of an AnsibleModule."""
+    """The methods of AnsibleModule that Home uses."""
 
     def run_command(self, command: list[str], check_rc: bool = False) -> tuple[int, str, str]:
         done = subprocess.run(command, check=check_rc, capture_output=True, text=True)
@@ -36,7 +36,7 @@ def archive() -> Path:
 
 
 def tiny(folder: Path, daemon: str) -> Path:
-    """An archive whose agent is this one module, and another one that it does not load at its start."""
+    """Build an archive with `daemon` as the agent, plus one module that the agent does not import at start."""
     files = {
         "swarm_agent/daemon.py": daemon,
         "swarm_agent/manager/leader.py": "",
@@ -63,7 +63,7 @@ def test_an_installed_archive_runs_by_itself(archive: Path, tmp_path: Path) -> N
 
 
 def test_the_agent_gets_the_python_that_ansible_uses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The host's python3 is another one here, for which the archive was not built."""
+    """Here the host's python3 is a different interpreter from the one that the archive was built for."""
     other = tmp_path / "usr" / "python3"
     other.parent.mkdir()
     other.write_text("#!/bin/sh\nexit 1\n")
@@ -75,7 +75,7 @@ def test_the_agent_gets_the_python_that_ansible_uses(tmp_path: Path, monkeypatch
     assert python.resolve() == Path(sys.executable).resolve()
 
 
-def test_an_agent_that_does_not_run_here_is_refused_before_it_takes_over(tmp_path: Path) -> None:
+def test_an_agent_that_cannot_run_is_rejected_before_activation(tmp_path: Path) -> None:
     home = Home(Module(), str(tmp_path / "home"))
     with pytest.raises(
         SystemExit, match=r"(?s)does not run with Python .*, so the installed one stays.*No module named"
@@ -84,10 +84,8 @@ def test_an_agent_that_does_not_run_here_is_refused_before_it_takes_over(tmp_pat
     assert not home.has("swarm-agent-1")
 
 
-def test_an_archive_without_bytecode_gets_it_when_it_is_installed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Controllers cannot compile for another Python than their own, and the agent's sandbox cannot write there."""
+def test_an_archive_without_bytecode_is_compiled_on_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A controller can compile only for its own Python, and the sandboxed agent cannot write bytecode itself."""
     monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
     home = Home(Module(), str(tmp_path / "home"))
     home.install("swarm-agent-1", str(tiny(tmp_path, "def main(): pass")))
@@ -95,7 +93,7 @@ def test_an_archive_without_bytecode_gets_it_when_it_is_installed(
     assert list((tmp_path / "home").rglob("swarm_agent/manager/__pycache__/leader.*.pyc"))
 
 
-def test_it_brings_its_bytecode_and_is_not_built_twice(archive: Path) -> None:
+def test_the_archive_contains_bytecode_and_is_built_once(archive: Path) -> None:
     with tarfile.open(archive) as tar:
         names = set(tar.getnames())
     tag = sys.implementation.cache_tag
@@ -132,7 +130,7 @@ print(package.build(pathlib.Path(sys.argv[2]), "3.99", "x86_64")[0])
 
 
 def test_several_runs_can_build_at_the_same_time(tmp_path: Path) -> None:
-    """As playbooks do that run side by side."""
+    """Playbooks that run in parallel do this."""
     command = [sys.executable, "-c", SLOW_BUILD, str(ROOT / "agent"), str(tmp_path)]
     runs = [subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) for _ in range(3)]
     answers = [(*run.communicate(timeout=60), run.returncode) for run in runs]
@@ -140,14 +138,14 @@ def test_several_runs_can_build_at_the_same_time(tmp_path: Path) -> None:
     assert len({path for path, _, _ in answers}) == 1
 
 
-def test_another_archive_than_the_controllers_is_refused(tmp_path: Path) -> None:
+def test_an_archive_with_the_wrong_checksum_is_rejected(tmp_path: Path) -> None:
     home, archive = Home(Module(), str(tmp_path / "home")), tiny(tmp_path, "def main():\n    pass\n")
     with pytest.raises(SystemExit, match="has the checksum"):
         home.install("swarm-agent-1", str(archive), "0" * 64)
     assert not home.has("swarm-agent-1")
 
 
-def test_every_package_is_locked_with_hashes_at_the_version_that_is_asked_for() -> None:
+def test_every_dependency_is_locked_with_hashes_at_its_pinned_version() -> None:
     entries = {entry.split("==")[0]: entry for entry in package.locked().split("\n") if "==" in entry}
     pins = tomllib.loads((ROOT / "agent" / "pyproject.toml").read_text())["project"]["dependencies"]
     for pin in pins:

@@ -1,4 +1,4 @@
-"""swarm_cluster, swarm_node and the reading modules against the real API."""
+"""swarm_cluster, swarm_node and the info modules against the real API."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.unit.api.kit import CLUSTER_ID, NODE_ID, Door, make_node
 from .conftest import Module
 
 
-async def test_founding_and_again(door: Door, module: Module) -> None:
+async def test_creating_a_cluster_is_idempotent(door: Door, module: Module) -> None:
     arguments = {"advertise_addr": "10.1.1.1", "task_history_limit": 3, "heartbeat": "2s"}
     told = await module("swarm_cluster", check=True, **arguments)
     assert told["changed"] and door.node.local_state == "inactive"
@@ -20,13 +20,13 @@ async def test_founding_and_again(door: Door, module: Module) -> None:
     assert again["changed"] is False and again["node_id"] == NODE_ID
 
 
-async def test_settings_change_alone(swarm: Door, module: Module) -> None:
+async def test_only_the_given_settings_change(swarm: Door, module: Module) -> None:
     changed = await module("swarm_cluster", cert_expiry="30d")
     assert changed["diff"] == {"before": {"cert_expiry": "2160h"}, "after": {"cert_expiry": "720h"}}
     assert (await module("swarm_cluster", cert_expiry="720h", task_history_limit=5))["changed"] is False
 
 
-async def test_the_wrong_cluster_is_left_alone(swarm: Door, module: Module) -> None:
+async def test_a_cluster_with_another_id_is_not_changed(swarm: Door, module: Module) -> None:
     refused = await module("swarm_cluster", cluster_id="another", task_history_limit=1)
     assert refused["failed"] and CLUSTER_ID in refused["msg"]
     assert (await module("swarm_cluster", task_history_limit=5))["changed"] is False
@@ -44,7 +44,7 @@ async def test_joining(door: Door, module: Module) -> None:
 
 
 async def test_joining_waits_for_an_election(door: Door, module: Module) -> None:
-    """The manager that joined before this host makes the others elect; what passes by itself is no failure."""
+    """A manager that joined just before this host can cause an election. This temporary error is retried."""
     door.node.refusals = [NoLeader(), NoLeader()]
     arguments = {"state": "joined", "join_token": "SWMTKN-1-secret", "remote_addrs": ["10.1.1.1:2377"]}
     assert (await module("swarm_cluster", **arguments))["changed"] and door.node.refusals == []
@@ -63,11 +63,11 @@ async def test_when_a_manager_does_not_answer_the_next_one_is_asked(door: Door, 
 
 
 async def test_a_slow_manager_is_waited_for(door: Door, module: Module) -> None:
-    """The call gives up before the host does, which goes on joining."""
+    """The join call times out, but the host keeps joining."""
     door.node.refusals = [Unavailable(JOIN_TIMEOUT)]
     arguments = {"state": "joined", "join_token": "SWMTKN-1-secret", "remote_addrs": ["10.1.1.1:2377"]}
     joining = asyncio.create_task(module("swarm_cluster", **arguments))
-    while door.node.local_state != "pending":  # noqa: ASYNC110 - the node tells nobody
+    while door.node.local_state != "pending":  # noqa: ASYNC110 - there is no event to wait for
         await asyncio.sleep(0.01)
     await asyncio.sleep(0.5)
     door.node.local_state, door.node.node_id = "active", "node00000000000000000000b"
@@ -102,7 +102,7 @@ async def test_node_availability_in_check_mode(swarm: Door, module: Module) -> N
     assert told["node"]["availability"] == "active"
 
 
-async def test_of_two_nodes_with_one_hostname_the_living_one_is_meant(swarm: Door, module: Module) -> None:
+async def test_a_shared_hostname_selects_the_node_that_is_up(swarm: Door, module: Module) -> None:
     down, up = make_node("nodedown", "twin", state="down"), make_node("nodeup", "twin")
     await swarm.store.update(lambda tx: [tx.create(down), tx.create(up)])
     changed = await module("swarm_node", name="twin", labels={"a": "1"})
@@ -126,7 +126,7 @@ async def test_info(swarm: Door, module: Module) -> None:
     assert info["services"][0]["name"] == "web" and info["services"][0]["image"] == "web:1"
 
 
-async def test_info_of_a_bare_host_in_check_mode(door: Door, module: Module) -> None:
+async def test_info_of_a_host_without_an_agent_works_in_check_mode(door: Door, module: Module) -> None:
     gone = str(door.path) + ".gone"
     assert (await module("swarm_info", socket=gone))["failed"] is True
     assert (await module("swarm_info", check=True, socket=gone))["local_state"] == "absent"

@@ -1,4 +1,4 @@
-"""Options of community.docker in our words. That whole tasks work is in tests/compat/test_community_docker.py."""
+"""Translation of community.docker options to ours. tests/compat/test_community_docker.py tests whole tasks."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_services(given: dict[str, object], wanted: dict[str, object]) -> None:
     assert ours("swarm_service", name="web", **given) == {"name": "web", **wanted}
 
 
-def test_our_own_words_pass_through() -> None:
+def test_our_own_options_pass_through() -> None:
     given = {
         "name": "web", "networks": [{"name": "a"}], "env": {"A": "b"}, "mounts": [{"target": "/t", "type": "tmpfs"}],
         "secrets": [{"name": "key", "mode": "0400"}], "placement": {"spread": ["node.labels.rack"]},
@@ -70,6 +70,6 @@ def test_networks_secrets_and_stacks() -> None:
         ("swarm_stack", {"with_registry_auth": True}, "log in to the registry on each host"),
     ],
 )
-def test_what_has_no_counterpart_is_refused_with_what_to_do(module: str, given: dict[str, object], says: str) -> None:
+def test_unsupported_options_are_rejected_with_advice(module: str, given: dict[str, object], says: str) -> None:
     with pytest.raises(ValueError, match=says):
         ours(module, name="a", **given)

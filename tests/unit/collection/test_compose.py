@@ -1,4 +1,4 @@
-"""A compose file as parameters of services: the rules of `docker stack deploy`, and errors that say where."""
+"""Converting a compose file to service parameters by the rules of `docker stack deploy`. Errors name the place."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def reader(text: str, **environment: str) -> Reader:
 
 
 def service(text: str, **environment: str) -> dict[str, Any]:
-    """The one service of a file, of which only the body is given."""
+    """Return the parameters of the only service in a compose file. `text` is the body of that service."""
     indented = "\n".join("    " + line for line in text.strip().splitlines())
     read = reader(f"services:\n  web:\n    image: web:1\n{indented}\nvolumes: {{data: , other: {{external: true}}}}\n"
                   "secrets: {key: {file: password}, far: {external: true}}\n"
@@ -54,14 +54,14 @@ def test_variables(text: str, filled: str) -> None:
     assert interpolate({"a": [text]}, {"A": "1", "EMPTY": ""}) == {"a": [filled]}
 
 
-def test_variables_that_have_to_be_set_say_where() -> None:
+def test_an_unset_required_variable_is_reported_with_its_location() -> None:
     with pytest.raises(ComposeError, match=r"f.services.web.image: TAG is not set: say which"):
         interpolate({"services": {"web": {"image": "web:${TAG:?say which}"}}}, {}, "f")
     with pytest.raises(ComposeError, match=r"write \$\$"):
         interpolate("50$", {})
 
 
-def test_names_and_labels_are_dockers() -> None:
+def test_names_and_labels_match_dockers() -> None:
     read = reader("services: {web: {image: web, deploy: {labels: {tier: front}}}}").read()
     web = read["services"]["web"]
     assert web["labels"] == {
@@ -74,7 +74,7 @@ def test_names_and_labels_are_dockers() -> None:
     assert read["networks"]["default"]["name"] == "shop_default"
 
 
-def test_only_networks_that_are_used_are_made() -> None:
+def test_only_used_networks_are_created() -> None:
     read = reader(
         "services: {web: {image: web, networks: [back]}}\nnetworks: {back: {attachable: true}, idle: }"
     ).read()
@@ -114,12 +114,12 @@ tmpfs: /run""")["mounts"]
     assert (found[4]["tmpfs_size"], found[5]["type"], found[5]["target"]) == ("64000000", "tmpfs", "/run")
 
 
-def test_environment_of_file_list_and_outside() -> None:
+def test_environment_merges_env_file_list_and_outer_variables() -> None:
     found = service("env_file: web.env\nenvironment: [B=own, OUTSIDE, GONE]", OUTSIDE="o", FROM_OUTSIDE="f")
     assert found["env"] == {"A": "1", "B": "own", "OUTSIDE": "o", "FROM_OUTSIDE": "f"}
 
 
-def test_secrets_bring_their_content_apart() -> None:
+def test_secret_contents_are_kept_separate_from_the_parameters() -> None:
     read = reader("services: {web: {image: w, secrets: [key, {source: far, target: f, mode: 0400}]}}\n"
                   "secrets: {key: {file: password}, far: {external: true}}")  # fmt: skip
     found = read.read()
@@ -153,13 +153,13 @@ deploy:
     assert found["placement"]["spread"] == ["node.labels.rack"] and found["update_config"]["parallelism"] == 1
 
 
-def test_a_later_file_lies_over_an_earlier_one() -> None:
+def test_a_later_file_overrides_an_earlier_one() -> None:
     base = {"services": {"web": {"image": "a", "ports": ["80"], "command": ["x"]}}}
     over = {"services": {"web": {"image": "b", "ports": ["81"], "command": ["y"]}}}
     assert merge(base, over) == {"services": {"web": {"image": "b", "ports": ["80", "81"], "command": ["y"]}}}
 
 
-def test_what_docker_ignores_is_a_warning() -> None:
+def test_keys_that_docker_ignores_give_a_warning() -> None:
     read = reader("services: {web: {image: w, build: ., links: [a], depends_on: [b]}}")
     read.read()
     assert [warning.split(": ")[1].split()[0] for warning in read.warnings] == ["build", "links"]
@@ -184,12 +184,12 @@ def test_what_docker_ignores_is_a_warning() -> None:
         ("service: {}", "unknown at the top of the file: service"),
     ],
 )
-def test_what_cannot_be_says_where(text: str, message: str) -> None:
+def test_an_invalid_file_is_rejected_with_a_specific_error(text: str, message: str) -> None:
     with pytest.raises(ComposeError, match=message.replace("(", r"\(")):
         reader(text).read()
 
 
-def test_every_parameter_of_a_stacks_service_is_one_of_swarm_service() -> None:
+def test_swarm_service_accepts_every_parameter_of_a_stack_service() -> None:
     everything = service("""
 entrypoint: [a]
 working_dir: /

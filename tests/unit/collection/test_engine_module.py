@@ -1,4 +1,4 @@
-"""swarm_engine on a host whose package manager, systemd and engine are scripts that write down what happens."""
+"""swarm_engine on a fake host. Scripts replace the package manager, systemd and the engine, and log their calls."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
 
 from .conftest import run_module
 
-# Programs of the host. Each package is a file below packages/, its text the version; its programs are in its name.
+# Fake host programs. Each installed package is a file in packages/ that contains its version.
 SCRIPTS = {
     "dpkg-query": """
 case "$*" in
@@ -42,7 +42,7 @@ PROGRAMS = ("ip", "iptables", "modprobe", "apparmor_parser", "docker", "dockerd"
 
 
 class Host:
-    """The host's files are in `folder`."""
+    """A fake host whose files are in `folder`."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -109,7 +109,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Host]:
             pass
 
     monkeypatch.setattr(swarm_engine, "ENGINE_SOCKET", str(tmp_path / "engine.sock"))
-    # AnsibleModule adds the machine's own sbin folders to the search; the programs here are all that counts.
+    # AnsibleModule also searches this machine's sbin folders. It must find only the fake programs.
     monkeypatch.setattr(
         "ansible.module_utils.basic.AnsibleModule.get_bin_path",
         lambda _module, name, **_options: path if os.path.exists(path := str(tmp_path / "bin" / name)) else None,
@@ -135,9 +135,7 @@ def test_live_restore_is_in_effect_before_the_engine_restarts(host: Host) -> Non
     assert host.log == ["reload live-restore=false", "restart live-restore=true"]
 
 
-def test_an_engine_that_is_not_sure_to_keep_containers_is_not_restarted(
-    host: Host, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_engine_without_confirmed_live_restore_is_not_restarted(host: Host, monkeypatch: pytest.MonkeyPatch) -> None:
     host.engine("docker.io", "26.1.5")
     host.program("systemctl", f"cd {host.folder}\n{SCRIPTS['systemctl'].replace('true > live', 'false > live')}")
     monkeypatch.setattr(swarm_engine, "RELOAD_SECONDS", 0)
@@ -147,7 +145,7 @@ def test_an_engine_that_is_not_sure_to_keep_containers_is_not_restarted(
 
 
 @pytest.mark.parametrize("package", ["docker-ce", "docker.io"])
-def test_what_is_missing_does_not_bring_another_engine(host: Host, package: str) -> None:
+def test_installing_a_missing_dependency_does_not_replace_the_engine(host: Host, package: str) -> None:
     host.engine(package, "5:27.5.1-1~debian.12~bookworm")
     host.offer(docker_io="26.1.5", docker_ce="5:29.0.1-1~debian.12~bookworm")
     host.without("apparmor_parser")
@@ -155,7 +153,7 @@ def test_what_is_missing_does_not_bring_another_engine(host: Host, package: str)
     assert host.installed == [["apparmor"]] and "--no-remove" in " ".join(host.log)
 
 
-def test_an_upgrade_keeps_the_package_that_has_the_engine(host: Host) -> None:
+def test_an_upgrade_uses_the_installed_engine_package(host: Host) -> None:
     host.engine("docker-ce", "5:27.5.1-1~debian.12~bookworm")
     newest = "5:29.0.1-1~debian.12~bookworm"
     host.offer(docker_io="29.0.1", docker_ce=newest, docker_ce_cli=newest)
@@ -164,7 +162,7 @@ def test_an_upgrade_keeps_the_package_that_has_the_engine(host: Host) -> None:
     assert host.installed == [[f"docker-ce={newest}", f"docker-ce-cli={newest}"]]
 
 
-def test_an_engine_that_its_package_left_running_is_restarted(host: Host) -> None:
+def test_an_old_engine_that_still_runs_after_an_upgrade_is_restarted(host: Host) -> None:
     host.engine("docker.io", "26.1.5+dfsg1-9")
     host.offer(docker_io="28.5.2+dfsg4-5")
     host.program("dockerd", "echo 'Docker version 28.5.2+dfsg4, build 1'")
@@ -179,7 +177,7 @@ def test_an_engine_that_its_package_left_running_is_restarted(host: Host) -> Non
     assert host.run()["changed"] is False and host.log == []
 
 
-def test_a_bare_host_gets_an_engine_and_its_command(host: Host) -> None:
+def test_a_bare_host_gets_the_engine_and_the_cli(host: Host) -> None:
     """Debian 13 has the docker command in a package of its own."""
     host.without("docker", "dockerd", "iptables")
     host.offer(docker_io="26.1.5+dfsg1-9", docker_cli="26.1.5+dfsg1-9")
@@ -187,14 +185,14 @@ def test_a_bare_host_gets_an_engine_and_its_command(host: Host) -> None:
     assert host.installed == [["docker.io=26.1.5+dfsg1-9", "docker-cli=26.1.5+dfsg1-9", "iptables"]]
 
 
-def test_where_the_command_comes_with_the_engine_nothing_else_is_installed(host: Host) -> None:
+def test_no_cli_package_is_installed_if_the_engine_package_has_the_cli(host: Host) -> None:
     host.without("docker", "dockerd")
     host.offer(docker_io="20.10.24+dfsg1-1")
     host.run()
     assert host.installed == [["docker.io=20.10.24+dfsg1-1"]]
 
 
-def test_an_engine_without_the_docker_command_gets_the_one_of_its_version(host: Host) -> None:
+def test_a_missing_cli_is_installed_in_the_engines_version(host: Host) -> None:
     host.engine("docker.io", "26.1.5+dfsg1-9")
     host.offer(docker_cli="26.1.5+dfsg1-9")
     host.without("docker")
@@ -202,14 +200,14 @@ def test_an_engine_without_the_docker_command_gets_the_one_of_its_version(host: 
     assert host.installed == [["docker-cli=26.1.5+dfsg1-9"]]
 
 
-def test_check_mode_tells_and_does_nothing(host: Host) -> None:
+def test_check_mode_reports_actions_and_changes_nothing(host: Host) -> None:
     host.without("docker", "dockerd")
     host.offer(docker_io="26.1.5")
     assert host.run(check=True)["actions"][0] == "installed docker.io 26.1.5"
     assert host.log == [] and not (host.folder / "daemon.json").exists()
 
 
-def test_a_version_that_nobody_has_is_refused_with_those_that_there_are(host: Host) -> None:
+def test_an_unavailable_version_is_rejected_with_the_available_ones(host: Host) -> None:
     host.engine("docker.io", "26.1.5")
     host.offer(docker_io="28.5.2")
     told = host.run(version="27")

@@ -1,4 +1,4 @@
-"""Which package is meant by a version of the engine, in the words of apt and dnf."""
+"""Choosing the package for an engine version from the output of apt and dnf."""
 
 from __future__ import annotations
 
@@ -34,17 +34,17 @@ docker-ce-cli.x86_64           1:28.0.0-1.el9            docker-ce-stable
         ("", "27", False),
     ],
 )
-def test_a_version_means_packages_of_it_or_of_what_it_begins(version: str, wanted: str, meant: bool) -> None:
+def test_a_version_matches_exactly_or_as_a_prefix(version: str, wanted: str, meant: bool) -> None:
     assert matches(version, wanted) is meant
 
 
-def test_the_newest_that_apt_knows() -> None:
+def test_the_newest_matching_apt_version_is_chosen() -> None:
     available = madison(MADISON)
     assert choose(available, "20.10") == "20.10.24+dfsg1-1+deb12u1+b2"
     assert choose(available, "20.10.5") == "20.10.5+dfsg1-1+deb11u2" and choose(available, "27") == ""
 
 
-def test_the_newest_that_dnf_knows() -> None:
+def test_the_newest_matching_dnf_version_is_chosen() -> None:
     available = dnf_versions(DNF, "docker-ce")
     assert available == ["3:27.5.1-1.el9", "3:26.1.4-1.el9", "3:27.5.0-1.el9"]
     assert choose(available, "27.5") == "3:27.5.1-1.el9" and choose(available, "26") == "3:26.1.4-1.el9"

@@ -1,4 +1,4 @@
-"""The inventory plugin and the callback: one manager that answers is enough, and times add up."""
+"""The inventory plugin needs only one reachable manager. The timing callback sums the times of tasks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[3]
 
 
 async def inventory(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
-    """ansible-inventory, as a user runs it."""
+    """Run ansible-inventory as a user does."""
     path = folder / "mine.swarm.yml"
     path.write_text("plugin: swarm.cluster.nodes\n" + text)
     command = [str(Path(sys.executable).with_name("ansible-inventory")), "-i", str(path), "--list"]
@@ -27,7 +27,7 @@ async def inventory(folder: Path, text: str) -> subprocess.CompletedProcess[str]
 
 
 def plain(value: Any) -> Any:
-    """A value that came from a manager, which Ansible marks as not to be templated."""
+    """Unwrap a value from a manager. Ansible marks such values as unsafe for templating."""
     return value.get("__ansible_unsafe", value) if isinstance(value, dict) else value
 
 
@@ -35,7 +35,7 @@ def groups(told: dict[str, Any]) -> dict[str, list[str]]:
     return {name: sorted(group["hosts"]) for name, group in told.items() if group.get("hosts")}
 
 
-async def test_the_first_manager_that_answers_tells_the_nodes(swarm: Door, tmp_path: Path) -> None:
+async def test_the_first_reachable_manager_provides_the_nodes(swarm: Door, tmp_path: Path) -> None:
     nodes = [make_node("n2", "host2"), make_node("n3", "host3", state="down"), make_node("n4", "host2", state="down")]
     await swarm.store.update(lambda tx: [tx.create(node) for node in nodes])
     text = f"managers: [unix:///nobody.sock, unix://{swarm.path}]\n"
@@ -55,7 +55,7 @@ async def test_the_first_manager_that_answers_tells_the_nodes(swarm: Door, tmp_p
     assert groups(told)["workers"] == ["host2"] and "down" not in groups(told)
 
 
-async def test_without_a_manager_the_reasons_are_told(door: Door, tmp_path: Path) -> None:
+async def test_without_a_manager_the_error_lists_each_reason(door: Door, tmp_path: Path) -> None:
     done = await inventory(tmp_path, f"managers: [unix:///nobody.sock, unix://{door.path}, host1]")
     said = " ".join(done.stderr.split())
     assert done.returncode != 0
@@ -63,7 +63,7 @@ async def test_without_a_manager_the_reasons_are_told(door: Door, tmp_path: Path
         assert part in said
 
 
-def test_the_command_by_ssh() -> None:
+def test_the_ssh_command_is_built_from_the_url() -> None:
     command = ssh_command("ssh://joe@h:2222", "/run/a.sock", "-i key", True, 5)
     assert command[:6] == ["ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-i"]
     assert command[-4:] == ["-p", "2222", "joe@h", "sudo -n python3 - /run/a.sock 5"]
@@ -71,7 +71,7 @@ def test_the_command_by_ssh() -> None:
         ssh_command("ssh://", "", "", False, 5)
 
 
-def test_times_of_one_name_add_up() -> None:
+def test_times_of_tasks_with_the_same_name_are_summed() -> None:
     ticks = iter([0.0, 0.0, 2.0, 2.0, 3.0, 3.0, 7.0, 7.0])
     watch = Stopwatch(lambda: next(ticks))
     for name in ("Wait", "Copy", "Wait"):

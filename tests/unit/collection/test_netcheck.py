@@ -1,4 +1,4 @@
-"""netcheck: what goes over the wire, as scapy reads it, and what is made of the reports of all hosts."""
+"""netcheck: the probe packets, verified with scapy, and the findings derived from the reports of all hosts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def packet(payload: bytes, port: int, source: str = "192.0.2.1") -> bytes:
 
 
 def healthy(*names: str) -> dict[str, Any]:
-    """Reports of hosts between which all is well; the first is the only manager."""
+    """Return the reports of hosts with a healthy network. The first host is the only manager."""
     reports = {}
     for number, name in enumerate(names):
         others = [other for other in names if other != name]
@@ -56,25 +56,25 @@ def test_the_vxlan_probe_is_a_vxlan_frame() -> None:
 
 
 @pytest.mark.parametrize("size", netcheck.MTU_SIZES)
-def test_probes_of_a_size_make_ip_packets_of_that_size(size: int) -> None:
+def test_mtu_probes_make_ip_packets_of_the_exact_size(size: int) -> None:
     sent = packet(netcheck.datagram(MESSAGE, size), 7946)
     assert len(sent) == size
     assert netcheck.parse(sent) == ("192.0.2.1", 7946, size, MESSAGE)
 
 
-def test_both_kinds_are_understood_and_tell_where_they_came_from() -> None:
+def test_gossip_and_vxlan_probes_are_parsed_with_their_source() -> None:
     assert netcheck.parse(packet(netcheck.datagram(MESSAGE), 7946, "198.51.100.9"))[0] == "198.51.100.9"
     source, port, _, message = netcheck.parse(packet(netcheck.vxlan_frame(MESSAGE), 4789))
     assert (source, port, message) == ("192.0.2.1", 4789, MESSAGE)
 
 
 @given(st.binary(max_size=80))
-def test_other_peoples_packets_are_passed_over(noise: bytes) -> None:
+def test_unrelated_packets_are_ignored(noise: bytes) -> None:
     assert netcheck.parse(noise) is None
     assert netcheck.parse(packet(noise, 4789)) is None
 
 
-def test_nothing_is_found_where_all_is_well() -> None:
+def test_a_healthy_network_has_no_findings() -> None:
     reports = healthy("a", "b", "c")
     assert checks(reports) == []
     assert netcheck.matrix(reports, ["a"]) == [
@@ -85,7 +85,7 @@ def test_nothing_is_found_where_all_is_well() -> None:
     ]
 
 
-def test_what_is_lost_is_named_with_its_direction_and_what_to_open() -> None:
+def test_a_blocked_port_is_reported_with_direction_and_fix() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["vxlan"] = False
     reports["b"]["tcp"]["a"]["2377"] = "no answer"
@@ -96,14 +96,14 @@ def test_what_is_lost_is_named_with_its_direction_and_what_to_open() -> None:
     assert "no 4789/udp" in "\n".join(netcheck.report_text(reports, ["a"]))
 
 
-def test_the_port_of_encrypted_networks_is_told_of_and_stops_nobody() -> None:
+def test_a_blocked_port_for_encrypted_networks_is_only_a_note() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["encrypted"] = False
     assert checks(reports) == []
     [note] = netcheck.notes(reports)
     assert "4790/udp" in note and "from a to b" in note and "from b to a" not in note
     assert note in netcheck.report_text(reports, ["a"])
-    # A host that is not heard at all has a finding, and needs no note.
+    # An unreachable host already has a finding, so it needs no note.
     reports["b"]["heard"]["a"]["gossip"] = False
     assert netcheck.notes(reports) == []
 
@@ -113,14 +113,14 @@ def test_a_worker_need_not_be_reached_on_the_managers_port() -> None:
     assert netcheck.tcp_ports("a", ["a"]) == [2377, 7946]
 
 
-def test_a_path_that_swallows_large_packets() -> None:
+def test_a_path_that_drops_large_packets_is_reported() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["mtu"] = 1400
     [finding] = netcheck.judge(reports, ["a"])
     assert finding["check"] == "mtu" and "com.docker.network.driver.mtu=1350" in finding["fix"]
 
 
-def test_a_small_interface_is_no_fault_of_the_path() -> None:
+def test_a_small_interface_mtu_is_not_a_path_problem() -> None:
     reports = healthy("a", "b")
     reports["b"]["mtu"] = 1450
     for here, there in (("a", "b"), ("b", "a")):
@@ -129,7 +129,7 @@ def test_a_small_interface_is_no_fault_of_the_path() -> None:
 
 
 @pytest.mark.parametrize(("ahead", "word"), [(5.0, "ahead of"), (-5.0, "behind")])
-def test_clocks_apart_are_seen_through_one_way_times(ahead: float, word: str) -> None:
+def test_clock_skew_is_detected_from_one_way_times(ahead: float, word: str) -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["one_way"] = 0.010 + ahead
     reports["a"]["heard"]["b"]["one_way"] = 0.010 - ahead
@@ -137,20 +137,20 @@ def test_clocks_apart_are_seen_through_one_way_times(ahead: float, word: str) ->
     assert finding["found"] == f"b is 5.0 s {word} a"
 
 
-def test_slow_ways_are_not_taken_for_clocks() -> None:
+def test_high_latency_is_not_reported_as_clock_skew() -> None:
     reports = healthy("a", "b")
     for here, there in (("a", "b"), ("b", "a")):
         reports[here]["heard"][there]["one_way"] = 3.0
     assert checks(reports) == []
 
 
-def test_one_machine_id_on_two_hosts() -> None:
+def test_a_duplicate_machine_id_is_reported() -> None:
     reports = healthy("a", "b", "c")
     reports["c"]["machine_id"] = reports["a"]["machine_id"]
     assert checks(reports) == [("machine id", ["a", "c"])]
 
 
-def test_translated_addresses() -> None:
+def test_nat_between_hosts_is_reported() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["sources"] = ["203.0.113.7"]
     [finding] = netcheck.judge(reports, ["a"])
@@ -158,7 +158,7 @@ def test_translated_addresses() -> None:
 
 
 @given(st.data())
-def test_every_fault_that_is_put_in_is_found(data: st.DataObject) -> None:
+def test_every_injected_fault_is_found(data: st.DataObject) -> None:
     reports = healthy("a", "b", "c")
     whole = copy.deepcopy(reports)
     source, target = data.draw(st.permutations(["a", "b", "c"]))[:2]
@@ -171,7 +171,7 @@ def test_every_fault_that_is_put_in_is_found(data: st.DataObject) -> None:
     assert checks(whole) == []
 
 
-def test_a_prober_is_finished_when_both_sides_have_all() -> None:
+def test_a_prober_finishes_when_both_sides_have_all_probes() -> None:
     prober = Prober("b", PEERS, ["a"], "7", 1500)
     prober.take(packet(netcheck.datagram({**MESSAGE, "complete": []}), 7946), now=2.0)
     prober.take(packet(netcheck.vxlan_frame({**MESSAGE, "complete": []}), 4789), now=2.0)
@@ -182,7 +182,7 @@ def test_a_prober_is_finished_when_both_sides_have_all() -> None:
     assert prober.finished()
 
 
-def test_large_packets_are_sent_until_a_peer_that_starts_late_has_had_them() -> None:
+def test_large_packets_are_sent_until_a_late_peer_has_received_them() -> None:
     prober = Prober("a", PEERS, ["a"], "7", 1500)
 
     def sizes() -> int:

@@ -31,7 +31,7 @@ async def stored(door: Door, path: str) -> list[dict[str, Any]]:
 # --- secrets and configs ---------------------------------------------------------------------------------------------
 
 
-async def test_a_secret_is_known_again_without_being_shown(swarm: Door, module: Module) -> None:
+async def test_an_unchanged_secret_is_recognized_without_revealing_it(swarm: Door, module: Module) -> None:
     told = await module("swarm_secret", check=True, **SECRET)
     assert told["changed"] and await stored(swarm, "/secrets") == []
     made = await module("swarm_secret", **SECRET)
@@ -42,7 +42,7 @@ async def test_a_secret_is_known_again_without_being_shown(swarm: Door, module: 
         assert "correct horse" not in text and base64.b64encode(b"correct horse").decode() not in text
 
 
-async def test_two_secrets_of_one_content_look_different(swarm: Door, module: Module) -> None:
+async def test_secrets_with_the_same_content_get_different_content_labels(swarm: Door, module: Module) -> None:
     await module("swarm_secret", name="a", data="same")
     await module("swarm_secret", name="b", data="same")
     labels = {item["Spec"]["Labels"]["swarm.cluster.content"] for item in await stored(swarm, "/secrets")}
@@ -50,9 +50,7 @@ async def test_two_secrets_of_one_content_look_different(swarm: Door, module: Mo
 
 
 @pytest.mark.parametrize("kind", ["secret", "config"])
-async def test_other_content_replaces_what_nobody_uses_and_is_refused_else(
-    kind: str, swarm: Door, module: Module
-) -> None:
+async def test_new_content_replaces_an_unused_object_but_not_a_used_one(kind: str, swarm: Door, module: Module) -> None:
     first = await module(f"swarm_{kind}", name="x", data="one")
     told = await module(f"swarm_{kind}", check=True, name="x", data="two")
     assert told["changed"] and (await stored(swarm, f"/{kind}s"))[0]["ID"] == first[f"{kind}_id"]
@@ -66,7 +64,9 @@ async def test_other_content_replaces_what_nobody_uses_and_is_refused_else(
 
 
 @pytest.mark.parametrize("kind", ["secret", "config"])
-async def test_versions_follow_each_other_and_old_ones_go(kind: str, swarm: Door, module: Module) -> None:
+async def test_new_content_creates_a_version_and_old_versions_are_removed(
+    kind: str, swarm: Door, module: Module
+) -> None:
     arguments = {"name": "x", "versioned": True, "versions_to_keep": 1}
     names = []
     for content in ("one", "two", "two", "three"):
@@ -91,7 +91,7 @@ async def test_labels_change_in_place(swarm: Door, module: Module) -> None:
     assert again["changed"] is False
 
 
-async def test_a_secret_of_somebody_else_is_left_with_a_warning(swarm: Door, module: Module) -> None:
+async def test_an_unmanaged_secret_is_kept_with_a_warning(swarm: Door, module: Module) -> None:
     body = {"Name": "db_password", "Labels": {}, "Data": base64.b64encode(b"other").decode()}
     assert (await swarm.call("POST", "/secrets/create", body))[0] == 201
     kept = await module("swarm_secret", **SECRET)
@@ -108,7 +108,7 @@ async def test_a_configs_diff_shows_its_text(swarm: Door, module: Module) -> Non
     assert read["configs"][0]["Text"] == "colour=red\n"
 
 
-async def test_contents_that_cannot_be(swarm: Door, module: Module) -> None:
+async def test_invalid_contents_are_rejected(swarm: Door, module: Module) -> None:
     assert "0 bytes; a secret holds 1 to 511999" in (await module("swarm_secret", name="x", data=""))["msg"]
     assert "is not base64" in (await module("swarm_secret", name="x", data_base64="%"))["msg"]
     assert "data" in (await module("swarm_secret", name="x"))["msg"]
@@ -148,10 +148,10 @@ async def test_a_network_from_creation_to_removal(swarm: Door, module: Module) -
     assert (await module("swarm_network", name="back", state="absent"))["changed"] is False
 
 
-async def test_a_manager_that_cannot_answer_for_a_moment_is_asked_again(
+async def test_a_network_lookup_is_retried_after_a_temporary_manager_failure(
     swarm: Door, module: Module, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It shows its host's own networks only; the network is not made a second time for that."""
+    """A manager in that state lists only its local networks. The module must not create the network again."""
     await module("swarm_network", name="back")
     call, asked = client.Client.call, []
 
@@ -185,7 +185,7 @@ secrets: {password: {file: password}}
 
 @pytest.fixture
 def stack(module: Module) -> Module:
-    """swarm_stack with what its action plugin would read from the text; the secret's content is `password`."""
+    """Run swarm_stack with the data that its action plugin would read from `text`. `password` is the secret."""
 
     async def run(text: str = COMPOSE, *, password: str = "s3cret", check: bool = False, **more: Any) -> dict[str, Any]:
         reader = Reader("shop", yaml.safe_load(text), lambda path: password.encode())
@@ -218,7 +218,7 @@ async def test_a_stack_from_creation_to_removal(swarm: Door, module: Module, sta
     assert (await module("swarm_stack", name="shop", state="absent", wait=False))["changed"] is False
 
 
-async def test_what_the_file_no_longer_says_goes_back_to_its_default(swarm: Door, stack: Module) -> None:
+async def test_options_removed_from_the_file_return_to_their_defaults(swarm: Door, stack: Module) -> None:
     await stack()
     changed = await stack(COMPOSE.replace(", update_config: {parallelism: 2, delay: 5s}", ""))
     assert set(changed["diff"]["after"]["service shop_web"]) == {"update_config.parallelism", "update_config.delay"}
@@ -227,15 +227,13 @@ async def test_what_the_file_no_longer_says_goes_back_to_its_default(swarm: Door
     assert spec["UpdateConfig"]["Parallelism"] == 1
 
 
-async def test_the_number_of_tasks_stays_when_the_file_leaves_it_out(
-    swarm: Door, module: Module, stack: Module
-) -> None:
+async def test_replicas_are_kept_when_the_file_omits_them(swarm: Door, module: Module, stack: Module) -> None:
     await stack()
     await module("swarm_service", name="shop_web", state="scaled", replicas=7, wait=False)
     assert (await stack(COMPOSE.replace("replicas: 2, ", "")))["changed"] is False
 
 
-async def test_prune_takes_what_is_not_in_the_file_any_more(swarm: Door, module: Module, stack: Module) -> None:
+async def test_prune_removes_objects_that_are_no_longer_in_the_file(swarm: Door, module: Module, stack: Module) -> None:
     await stack()
     await module("swarm_service", name="other", image="x", wait=False)
     smaller = "services: {web: {image: 'web:1'}}"
@@ -247,7 +245,7 @@ async def test_prune_takes_what_is_not_in_the_file_any_more(swarm: Door, module:
     assert {item["Spec"]["Name"] for item in await stored(swarm, "/services")} == {"shop_web", "other"}
 
 
-async def test_another_secret_needs_versions(swarm: Door, stack: Module) -> None:
+async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Module) -> None:
     await stack()
     refused = await stack(password="other")
     assert "is in use by shop_web" in refused["msg"]
@@ -260,14 +258,14 @@ async def test_another_secret_needs_versions(swarm: Door, stack: Module) -> None
     assert [item["Spec"]["Name"] for item in await stored(swarm, "/secrets")] == ["shop_password_v2"]
 
 
-async def test_what_is_external_has_to_be_there(swarm: Door, stack: Module) -> None:
+async def test_external_objects_must_exist(swarm: Door, stack: Module) -> None:
     text = "services: {web: {image: w, networks: [x]}}\nnetworks: {x: {external: true}}"
     assert "network x is declared as external" in (await stack(text))["msg"]
     text = "services: {web: {image: w, secrets: [x]}}\nsecrets: {x: {external: true}}"
     assert "there is no secret x; create it first" in (await stack(text))["msg"]
 
 
-# --- services: the further states ------------------------------------------------------------------------------------
+# --- services: scaled, restarted, rolled back ------------------------------------------------------------------------
 
 
 async def test_scaled_restarted_rolled_back(swarm: Door, module: Module) -> None:
@@ -306,7 +304,7 @@ async def test_a_known_token_is_revoked_once(swarm: Door, module: Module) -> Non
     assert (await module("swarm_join_token"))["rotated"] == ["worker", "manager"]
 
 
-async def test_the_last_manager_stays_one(swarm: Door, module: Module) -> None:
+async def test_the_last_manager_cannot_be_demoted_or_leave(swarm: Door, module: Module) -> None:
     refused = await module("swarm_node", name="first", role="worker")
     assert refused["failed"] and "first is the last manager" in refused["msg"]
     assert "is the last manager" in (await module("swarm_node", state="left"))["msg"]
@@ -349,7 +347,7 @@ async def test_absent_nodes(swarm: Door, module: Module) -> None:
     assert (await module("swarm_node", name="busy", state="absent", force=True))["changed"] is True
 
 
-async def test_settings_of_every_kind_are_found_again(swarm: Door, module: Module) -> None:
+async def test_cluster_settings_of_every_kind_are_idempotent(swarm: Door, module: Module) -> None:
     settings: dict[str, Any] = {
         "election_tick": 20,
         "heartbeat_tick": 2,
@@ -361,10 +359,10 @@ async def test_settings_of_every_kind_are_found_again(swarm: Door, module: Modul
     assert changed["changed"] and (await module("swarm_cluster", **settings))["changed"] is False
 
 
-# --- reading ---------------------------------------------------------------------------------------------------------
+# --- info modules ----------------------------------------------------------------------------------------------------
 
 
-async def test_reading_each_kind(swarm: Door, module: Module) -> None:
+async def test_info_modules_return_their_objects(swarm: Door, module: Module) -> None:
     await module("swarm_service", name="web", image="web:1", wait=False, labels={"tier": "front"})
     await module("swarm_service", name="db", image="db:1", wait=False)
     await module("swarm_secret", **SECRET)
@@ -379,7 +377,7 @@ async def test_reading_each_kind(swarm: Door, module: Module) -> None:
 
 
 @pytest.mark.parametrize("kind", ["service", "node", "network", "secret", "config", "task"])
-async def test_reading_without_a_cluster(kind: str, door: Door, module: Module) -> None:
+async def test_info_modules_need_an_agent_except_in_check_mode(kind: str, door: Door, module: Module) -> None:
     gone = str(door.path) + ".gone"
     assert "is swarm-agent running?" in (await module(f"swarm_{kind}_info", socket=gone))["msg"]
     assert (await module(f"swarm_{kind}_info", check=True, socket=gone))[f"{kind}s"] == []
@@ -392,7 +390,9 @@ async def certificate(check: bool = False, **arguments: Any) -> dict[str, Any]:
     return await asyncio.to_thread(run_module, "swarm_certificate", arguments, check)
 
 
-async def test_a_root_is_made_once_and_the_cluster_takes_it(tmp_path: Path, door: Door, module: Module) -> None:
+async def test_a_root_certificate_is_created_once_and_accepted_by_the_cluster(
+    tmp_path: Path, door: Door, module: Module
+) -> None:
     root = {"cert": str(tmp_path / "root.pem"), "key": str(tmp_path / "root.key")}
     told = await certificate(check=True, **root)
     assert told["changed"] and not any(name.startswith("root") for name in os.listdir(tmp_path))
@@ -409,7 +409,7 @@ async def test_a_root_is_made_once_and_the_cluster_takes_it(tmp_path: Path, door
     assert "without its key" in (await certificate(**root))["msg"]
 
 
-async def test_a_certificate_by_the_root(tmp_path: Path) -> None:
+async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: Path) -> None:
     root = {"cert": str(tmp_path / "root.pem"), "key": str(tmp_path / "root.key")}
     node = {
         "kind": "node", "cert": str(tmp_path / "n.pem"), "key": str(tmp_path / "n.key"), "root_cert": root["cert"],
@@ -429,6 +429,6 @@ async def test_a_certificate_by_the_root(tmp_path: Path) -> None:
     assert (await certificate(**{**node, "role": "manager"}))["actions"] == ["made n.pem: it is not signed by the root"]
 
 
-async def test_a_rotation_is_told_in_check_mode(swarm: Door, module: Module) -> None:
+async def test_check_mode_reports_a_root_rotation(swarm: Door, module: Module) -> None:
     told = await module("swarm_cluster", check=True, rotate_root=True)
     assert told["actions"] == ["rotated the root certificate"]

@@ -1,4 +1,4 @@
-"""The collection's tarball, as `make dist` makes it: whole, with a bill of materials, and checked where it is used."""
+"""The collection's tarball from `make dist`: it is complete, has a bill of materials, and is verified on use."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
 
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What the tarball holds for one kind of host."""
+    """Build the tarball for one kind of host and extract it."""
     folder = tmp_path_factory.mktemp("dist")
     command = [
         sys.executable,
@@ -37,12 +37,12 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def agent_for(tree: Path, python: str) -> subprocess.CompletedProcess[str]:
-    """What the role `agent` calls on the controller."""
+    """Run the command that the role `agent` runs on the controller."""
     command = [sys.executable, str(tree / "agent" / "package.py"), "--python", python, "--machine", "x86_64"]
     return subprocess.run(command, capture_output=True, text=True)
 
 
-def test_it_has_everything_and_nothing_of_the_workshop(tree: Path) -> None:
+def test_the_tarball_is_complete_and_has_no_lab_files(tree: Path) -> None:
     for needed in (
         "playbooks/site.yml",
         "roles/agent/tasks/main.yml",
@@ -65,12 +65,12 @@ def test_the_bill_of_materials_is_valid_and_names_every_pinned_package(tree: Pat
     assert [name for name, part in parts.items() if not part.get("licenses")] == []
 
 
-def test_the_role_gets_the_archive_that_came_with_it(tree: Path) -> None:
+def test_the_role_uses_the_bundled_archive(tree: Path) -> None:
     answer = json.loads(agent_for(tree, VERSION).stdout)
     assert Path(answer["archive"]).parent == tree / "agent" and not answer["changed"]
 
 
-def test_a_python_without_an_archive_is_refused_with_what_to_do(tree: Path) -> None:
+def test_a_python_without_an_archive_is_rejected_with_advice(tree: Path) -> None:
     refused = agent_for(tree, "3.99")
     assert (
         refused.returncode != 0

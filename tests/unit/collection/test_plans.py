@@ -1,4 +1,4 @@
-"""The pure decisions of the collection: preflight findings, who founds, when a service has converged, what is equal."""
+"""The collection's pure functions: preflight findings, membership plans, service convergence and equality."""
 
 from __future__ import annotations
 
@@ -75,15 +75,15 @@ PORTS = [("tcp", 2377), ("tcp", 7946)]
 def test_a_kernel_that_enforces_apparmor_needs_its_parser(
     enabled: str | None, needed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Or else the engine starts no container, as packages without what they recommend once showed."""
+    """Without the parser, the engine starts no container. This happened after an install without recommends."""
     if enabled is not None:
         (tmp_path / "enabled").write_text(enabled)
     monkeypatch.setattr(hostfacts, "APPARMOR", (str(tmp_path), str(tmp_path / "enabled")))
     assert ("apparmor_parser" in hostfacts.needed_commands()) == needed
 
 
-def test_a_process_that_closes_files_meanwhile_is_still_known_for_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Agents open and close connections all the time: site.yml once took a busy one's ports for the kernel's."""
+def test_the_owner_of_a_port_is_found_while_it_closes_other_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Agents open and close connections all the time. site.yml once attributed a busy agent's ports to the kernel."""
     vanished = []
 
     def readlink(path: str) -> str:
@@ -115,7 +115,7 @@ print(json.dumps(hostfacts.listening([("udp", 4789), ("udp", 4790)])))
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root")
 @pytest.mark.parametrize(("installed", "holder"), [(True, "swarm-agent"), (False, "the kernel")])
-def test_tunnels_of_the_kernel_are_the_agents_where_there_is_one(installed: bool, holder: str, tmp_path: Path) -> None:
+def test_kernel_tunnels_belong_to_the_agent_if_it_is_installed(installed: bool, holder: str, tmp_path: Path) -> None:
     command = ["unshare", "--net", sys.executable, "-c", TUNNELS, str(tmp_path if installed else tmp_path / "none")]
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
     listed = subprocess.run(command, env=environment, capture_output=True, text=True, check=True).stdout
@@ -150,7 +150,7 @@ def test_a_good_host_has_no_findings() -> None:
         ({"disk_free": 0}, "disk", "0 MiB free"),
     ],
 )
-def test_each_finding_says_what_was_found_and_how_to_mend_it(change: dict[str, Any], check: str, found: str) -> None:
+def test_each_finding_names_the_problem_and_the_fix(change: dict[str, Any], check: str, found: str) -> None:
     [finding] = preflight.host_findings({**GOOD, **change}, PORTS)
     assert finding["check"] == check and found in finding["found"]
     assert finding["wanted"] and finding["fix"]
@@ -165,7 +165,7 @@ def test_each_finding_says_what_was_found_and_how_to_mend_it(change: dict[str, A
         ("", True, False, "keep running; the engine does not restart"),
     ],
 )
-def test_the_fate_of_running_containers_is_told(action: str, live: bool, agent: bool, fate: str) -> None:
+def test_the_effect_on_running_containers_is_reported(action: str, live: bool, agent: bool, fate: str) -> None:
     names = [f"web{number:02}" for number in range(12)]
     facts = {**GOOD, "containers": names, "agent": agent, "engine_change": {"action": action, "live-restore": live}}
     [line] = containers_text({"host1": facts, "host2": GOOD})
@@ -174,20 +174,20 @@ def test_the_fate_of_running_containers_is_told(action: str, live: bool, agent: 
     )
 
 
-def test_nothing_is_told_of_containers_on_a_host_that_stays_as_it_is() -> None:
+def test_containers_on_an_unchanged_host_are_not_reported() -> None:
     assert containers_text({"host1": {**GOOD, "containers": ["web"]}}) == []
 
 
-def test_all_findings_come_at_once() -> None:
+def test_all_findings_are_reported_together() -> None:
     bad = {**GOOD, "root": False, "systemd": False, "memory": 0}
     assert [finding["check"] for finding in preflight.host_findings(bad, PORTS)] == ["root", "systemd", "memory"]
 
 
-def test_a_port_of_our_own_agent_is_free() -> None:
+def test_a_port_used_by_our_agent_is_not_a_finding() -> None:
     assert preflight.host_findings({**GOOD, "listening": {"7946/tcp": "swarm-agent"}}, PORTS) == []
 
 
-def test_hosts_that_share_an_identity_are_named() -> None:
+def test_hosts_that_share_an_identity_are_reported() -> None:
     found = all_findings({"host1": GOOD, "clone": GOOD}, now=1001)
     assert [entry["check"] for entry in found["host1"]] == ["hostname", "machine_id", "address"]
     text = findings_text(found)
@@ -200,12 +200,12 @@ def test_hosts_that_share_an_identity_are_named() -> None:
     ("asked", "told", "answered", "found"),
     [
         (1000.0, 1000.5, 1001.0, []),
-        (1000.0, 1150.0, 1160.0, []),  # answered late by a busy machine: nothing is known to be wrong
+        (1000.0, 1150.0, 1160.0, []),  # a busy machine answered late: no evidence of clock skew
         (1000.0, 1090.0, 1010.0, ["at least 80 s ahead of the controller"]),
         (1000.0, 910.0, 1500.0, ["at least 90 s behind the controller"]),
     ],
 )
-def test_a_clock_is_wrong_only_if_the_time_of_the_question_cannot_explain_it(
+def test_clock_skew_is_reported_only_if_the_round_trip_cannot_explain_it(
     asked: float, told: float, answered: float, found: list[str]
 ) -> None:
     facts = {"host1": {**GOOD, "asked_at": asked, "time": told}}
@@ -241,11 +241,11 @@ def test_address_choice(
 
 
 @pytest.mark.parametrize(("count", "word"), [(0, "needs one"), (2, "1 or 3"), (4, "3 or 5")])
-def test_unwise_numbers_of_managers(count: int, word: str) -> None:
+def test_zero_or_an_even_number_of_managers_gives_a_warning(count: int, word: str) -> None:
     assert word in preflight.manager_warning(count)
 
 
-def test_wise_numbers_of_managers() -> None:
+def test_an_odd_number_of_managers_gives_no_warning() -> None:
     assert [preflight.manager_warning(count) for count in (1, 3, 5)] == ["", "", ""]
 
 
@@ -261,17 +261,17 @@ def manager(node_id: str, cluster: str, *nodes: str) -> dict[str, Any]:
     return {**worker(node_id), "control_available": True, "cluster_id": cluster, "node_ids": [node_id, *nodes]}
 
 
-def test_the_first_manager_founds_when_nobody_is_in_a_cluster() -> None:
+def test_the_first_manager_creates_the_cluster_if_none_exists() -> None:
     plan = membership_plan({"a": outside(), "b": outside()}, ["b", "a"])
     assert plan == {"seed": "b", "found": True, "newcomers": ["a"], "differing": [], "problem": ""}
 
 
-def test_a_rebuilt_first_manager_joins_the_living_cluster() -> None:
+def test_a_rebuilt_first_manager_joins_the_existing_cluster() -> None:
     plan = membership_plan({"a": outside(), "b": manager("2", "c", "3"), "w": worker("3")}, ["a", "b"])
     assert plan == {"seed": "b", "found": False, "newcomers": ["a"], "differing": [], "problem": ""}
 
 
-def test_a_silent_manager_is_neither_a_newcomer_nor_the_one_to_talk_to() -> None:
+def test_an_unreachable_manager_is_neither_a_newcomer_nor_the_seed() -> None:
     plan = membership_plan({"a": {"msg": "No route to host"}, "b": manager("2", "x"), "c": outside()}, ["a", "b", "c"])
     assert plan == {"seed": "b", "found": False, "newcomers": ["c"], "differing": [], "problem": ""}
 
@@ -290,7 +290,7 @@ def test_a_silent_manager_is_neither_a_newcomer_nor_the_one_to_talk_to() -> None
 def test_only_nodes_that_differ_from_the_inventory_change(
     role: str, availability: str, labels: dict[str, Any], differs: bool
 ) -> None:
-    """`role` is the inventory's; the node is an active worker with two labels."""
+    """`role` is the role in the inventory. The node is an active worker with two labels."""
     node = {"id": "3", "role": "worker", "availability": "active", "labels": {"disk": "ssd", "rack": "1"}}
     hosts = {"a": {**manager("1", "x", "3"), "nodes": [node]}, "w": worker("3"), "new": outside()}
     wanted = {"w": {"availability": availability, "labels": labels}, "new": {"availability": "", "labels": {}}}
@@ -311,7 +311,7 @@ def test_only_nodes_that_differ_from_the_inventory_change(
         ),
     ],
 )
-def test_no_second_cluster_beside_a_living_one(hosts: dict[str, Any], text: str) -> None:
+def test_no_second_cluster_is_created_if_one_may_exist(hosts: dict[str, Any], text: str) -> None:
     assert text in membership_plan(hosts, ["a", "b"])["problem"]
 
 
@@ -354,36 +354,36 @@ def test_a_global_service_without_tasks_is_not_done_at_once() -> None:
     assert (verdict.kind, verdict.hold) == (rollout.STEADY, rollout.MONITOR)
 
 
-def test_a_verdict_tells_the_reasons_of_tasks() -> None:
+def test_a_verdict_includes_task_errors() -> None:
     tasks = [task("a", "running"), task("b", "rejected", error="No such image: web:2")]
     text = rollout.judge(service(2, "paused", "task b failed"), tasks, NODES).text
     assert "1 of 2 tasks running; the update was paused (task b failed)" in text
     assert "task rejected on n1: No such image: web:2" in text
 
 
-def test_a_job_is_done_when_its_completions_are() -> None:
+def test_a_job_is_done_when_it_reaches_its_total_completions() -> None:
     job = {"Spec": {"Name": "job", "Mode": {"ReplicatedJob": {"TotalCompletions": 2}}}, "JobStatus": {}}
     assert rollout.judge(job, [task("a", "complete"), task("b", "running")], NODES).kind == rollout.PROGRESS
     assert rollout.judge(job, [task("a", "complete"), task("b", "complete")], NODES).kind == rollout.DONE
 
 
 @given(st.integers(min_value=0, max_value=10**16))
-def test_durations_come_back(nanoseconds: int) -> None:
+def test_durations_round_trip(nanoseconds: int) -> None:
     assert values.duration(values.spoken(nanoseconds)) == nanoseconds
 
 
 @given(st.integers(min_value=0, max_value=2**50))
-def test_sizes_come_back(count: int) -> None:
+def test_sizes_round_trip(count: int) -> None:
     assert values.size(values.format_size(count)) == count
 
 
 @pytest.mark.parametrize("text", ["", "s", "10 parsecs", "-1s", "1h-2m"])
-def test_what_is_no_duration(text: str) -> None:
+def test_invalid_durations_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a duration"):
         values.duration(text)
 
 
-def test_equal_in_meaning() -> None:
+def test_equivalent_spellings_compare_equal() -> None:
     assert image_name("web") == image_name("web:latest") == image_name("web:latest@sha256:1")
     assert image_name("registry:5000/web") == "registry:5000/web:latest"
     assert image_name("web@sha256:1") == "web@sha256:1"
@@ -399,7 +399,7 @@ def test_an_engine_is_restarted_only_when_a_reload_is_not_enough() -> None:
     assert engineconfig.needed_action([]) == ""
 
 
-def test_settings_are_read_back_as_they_were() -> None:
+def test_settings_round_trip_through_toml() -> None:
     import tomllib
 
     settings = {"log_level": 'de"b\\ug', "gossip_port": 7946, "fast": True}
@@ -416,7 +416,7 @@ def test_the_summary_is_a_table() -> None:
 
 
 @pytest.mark.parametrize(("image", "changed"), [("app:1", []), ("app:2", ["image", "placement.platforms"])])
-def test_platforms_that_the_docker_cli_found_stay_with_the_image(image: str, changed: list[str]) -> None:
+def test_platforms_from_the_docker_cli_are_kept_until_the_image_changes(image: str, changed: list[str]) -> None:
     platforms = {"Platforms": [{"Architecture": "amd64", "OS": "linux"}]}
     pinned = {"ContainerSpec": {"Image": "app:1@sha256:1"}, "Placement": platforms}
     spec = {"Name": "web", "Mode": {"Replicated": {"Replicas": 1}}, "TaskTemplate": pinned}
@@ -425,7 +425,7 @@ def test_platforms_that_the_docker_cli_found_stay_with_the_image(image: str, cha
 
 
 class Registry:
-    """Stands in for the agent's answer to "which build does this name mean?"."""
+    """Fakes the agent's call that resolves an image name to a digest."""
 
     def __init__(self, digest: str) -> None:
         self.digest = digest
@@ -453,7 +453,7 @@ class Registry:
         ("web:1@sha256:b", "web:1@sha256:b", "always", "sha256:a", "web:1@sha256:b"),
     ],
 )
-def test_a_service_is_pinned_to_the_build_that_its_image_means(
+def test_a_service_is_pinned_to_the_digest_of_its_image(
     stored: str | None, declared: str, resolve: str, registry: str, wanted: str
 ) -> None:
     current = {"Mode": {"Replicated": {}}, "TaskTemplate": {"ContainerSpec": {"Image": stored}}} if stored else None

@@ -1,4 +1,4 @@
-"""swarm_service against the real API: create, repeat, check, change, absent; options left out stay as they are."""
+"""swarm_service against the real API: create, repeat, check, change, remove. Omitted options keep their values."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ FULL: dict[str, Any] = {
 }
 
 
-async def test_every_option_is_stored_and_found_again_unchanged(swarm: Door, module: Module) -> None:
+async def test_every_option_is_stored_and_idempotent(swarm: Door, module: Module) -> None:
     created = await module("swarm_service", **FULL)
     assert created["changed"] and created["actions"] == ["created web"], created
     again = await module("swarm_service", **FULL)
@@ -72,7 +72,7 @@ async def test_every_option_is_stored_and_found_again_unchanged(swarm: Door, mod
     assert spec["UpdateConfig"]["Parallelism"] == 2 and spec["RollbackConfig"]["Parallelism"] == 0
 
 
-async def test_options_that_are_left_out_stay(swarm: Door, module: Module) -> None:
+async def test_omitted_options_keep_their_values(swarm: Door, module: Module) -> None:
     await module("swarm_service", **FULL)
     changed = await module("swarm_service", name="web", image="web:2", wait=False)
     assert changed["diff"] == {"before": {"image": "web:1"}, "after": {"image": "web:2"}}
@@ -80,7 +80,7 @@ async def test_options_that_are_left_out_stay(swarm: Door, module: Module) -> No
     assert (await module("swarm_service", **{**FULL, "image": "web:2"}))["changed"] is False
 
 
-async def test_what_swarm_has_no_field_for_is_kept_as_labels(swarm: Door, module: Module) -> None:
+async def test_options_without_a_swarm_field_are_stored_as_labels(swarm: Door, module: Module) -> None:
     created = await module("swarm_service", **FULL)
     assert created["service"]["Spec"]["Labels"] == {
         "s": "1",
@@ -101,7 +101,7 @@ async def test_what_swarm_has_no_field_for_is_kept_as_labels(swarm: Door, module
     assert refused["failed"] and "label swarm.task.shm_size: 'big' is not a size" in refused["msg"]
 
 
-async def test_check_mode_tells_and_changes_nothing(swarm: Door, module: Module) -> None:
+async def test_check_mode_reports_the_diff_and_changes_nothing(swarm: Door, module: Module) -> None:
     told = await module("swarm_service", check=True, **FULL)
     assert told["changed"] and told["diff"]["after"]["image"] == "web:1" and told["service"] == {}
     await module("swarm_service", name="web", image="web:1", wait=False)
@@ -110,13 +110,13 @@ async def test_check_mode_tells_and_changes_nothing(swarm: Door, module: Module)
     assert (await module("swarm_service", name="web", replicas=1, wait=False))["changed"] is False
 
 
-async def test_a_new_update_config_starts_from_one_by_one(swarm: Door, module: Module) -> None:
+async def test_a_new_update_config_has_parallelism_1(swarm: Door, module: Module) -> None:
     await module("swarm_service", name="web", image="web", wait=False)
     changed = await module("swarm_service", name="web", update_config={"delay": "5s"}, wait=False)
     assert changed["service"]["Spec"]["UpdateConfig"]["Parallelism"] == 1
 
 
-async def test_defaults_said_aloud_are_no_change(swarm: Door, module: Module) -> None:
+async def test_explicit_defaults_are_not_a_change(swarm: Door, module: Module) -> None:
     await module("swarm_service", name="web", image="web", wait=False)
     same = {"image": "web:latest", "replicas": 1, "endpoint_mode": "vip", "labels": {}, "publish": []}
     said = await module("swarm_service", name="web", stop_grace_period="10s", wait=False, **same)
@@ -131,19 +131,19 @@ async def test_scaling_by_others_is_not_undone(swarm: Door, module: Module) -> N
     assert (await module("swarm_service", name="web", image="web", wait=False))["changed"] is False
 
 
-async def test_absent_twice(swarm: Door, module: Module) -> None:
+async def test_state_absent_is_idempotent(swarm: Door, module: Module) -> None:
     await module("swarm_service", name="web", image="web", wait=False)
     assert (await module("swarm_service", check=True, name="web", state="absent"))["changed"] is True
     assert (await module("swarm_service", name="web", state="absent"))["changed"] is True
     assert (await module("swarm_service", name="web", state="absent"))["changed"] is False
 
 
-async def test_a_prefix_of_another_service_is_not_it(swarm: Door, module: Module) -> None:
+async def test_a_name_prefix_does_not_match_another_service(swarm: Door, module: Module) -> None:
     await module("swarm_service", name="website", image="web", wait=False)
     assert (await module("swarm_service", name="web", state="absent"))["changed"] is False
 
 
-async def test_refusals_say_what_and_what_to_do(swarm: Door, module: Module) -> None:
+async def test_errors_name_the_problem_and_the_fix(swarm: Door, module: Module) -> None:
     refused = await module("swarm_service", name="web", wait=False)
     assert refused["failed"] and "say which image it runs" in refused["msg"]
     await module(

@@ -1,4 +1,4 @@
-"""Whether a host is back in its cluster after a restart of its agent, as the module swarm_agent waits for it."""
+"""How the module swarm_agent decides that a host is back in its cluster after an agent restart."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.unit.api.kit import Door
 
 
 class Agent:
-    """A manager's agent that answers as told."""
+    """A fake manager agent with fixed responses."""
 
     def __init__(self, nodes: Any, state: str = "active") -> None:
         self.answers = {"/info": {"Swarm": {"LocalNodeState": state, "ControlAvailable": True}}, "/nodes": nodes}
@@ -34,7 +34,7 @@ async def test_a_host_outside_of_any_cluster_has_nothing_to_wait_for(door: Door)
     assert await asyncio.to_thread(standing.standing, Client(str(door.path))) == standing.OUTSIDE
 
 
-async def test_a_manager_of_a_whole_cluster(swarm: Door) -> None:
+async def test_a_manager_of_a_healthy_cluster_has_no_problems(swarm: Door) -> None:
     assert await asyncio.to_thread(standing.standing, Client(str(swarm.path))) == ("active", [])
 
 

@@ -1,4 +1,4 @@
-"""One table says what is supported; the documents, the lab and the controller's requirements agree with it."""
+"""One table lists the supported versions. The docs, the lab and the controller's requirements must match it."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from packaging.requirements import Requirement
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def test_the_documents_say_what_the_table_says() -> None:
+def test_the_docs_match_the_table() -> None:
     done = subprocess.run([sys.executable, str(ROOT / "docs" / "supported_tables.py"), "--check"], check=False)
     assert done.returncode == 0, "write them anew: make reference"
 
 
-def test_the_lab_has_the_engines_that_count_as_tested() -> None:
+def test_the_lab_has_the_engines_listed_as_tested() -> None:
     assert tuple(LAB_ENGINES) == ENGINES
 
 

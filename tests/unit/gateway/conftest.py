@@ -1,4 +1,4 @@
-"""The front door of the API's tests stands behind the gateway."""
+"""The gateway tests reuse the front door fixtures of the API tests."""
 
 from tests.unit.api.conftest import door, engine, swarm
 

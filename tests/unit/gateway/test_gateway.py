@@ -1,4 +1,4 @@
-"""The web page's server: who gets in, what a browser may send, and what other sites cannot make it do."""
+"""The web page's server: sign-in, the requests that each role may send, and cross-site request protection."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_roles_limit_what_reaches_the_agent(method: str, path: str, view: bool, 
     assert (is_allowed(Role.VIEW, method, path), is_allowed(Role.OPERATE, method, path)) == (view, operate)
 
 
-def test_requests_of_other_sites_are_recognised() -> None:
+def test_cross_site_requests_are_recognised() -> None:
     assert is_same_origin("127.0.0.1:7080", "http://127.0.0.1:7080", "same-origin")
     assert is_same_origin("127.0.0.1:7080", "", "")  # curl
     assert not is_same_origin("127.0.0.1:7080", "http://127.0.0.1:9000", "")
@@ -107,7 +107,7 @@ async def test_the_printed_address_signs_in_once(browser: Browser) -> None:
     assert await browser.ask("POST", "/sign-in", body={"token": browser.sign_in.invitation}) == 204
 
 
-async def test_the_page_brings_the_cluster_to_those_who_are_signed_in(browser: Browser, swarm: Door) -> None:
+async def test_the_page_embeds_the_cluster_state_only_after_sign_in(browser: Browser, swarm: Door) -> None:
     hostile = "</script><script>alert(1)</script>"
     task = TaskSpec(container_spec=ContainerSpec(image=hostile))
     mode = ServiceMode(replicated=Replicated(replicas=1))
@@ -121,10 +121,10 @@ async def test_the_page_brings_the_cluster_to_those_who_are_signed_in(browser: B
     assert first["session"] == {"name": "anna", "role": "view"}
     assert first["state"]["services"]["s1"]["image"] == hostile
     await swarm.call("POST", "/swarm/leave?force=1")
-    assert "application/json" not in (await browser.page())[0]  # the page asks, and shows what is wrong
+    assert "application/json" not in (await browser.page())[0]  # the page fetches the state and shows the error
 
 
-async def test_only_the_terminal_may_have_inline_styles_and_stand_in_a_frame(browser: Browser) -> None:
+async def test_only_the_terminal_allows_inline_styles_and_framing(browser: Browser) -> None:
     _, policy = await browser.page()
     assert "unsafe" not in policy
     assert "frame-ancestors 'none'" in policy
@@ -136,7 +136,7 @@ async def test_only_the_terminal_may_have_inline_styles_and_stand_in_a_frame(bro
 async def test_a_signed_in_browser_reads_but_other_sites_cannot_use_it(browser: Browser) -> None:
     await browser.ask("GET", f"/?token={browser.sign_in.invitation}")
     assert await browser.ask("GET", "/api/swarm-agent/v1/ui/state") == 200
-    assert await browser.ask("POST", "/api/services/web/update") == 403  # the role
+    assert await browser.ask("POST", "/api/services/web/update") == 403  # the role does not allow it
     assert await browser.ask("POST", "/sign-out", {"Origin": "http://evil.example"}) == 403
     assert await browser.ask("GET", "/session", {"Host": "evil.example"}) == 421
     upgrade = {"Upgrade": "websocket", "Connection": "Upgrade", "Origin": "http://evil.example"}
@@ -158,7 +158,7 @@ async def test_tokens_sign_in_until_they_are_revoked_or_expire(swarm: Door) -> N
     assert await add("late", "late", ExpiresAt="2020-01-01T00:00:00Z") == 400
     assert await tokens.exchange("wrong") == ""
     assert await add("carl", "new") == 201
-    assert await tokens.exchange("new") == "new"  # at once
+    assert await tokens.exchange("new") == "new"  # a new token works at once
     assert await tokens.exchange("secret") == "secret"
     assert await tokens.who("secret") == User("anna", Role.VIEW)
     assert await tokens.who("brief") == User("bert", Role.OPERATE)
@@ -175,7 +175,7 @@ async def test_tokens_sign_in_until_they_are_revoked_or_expire(swarm: Door) -> N
     await upstream.close()
 
 
-async def test_a_page_learns_at_once_when_the_state_cannot_be_made(
+async def test_the_stream_fails_at_once_when_the_state_cannot_be_built(
     swarm: Door, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def fail(feed: OverviewFeed) -> None:
@@ -187,7 +187,7 @@ async def test_a_page_learns_at_once_when_the_state_cannot_be_made(
     assert (await swarm.call("GET", "/swarm-agent/v1/ui/state"))[0] == 200
 
 
-async def test_a_browser_that_leaves_is_no_error(
+async def test_a_browser_disconnect_is_not_logged_as_an_error(
     browser: Browser, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def write(*_: object) -> None:

@@ -1,4 +1,4 @@
-"""Cron expressions: what is due when (crontab(5)), checked against a walk through every minute."""
+"""Cron expressions (crontab(5)). Due times are compared with a reference that checks every minute."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def after(text: str, now: str) -> str:
         ("@Weekly", "2026-01-01T00:00:00Z", "2026-01-04T00:00"),
     ],
 )
-def test_the_next_time(text: str, now: str, expected: str) -> None:
+def test_next_after_returns_the_next_due_time(text: str, now: str, expected: str) -> None:
     assert after(text, now) == expected
 
 
@@ -68,7 +68,7 @@ def test_the_next_time(text: str, now: str, expected: str) -> None:
         ("² * * * *", "in the minute"),
     ],
 )
-def test_what_is_no_schedule_is_refused_with_the_reason(text: str, word: str) -> None:
+def test_an_invalid_schedule_is_rejected_with_the_reason(text: str, word: str) -> None:
     with pytest.raises(ValueError, match=word):
         Schedule.parse(text)
 
@@ -89,7 +89,7 @@ def random_expression(rng: random.Random) -> str:
 
 
 def is_due(text: str, at: datetime.datetime) -> bool:
-    """The definition, read minute by minute."""
+    """Reference implementation: return whether the expression matches this minute."""
 
     def holds(word: str, value: int, low: int, high: int) -> bool:
         for part in word.split(","):
@@ -110,7 +110,7 @@ def is_due(text: str, at: datetime.datetime) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_it_agrees_with_a_walk_through_the_minutes(seed: int) -> None:
+def test_schedules_match_the_minute_by_minute_reference(seed: int) -> None:
     rng = random.Random(seed)
     text = random_expression(rng)
     schedule = Schedule.parse(text)

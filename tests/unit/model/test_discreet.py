@@ -1,4 +1,4 @@
-"""What may end up in a log, a traceback or an assertion shows no key, token, secret or password."""
+"""Objects that can appear in a log, a traceback or an assertion hide their keys, tokens, secrets and passwords."""
 
 import pytest
 
@@ -40,12 +40,12 @@ HIDDEN = "very-hidden-word"
     ],
     ids=lambda found: type(found).__name__,
 )
-def test_it_is_not_shown(found):
+def test_sensitive_fields_are_hidden(found):
     shown = f"{found!r} {found} {[found]} {ValueError(found)!r}"
     assert HIDDEN not in shown and type(found).__name__ in shown and "…" in shown
 
 
-def test_everything_else_is():
+def test_other_fields_are_shown():
     assert (
         repr(SecretSpec(name="word", data=HIDDEN))
         == "SecretSpec(name='word', labels={}, data=…, driver=None, templating=None)"

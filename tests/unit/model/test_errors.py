@@ -1,4 +1,4 @@
-"""Errors say why, also those that have no text of their own."""
+"""Every error gives a reason, even an exception without a message."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def test_every_error_has_a_reason() -> None:
     assert reason_of(EOFError()) == "EOFError"
 
 
-async def test_an_engine_that_stays_silent_is_told_with_a_reason(tmp_path: Path) -> None:
+async def test_an_engine_timeout_is_reported_with_a_reason(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(tmp_path / "engine.sock"))
         silent.listen()

@@ -1,4 +1,4 @@
-"""Labels that say what Swarm's API has no field for."""
+"""Labels for options that have no field in Swarm's API."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_devices_are_written_as_for_docker_run() -> None:
     )
 
 
-def test_gpus_are_all_a_number_or_these() -> None:
+def test_gpus_are_all_a_count_or_a_list_of_ids() -> None:
     assert read_gpus("all") == Gpus(count=-1)
     assert read_gpus("2") == Gpus(count=2)
     assert read_gpus("device=0,GPU-1") == Gpus(ids=("0", "GPU-1"))
@@ -65,7 +65,7 @@ def test_gpus_are_all_a_number_or_these() -> None:
         ({"swarm.job.cron": "* * * * *"}, "only jobs have a schedule"),
     ],
 )
-def test_what_cannot_be_done_is_refused_with_the_reason(labels: dict[str, str], words: str) -> None:
+def test_invalid_labels_are_rejected_with_the_reason(labels: dict[str, str], words: str) -> None:
     with pytest.raises(ValueError, match=words):
         check(labels, job=False)
 
@@ -83,11 +83,11 @@ def test_schedules_are_checked_when_they_are_declared(labels: dict[str, str], wo
         check(labels, job=True)
 
 
-def test_other_tools_labels_are_left_alone() -> None:
+def test_labels_of_other_tools_are_ignored() -> None:
     check({"swarm.cronjob.enable": "true", "com.example": "x", "swarm.rebalance": "off"}, job=False)
 
 
-def test_what_is_stored_and_cannot_be_read_counts_as_not_said() -> None:
+def test_invalid_stored_labels_count_as_unset() -> None:
     labels = {"swarm.task.shm_size": "?", "swarm.task.runtime": "runc", "swarm.update.place_within": "?"}
     assert task_options(labels) == TaskOptions(runtime="runc")
     assert place_within(labels) == PLACE_WITHIN_DEFAULT
@@ -100,7 +100,7 @@ def test_ports_may_be_bound_to_addresses_and_networks_of_hosts() -> None:
     assert publish_addresses({}) == ()
 
 
-def test_ports_may_be_bound_to_nodes_in_the_words_of_constraints() -> None:
+def test_ports_may_be_bound_to_nodes_with_constraint_syntax() -> None:
     labels = {"swarm.publish.nodes": "node.role != manager,node.labels.edge==true"}
     check(labels, job=False)
     assert publish_nodes(labels) == ("node.labels.edge==true", "node.role!=manager")
@@ -110,12 +110,12 @@ def test_ports_may_be_bound_to_nodes_in_the_words_of_constraints() -> None:
 @pytest.mark.parametrize(
     "text", ["", "edge==true", "node.labels.edge=true", "node.labels.==x", "node.rôle==x", "node.id==a,"]
 )
-def test_what_is_no_condition_on_nodes_is_named(text: str) -> None:
+def test_an_invalid_node_constraint_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"label swarm\.publish\.nodes: .* is not a node constraint"):
         check({"swarm.publish.nodes": text}, job=False)
 
 
 @pytest.mark.parametrize("text", ["", "10.0.0.5/8", "web", "10.0.0.5,", "fd00::1"])
-def test_what_is_no_address_is_named(text: str) -> None:
+def test_an_invalid_address_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"label swarm\.publish\.addresses: .* is not an IPv4 address or network"):
         check({"swarm.publish.addresses": text}, job=False)

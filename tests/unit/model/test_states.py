@@ -5,7 +5,7 @@ from __future__ import annotations
 from swarm_agent.model.states import TaskState
 
 
-def test_states_have_swarmkit_s_numbers_and_end_after_running() -> None:
+def test_states_have_swarmkit_numbers_and_those_after_running_are_terminal() -> None:
     assert {state.value: state.rank for state in TaskState} == {
         "new": 0,
         "pending": 64,

@@ -70,7 +70,7 @@ async def page_of(*objects: object, redact_env: bool = False) -> ServicePage:
     return service_page(view, facts, service, [], now=time.time_ns(), redact_env=redact_env)
 
 
-async def test_a_service_becomes_a_compose_file_that_yaml_reads() -> None:
+async def test_a_service_is_exported_as_a_valid_compose_file() -> None:
     store = memory_store()
     await store.update(lambda tx: tx.create(Network(id="net1", spec=NetworkSpec(name="shop_front"))))
     document = yaml.safe_load(compose(store.view(), Service(id="s", spec=SPEC)))
@@ -95,7 +95,7 @@ async def test_a_service_becomes_a_compose_file_that_yaml_reads() -> None:
     assert "PASSWORD" in hidden
 
 
-async def test_a_service_page_tells_the_story_of_each_slot_and_how_far_the_update_is() -> None:
+async def test_a_service_page_shows_slot_history_and_update_progress() -> None:
     old, new = Version(index=1), Version(index=2)
     before = replace(SPEC.task_template, force_update=1)
     service = Service(

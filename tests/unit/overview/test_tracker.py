@@ -1,4 +1,4 @@
-"""The first screen follows the store: what it says of services and hosts, and what it sends when something changes."""
+"""The overview follows the store: its summary of services and hosts, and the deltas that it sends."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ OLD = "2026-01-01T00:00:00.000000000Z"
 
 
 class World:
-    """A store of three hosts and the service web with two tasks, and the tracker of it."""
+    """A store with two hosts and the service web with two tasks, and a tracker for that store."""
 
     async def start(self) -> World:
         self.store = memory_store()
@@ -64,7 +64,7 @@ class World:
         await self.store.update(write)
 
     def look(self, *, has_leader: bool = True) -> OverviewChange | None:
-        """What pages are sent now."""
+        """Return the delta that pages would receive now."""
         changes, self.changes[:] = list(self.changes), []
         return self.tracker.update(self.store.view(), changes, now=time.time_ns(), has_leader=has_leader)
 
@@ -77,7 +77,7 @@ async def world() -> World:
     return await World().start()
 
 
-async def test_a_healthy_cluster_is_one_sentence(world: World) -> None:
+async def test_a_healthy_cluster_has_a_one_sentence_summary(world: World) -> None:
     state = world.tracker.state(time.time_ns())
     assert (state.summary.state, state.summary.text) == ("ok", "The service is running")
     row = state.services["web"]

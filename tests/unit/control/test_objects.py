@@ -98,13 +98,13 @@ async def test_a_node_is_drained_by_its_hostname(store: Store) -> None:
     assert changed.spec == NodeSpec(role="worker", availability="drain")
 
 
-async def test_the_last_manager_stays(store: Store) -> None:
+async def test_the_last_manager_cannot_be_demoted(store: Store) -> None:
     await put(store, node("m1", role="manager"), node("w1"))
     with pytest.raises(FailedPrecondition, match="attempting to demote the last manager of the swarm"):
         await store.update(lambda tx: update_node(tx, "m1", 1, NodeSpec(role="worker", availability="active")))
 
 
-async def test_a_manager_stays_while_the_quorum_needs_it(store: Store) -> None:
+async def test_a_manager_cannot_be_demoted_while_the_quorum_needs_it(store: Store) -> None:
     await put(store, node("m1", role="manager"), node("m2", role="manager"))
     with pytest.raises(FailedPrecondition, match="this would result in a loss of quorum"):
         await store.update(
@@ -125,7 +125,7 @@ async def test_a_manager_stays_while_the_quorum_needs_it(store: Store) -> None:
         (NodeSpec(role="worker"), 'invalid Availability: ""'),
     ],
 )
-async def test_unknown_words_for_nodes(store: Store, spec: NodeSpec, text: str) -> None:
+async def test_an_unknown_role_or_availability_is_refused(store: Store, spec: NodeSpec, text: str) -> None:
     await put(store, node("n1"))
     with pytest.raises(BadRequest, match=text):
         await store.update(lambda tx: update_node(tx, "n1", 1, spec))
@@ -153,14 +153,14 @@ async def test_a_removed_node_is_refused_as_long_as_its_certificate_could_live(s
     assert until >= times.parse_rfc3339(times.now()) + 89 * 24 * 3600 * times.SECOND
 
 
-async def test_refused_certificates_are_forgotten_a_week_after_they_have_expired(store: Store) -> None:
+async def test_a_blacklist_entry_is_removed_a_week_after_it_expires(store: Store) -> None:
     ago = {days: times.rfc3339(times.parse_rfc3339(times.now()) - days * 24 * HOUR) for days in (6, 8)}
     await put(store, Cluster(id="c", blacklisted={"six": ago[6], "eight": ago[8]}), node("n1", state="down"))
     await store.update(lambda tx: remove_node(tx, "n1"))
     assert set(store.view().all(Cluster)[0].blacklisted) == {"six", "n1"}
 
 
-async def test_a_removed_node_leaves_no_task_behind_that_seems_to_run(store: Store) -> None:
+async def test_removing_a_node_orphans_its_running_tasks(store: Store) -> None:
     tasks = [
         Task(id=state, node_id="n1", status=TaskStatus(state=state), desired_state=TaskState.RUNNING)
         for state in (TaskState.RUNNING, TaskState.FAILED)
@@ -174,7 +174,7 @@ async def test_a_removed_node_leaves_no_task_behind_that_seems_to_run(store: Sto
 # --- networks --------------------------------------------------------------------------------------------------------
 
 
-async def test_an_encrypted_network_needs_one_node_that_can(store: Store) -> None:
+async def test_an_encrypted_network_needs_only_one_node_with_wireguard(store: Store) -> None:
     plugins = EngineDescription(plugins=[PluginDescription(type="Volume", name="local")])
     able = described(NodeDescription(engine=plugins), lacking="")
     await put(store, node("n1"), msgspec.structs.replace(node("n2"), description=able))
@@ -247,7 +247,7 @@ def vxlan(text: str) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("text", ["", "0", "4096", "16777216", "300,301", "-5", "x", "0300", "\u0663", "9" * 5000])
-async def test_a_vxlan_id_that_a_network_cannot_have_is_refused(store: Store, text: str) -> None:
+async def test_an_invalid_vxlan_id_is_refused(store: Store, text: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid VXLAN id"):
         await make(store, network(**vxlan(text)))
 
@@ -280,7 +280,7 @@ async def test_network_names_and_the_ingress_network_are_unique(store: Store) ->
     assert caught.value.description == f"ingress network ({ingress.id}) is already present"
 
 
-async def test_a_network_in_use_stays(store: Store) -> None:
+async def test_a_network_in_use_cannot_be_removed(store: Store) -> None:
     made = await make(store, network())
     template = {"Networks": [{"Target": made.id}]}
     service = Service(id="s1", spec=msgspec.convert({"Name": "web", "TaskTemplate": template}, ServiceSpec))
@@ -303,7 +303,7 @@ async def test_a_network_in_use_stays(store: Store) -> None:
 
 
 async def test_a_network_is_free_as_soon_as_its_services_are_removed(store: Store) -> None:
-    """`docker stack rm` removes services and networks at once, before the services' tasks are told to stop."""
+    """`docker stack rm` removes services and networks together, before the tasks are asked to stop."""
     made = await make(store, network())
     template = {"Networks": [{"Target": made.id}]}
     service = Service(id="s1", spec=msgspec.convert({"Name": "web", "TaskTemplate": template}, ServiceSpec))
@@ -315,7 +315,7 @@ async def test_a_network_is_free_as_soon_as_its_services_are_removed(store: Stor
     assert store.view().get(Network, made.id) is None
 
 
-async def test_the_ingress_network_stays_while_a_service_publishes(store: Store) -> None:
+async def test_the_ingress_network_cannot_be_removed_while_a_service_publishes_a_port(store: Store) -> None:
     await put(store, Network(id="i", spec=NetworkSpec(name="ingress", ingress=True)))
     document = {"Name": "web", "EndpointSpec": {"Ports": [{"PublishedPort": 80, "PublishMode": "ingress"}]}}
     await put(store, Service(id="s1", spec=msgspec.convert(document, ServiceSpec)))
@@ -357,7 +357,7 @@ async def test_names_of_secrets(store: Store, name: str) -> None:
         await new_secret(store, name)
 
 
-async def test_a_taken_name_and_bad_base64(store: Store) -> None:
+async def test_a_duplicate_name_and_invalid_base64_are_refused(store: Store) -> None:
     await new_secret(store)
     with pytest.raises(AlreadyExists) as caught:
         await new_secret(store)
@@ -374,7 +374,7 @@ async def test_a_taken_name_and_bad_base64(store: Store) -> None:
         ("YQ==YQ==", 4), ("YWI=x", 4), ("=", 0), ("Y===", 1), ("YWJj-_==", 4), ("\u00e9", 0), ("YWI\u00e9", 3),
     ],
 )  # fmt: skip
-async def test_base64_that_cannot_be_read_is_told_as_by_swarm(store: Store, data: str, at: int) -> None:
+async def test_invalid_base64_is_refused_with_swarms_message(store: Store, data: str, at: int) -> None:
     for make_one in (new_secret, new_config):
         with pytest.raises(BadRequest, match=f"^invalid JSON: illegal base64 data at input byte {at}$"):
             await make_one(store, "x", data)
@@ -420,7 +420,7 @@ async def test_only_labels_of_a_secret_change(store: Store) -> None:
         await change()
 
 
-async def test_a_config_in_use_stays_and_its_users_are_named(store: Store) -> None:
+async def test_a_config_in_use_cannot_be_removed_and_the_error_names_its_services(store: Store) -> None:
     config = await new_config(store)
     container = {"Configs": [{"ConfigID": config.id, "ConfigName": "c", "File": {"Name": "/c"}}]}
     for name in ("one", "two"):
@@ -448,7 +448,7 @@ def test_a_new_cluster_has_swarms_defaults() -> None:
     assert spec.ca_config.node_cert_expiry == 7_776_000_000_000_000
 
 
-def test_zero_is_a_history_limit_of_its_own() -> None:
+def test_a_history_limit_of_zero_is_not_replaced_by_the_default() -> None:
     spec = SwarmSpec(orchestration=OrchestrationConfig(task_history_retention_limit=0))
     assert cluster.complete_spec(spec).orchestration.task_history_retention_limit == 0
 
@@ -484,7 +484,7 @@ def test_certificates_may_live_for_an_hour() -> None:
     assert spec.ca_config.node_cert_expiry == HOUR
 
 
-async def test_tokens_rotate_one_by_one(store: Store) -> None:
+async def test_the_worker_token_rotates_without_the_manager_token(store: Store) -> None:
     before = JoinTokens(worker="w", manager="m")
     await put(store, Cluster(id="c", spec=cluster.complete_spec(SwarmSpec()), join_tokens=before, ca_cert="root"))
     changed = await store.update(lambda tx: cluster.update_cluster(tx, 1, SwarmSpec(), RNG, rotate_worker_token=True))
@@ -500,7 +500,7 @@ async def test_tokens_rotate_one_by_one(store: Store) -> None:
         await store.update(lambda tx: cluster.update_cluster(tx, 1, SwarmSpec(), RNG))
 
 
-async def test_an_unlock_key_comes_with_the_lock_stays_rotates_and_goes_with_it(store: Store) -> None:
+async def test_autolock_creates_keeps_rotates_and_removes_the_unlock_key(store: Store) -> None:
     await put(store, Cluster(id="c", spec=cluster.complete_spec(SwarmSpec()), join_tokens=JoinTokens(), ca_cert="root"))
     locked = SwarmSpec(encryption_config=EncryptionConfig(auto_lock_managers=True))
 

@@ -1,4 +1,4 @@
-"""Which root an update asks for, and the way from one to the next, with certificates that OpenSSL itself judges."""
+"""Root rotation: which root an update requests, and how the cluster changes to it. OpenSSL checks the certificates."""
 
 import asyncio
 import datetime
@@ -55,12 +55,12 @@ def reporting(issuer: str) -> Node:
     return Node(id="n", description=NodeDescription(tls_info=NodeTLSInfo(cert_issuer_public_key=issuer)))
 
 
-def test_an_update_that_says_nothing_of_roots_changes_none(old):
+def test_an_update_without_ca_changes_keeps_the_root(old):
     cluster = cluster_of(old)
     assert roots.with_root_of(cluster, cluster.spec.ca_config, NOW) is cluster
 
 
-def test_force_rotate_makes_a_new_root_and_tokens_wait_for_it(old):
+def test_force_rotate_starts_a_rotation_and_keeps_the_tokens_for_now(old):
     before = cluster_of(old)
     during = roots.with_root_of(before, CAConfig(force_rotate=1), NOW)
     assert during.root_rotation_in_progress
@@ -70,7 +70,7 @@ def test_force_rotate_makes_a_new_root_and_tokens_wait_for_it(old):
     assert authority.signed_by(during.cross_signed, old.cert)
 
 
-def test_it_ends_when_every_node_reports_the_new_issuer(old, new):
+def test_a_rotation_ends_when_every_node_reports_the_new_issuer(old, new):
     during = roots.with_root_of(cluster_of(old), brought(new), NOW)
     ours = reporting(during.tls_info.cert_issuer_public_key)
     late = reporting(roots.tls_info(old.cert, old.cert).cert_issuer_public_key)
@@ -84,14 +84,14 @@ def test_it_ends_when_every_node_reports_the_new_issuer(old, new):
     assert after.join_tokens.worker.rpartition("-")[2] != during.join_tokens.worker.rpartition("-")[2]
 
 
-def test_bringing_the_present_root_takes_a_change_back(old, new):
+def test_providing_the_current_root_cancels_a_rotation(old, new):
     during = roots.with_root_of(cluster_of(old), brought(new), NOW)
     assert roots.with_root_of(during, brought(old), NOW) == cluster_of(old)
 
 
 @pytest.mark.parametrize("who", ["old", "new", "both"])
-async def test_while_it_changes_everybody_trusts_everybody(old, new, who):
-    """A node with a new certificate meets nodes that trust the old root, the new one, or both. TLS decides."""
+async def test_during_a_rotation_all_nodes_trust_each_other(old, new, who):
+    """A node with a new certificate connects over TLS with nodes that trust the old root, the new one, or both."""
     during = roots.with_root_of(cluster_of(old), brought(new), NOW)
     key = authority.new_key()
     cert = await signing.sign(during, authority.new_signing_request(key), IDENTITY, tls.root_only_context)
@@ -106,7 +106,7 @@ async def test_while_it_changes_everybody_trusts_everybody(old, new, who):
     )
 
 
-async def test_afterwards_the_old_root_opens_nothing(old, new):
+async def test_after_a_rotation_certificates_of_the_old_root_are_refused(old, new):
     server = tls.server_context(_member(new, new.cert))
     assert not await _meet(server, tls.client_context(_member(old, old.cert + new.cert)))
 
@@ -143,7 +143,7 @@ async def _meet(server, client) -> bool:
 
 
 def company_root(key) -> Authority:
-    """A root with another kind of key than the cluster's own have."""
+    """A root with the given key, which may be of another type than the keys that the cluster generates."""
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Company Root")])
     builder = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW + 2 * YEAR)
     cert = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True).sign(
@@ -160,7 +160,7 @@ def company_root(key) -> Authority:
         pytest.param(lambda: ec.generate_private_key(ec.SECP521R1()), id="P-521"),
     ],
 )
-async def test_a_company_root_signs_for_nodes_and_can_be_left_again(old, key):
+async def test_a_company_root_signs_node_certificates_and_can_be_replaced_later(old, key):
     company = company_root(key())
     during = roots.with_root_of(cluster_of(old), brought(company), NOW)
     key = authority.new_key()
@@ -209,11 +209,11 @@ def test_roots_that_are_refused(old, new, config, text):
         roots.with_root_of(cluster_of(old), config(old, new), NOW)
 
 
-def test_a_root_that_is_good_for_another_year_is_taken(old):
+def test_a_root_that_is_valid_for_another_year_is_accepted(old):
     assert roots.with_root_of(cluster_of(old), brought(expiring(366)), NOW).root_rotation_in_progress
 
 
-def test_from_a_root_without_its_key_there_is_no_way_but_with_it(old, new):
+def test_rotating_away_from_an_external_root_needs_its_key_first(old, new):
     keyless = replace(cluster_of(old), ca_key="")
     elsewhere = CAConfig(
         signing_ca_cert=new.cert, external_cas=[ExternalCA(protocol="cfssl", url="https://new", ca_cert=new.cert)]
@@ -226,7 +226,7 @@ def test_from_a_root_without_its_key_there_is_no_way_but_with_it(old, new):
     assert roots.with_root_of(with_key, brought(new), NOW).root_rotation_in_progress
 
 
-def test_external_authorities_count_for_their_own_root_only(old, new):
+def test_external_authorities_are_used_only_for_their_own_root(old, new):
     config = CAConfig(
         external_cas=[
             ExternalCA(protocol="cfssl", url="https://for-old"),
@@ -239,7 +239,7 @@ def test_external_authorities_count_for_their_own_root_only(old, new):
     assert (during.next_ca_cert, during.next_ca_key) == (new.cert, "")
 
 
-def test_an_update_needs_the_external_authorities_that_it_makes_the_cluster_rely_on(old, new):
+def test_an_update_reports_its_new_dependency_on_external_authorities(old, new):
     def outside(url: str, root: str = "") -> CAConfig:
         return CAConfig(external_cas=[ExternalCA(protocol="cfssl", url=url, ca_cert=root)])
 
@@ -262,7 +262,7 @@ def test_an_update_needs_the_external_authorities_that_it_makes_the_cluster_rely
     assert needed(during, outside("https://x", new.cert)) == roots.ExternalCADependency(new.cert, ["https://x"], "next")
 
 
-def test_the_only_external_authority_cannot_be_taken_away(old):
+def test_the_only_external_authority_cannot_be_removed(old):
     config = CAConfig(external_cas=[ExternalCA(protocol="cfssl", url="https://ca")])
     alone = replace(cluster_of(old), ca_key="", spec=SwarmSpec(ca_config=config))
     assert roots.with_root_of(alone, config, NOW) is alone
@@ -271,7 +271,7 @@ def test_the_only_external_authority_cannot_be_taken_away(old):
 
 
 def nameless(root: Authority, csr: str) -> str:
-    """What an authority signs that copies the subject and forgets the host names."""
+    """A certificate from an authority that copies the subject but omits the host names."""
     cert = x509.load_pem_x509_certificate(root.issue(csr, IDENTITY, NOW, YEAR).encode())
     issuer = serialization.load_pem_private_key(root.key.encode(), None)
     builder = x509.CertificateBuilder(
@@ -285,7 +285,7 @@ def nameless(root: Authority, csr: str) -> str:
     return builder.sign(issuer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
 
 
-def test_what_an_external_authority_answers_is_checked(old, new):
+def test_certificates_from_an_external_authority_are_checked(old, new):
     key = authority.new_key()
     csr = authority.new_signing_request(key)
     good = new.issue(csr, IDENTITY, NOW, YEAR)

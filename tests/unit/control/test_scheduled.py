@@ -1,4 +1,4 @@
-"""What creating and updating a job with a schedule means for its runs."""
+"""How creating and updating a scheduled job affects its runs."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def test_a_scheduled_job_has_not_run_when_it_is_declared() -> None:
     assert service.scheduled_to and service.released == -1
 
 
-async def test_an_update_waits_for_the_next_time_and_ends_no_run() -> None:
+async def test_an_update_neither_starts_nor_ends_a_run() -> None:
     store = memory_store()
     service = await create(store, spec(DAILY))
     changed = await update(store, service, spec(DAILY, image="alpine:3"))
@@ -59,14 +59,14 @@ async def test_a_forced_update_runs_at_once() -> None:
     assert iteration(changed) == changed.released == 1
 
 
-async def test_a_new_schedule_counts_from_now_on() -> None:
+async def test_a_new_schedule_starts_at_the_time_of_the_update() -> None:
     store = memory_store()
     service = await create(store, spec(DAILY))
     changed = await update(store, service, spec({"swarm.job.cron": "0 4 * * *"}))
     assert changed.scheduled_to > service.scheduled_to and changed.released == -1
 
 
-async def test_an_update_that_takes_the_schedule_away_runs_at_once() -> None:
+async def test_removing_the_schedule_runs_the_job_at_once() -> None:
     store = memory_store()
     service = await create(store, spec(DAILY))
     changed = await update(store, service, spec({}))
@@ -81,7 +81,7 @@ async def test_an_update_that_takes_the_schedule_away_runs_at_once() -> None:
         ({"swarm.task.gpus": "some"}, {"Replicated": {}}, "label swarm.task.gpus: 'some' is not a GPU request"),
     ],
 )
-async def test_bad_labels_are_refused_and_nothing_is_kept(
+async def test_invalid_labels_are_refused_and_nothing_is_stored(
     labels: dict[str, str], mode: dict[str, Any], words: str
 ) -> None:
     store = memory_store()

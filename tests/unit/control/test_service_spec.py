@@ -1,4 +1,4 @@
-"""What is refused in a service spec, each with Swarm's words."""
+"""Validation of service specs. Invalid specs are refused with Swarm's messages."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ def test_a_malformed_constraint_is_an_unknown_error_as_in_swarm(constraint: str,
         ),
     ],
 )
-def test_words_that_swarm_does_not_know(document: dict[str, Any], text: str) -> None:
+def test_malformed_specs_and_unknown_values_are_bad_requests(document: dict[str, Any], text: str) -> None:
     with pytest.raises(BadRequest) as caught:
         check(document)
     assert str(caught.value) == text
@@ -167,17 +167,17 @@ def test_a_job_may_restart_on_any_condition() -> None:
         "a_b/c__d/e-f.g",
     ],
 )
-def test_image_names(image: str) -> None:
+def test_valid_image_names(image: str) -> None:
     assert valid_image(image)
 
 
 @pytest.mark.parametrize("image", ["", "Alpine", "a b", "a:", ":tag", "a/", "a:" + "x" * 129, "a" * 64, "-a", "a//b"])
-def test_not_image_names(image: str) -> None:
+def test_invalid_image_names(image: str) -> None:
     assert not valid_image(image)
 
 
 @given(st.text(alphabet="aB1-_.:/@ ", max_size=2000))
-def test_no_image_name_keeps_the_parser_busy(image: str) -> None:
+def test_long_image_names_are_parsed_quickly(image: str) -> None:
     valid_image(image)
     valid_image("a" * 500 + image)
 
@@ -214,7 +214,7 @@ def test_insert_defaults_leaves_what_was_given() -> None:
     assert spec.update_config is not None and spec.update_config.parallelism == 0
 
 
-def test_bind_options_that_say_nothing_are_dropped_and_others_say_all() -> None:
+def test_empty_bind_options_are_dropped_and_others_get_defaults() -> None:
     options: list[dict[str, Any]] = [{}, {"NonRecursive": True}]
     mounts = [{"Type": "bind", "Target": f"/{number}", "BindOptions": item} for number, item in enumerate(options)]
     spec = normalize_service(msgspec.convert(web({"Mounts": mounts}), ServiceSpec), random.Random(0))

@@ -29,7 +29,7 @@ RNG = random.Random(1)
 
 
 def spec(name: str = "web", **parts: Any) -> ServiceSpec:
-    """A spec from API JSON: `ContainerSpec` parts by keyword `container`, others by their names."""
+    """Build a spec from API JSON. `container` holds `ContainerSpec` fields; other keywords are API field names."""
     container = {"Image": "alpine:latest", **parts.pop("container", {})}
     template = {"ContainerSpec": container, **parts.pop("TaskTemplate", {})}
     return msgspec.convert({"Name": name, "TaskTemplate": template, **parts}, ServiceSpec)
@@ -57,14 +57,14 @@ async def update(store: Store, service: Service, wanted: ServiceSpec, **options:
     return await store.update(lambda tx: services.update_service(tx, service.id, version, wanted, RNG, **options))
 
 
-async def test_a_service_without_name_gets_one_and_a_mode_without_replicas_gets_one_replica(store: Store) -> None:
+async def test_a_service_gets_a_random_name_and_one_replica_by_default(store: Store) -> None:
     service = await create(store, spec(""))
     adjective, _, surname = service.spec.name.partition("_")
     assert adjective and surname
     assert service.spec.mode.replicated is not None and service.spec.mode.replicated.replicas == 1
 
 
-async def test_what_was_not_sent_is_not_filled_in(store: Store) -> None:
+async def test_omitted_sections_are_not_filled_in(store: Store) -> None:
     service = await create(store, spec())
     assert service.spec.update_config is None
     assert service.spec.task_template.restart_policy is None
@@ -74,7 +74,7 @@ async def test_what_was_not_sent_is_not_filled_in(store: Store) -> None:
     assert service.spec.task_template.container_spec.isolation == "default"
 
 
-async def test_words_left_out_of_what_was_sent_come_back_as_swarms(store: Store) -> None:
+async def test_omitted_fields_of_a_given_section_get_swarms_defaults(store: Store) -> None:
     parts = {"UpdateConfig": {"Parallelism": 2}, "EndpointSpec": {"Ports": [{"TargetPort": 80}]}}
     service = await create(store, spec(TaskTemplate={"RestartPolicy": {}}, **parts))
     config = service.spec.update_config
@@ -86,7 +86,7 @@ async def test_words_left_out_of_what_was_sent_come_back_as_swarms(store: Store)
     assert policy is not None and (policy.condition, policy.max_attempts) == ("any", 0)
 
 
-async def test_a_name_is_taken_without_regard_to_case(store: Store) -> None:
+async def test_names_are_unique_regardless_of_case(store: Store) -> None:
     await create(store, spec("web"))
     text = "name conflicts with an existing object: service WEB already exists"
     with pytest.raises(AlreadyExists, match=text):
@@ -120,7 +120,7 @@ async def test_a_published_port_belongs_to_one_service(
         (ports(0), ports(0)),
     ],
 )
-async def test_ports_that_do_not_meet_are_accepted(store: Store, first: Any, second: Any) -> None:
+async def test_ports_that_do_not_conflict_are_accepted(store: Store, first: Any, second: Any) -> None:
     await create(store, spec("one", **first))
     await create(store, spec("two", **second))
 
@@ -144,14 +144,16 @@ async def test_services_bound_to_different_addresses_share_a_port(store: Store) 
         (22, "tcp", "is reserved for SSH; publish another one, or bind it to other addresses"),
     ],
 )
-async def test_ports_that_hosts_need_cannot_be_taken(store: Store, published: int, protocol: str, reason: str) -> None:
+async def test_ports_that_hosts_need_cannot_be_published(
+    store: Store, published: int, protocol: str, reason: str
+) -> None:
     with pytest.raises(InvalidArgument, match=f"port '{published}/{protocol}' {reason}"):
         await create(store, spec("one", **ports(published, protocol=protocol)))
     other = "udp" if protocol == "tcp" and published == 2377 else "sctp"
     await create(store, spec("two", **ports(published, protocol=other)))
 
 
-async def test_ssh_can_be_published_on_addresses_of_its_own(store: Store) -> None:
+async def test_the_ssh_port_can_be_published_on_specific_addresses(store: Store) -> None:
     gitlab = replace(spec("gitlab", **ports(22)), labels={"swarm.publish.addresses": "10.0.0.9"})
     assert await create(store, gitlab)
 
@@ -165,7 +167,7 @@ async def test_a_port_that_the_allocator_chose_is_taken_too(store: Store) -> Non
         await create(store, spec("two", **ports(30000)))
 
 
-async def test_an_update_keeps_the_spec_it_replaces_and_moves_the_spec_version(store: Store) -> None:
+async def test_an_update_keeps_the_previous_spec_and_changes_the_spec_version(store: Store) -> None:
     first = await create(store, spec())
     second = await update(store, first, spec(container={"Image": "alpine:3"}))
     assert second.previous_spec == first.spec
@@ -185,7 +187,7 @@ async def test_an_update_of_an_older_version_is_out_of_sequence(store: Store) ->
 
 
 async def test_a_managers_write_between_read_and_update_does_not_refuse_the_update(store: Store) -> None:
-    """As after `docker service create -d`, when the service gets its addresses while `docker service scale` reads."""
+    """Example: after `docker service create -d`, the service gets its addresses during `docker service scale`."""
     read = await create(store, spec())
     allocated = await store.update(lambda tx: tx.update(replace(read, endpoint=Endpoint(spec=EndpointSpec()))))
     scaled = await update(store, read, spec(container={"Image": "alpine:3"}))
@@ -196,7 +198,7 @@ async def test_a_managers_write_between_read_and_update_does_not_refuse_the_upda
         await update(store, allocated, spec())
 
 
-async def test_of_two_updates_of_one_version_in_one_batch_one_wins(store: Store) -> None:
+async def test_only_one_of_two_updates_of_the_same_version_in_a_batch_succeeds(store: Store) -> None:
     import asyncio
 
     service = await create(store, spec())
@@ -206,7 +208,7 @@ async def test_of_two_updates_of_one_version_in_one_batch_one_wins(store: Store)
     assert sorted(type(result).__name__ for result in results) == ["OutOfSequence", "Service"]
 
 
-async def test_rollback_swaps_the_specs_and_says_that_it_was_asked_for(store: Store) -> None:
+async def test_a_manual_rollback_swaps_the_specs_and_sets_the_update_status(store: Store) -> None:
     first = await create(store, spec())
     second = await update(store, first, spec(container={"Image": "alpine:3"}))
     third = await update(store, second, second.spec, rollback="previous")
@@ -241,7 +243,7 @@ async def test_swarm_refuses_these_changes(
         await update(store, service, spec(**change))
 
 
-async def test_networks_at_the_top_of_an_old_spec_stay_until_they_are_moved(store: Store) -> None:
+async def test_legacy_top_level_networks_cannot_be_changed(store: Store) -> None:
     service = await create(store, spec(Networks=[{"Target": "host"}]))
     with pytest.raises(Unimplemented, match="networks must be migrated to TaskSpec before being changed"):
         await update(store, service, spec(Networks=[{"Target": "bridge"}]))
@@ -265,7 +267,7 @@ async def test_credentials_stay_when_an_update_sends_none(store: Store) -> None:
     assert (await update(store, second, first.spec, registry_auth="new")).registry_auth == "new"
 
 
-async def test_a_network_is_named_by_name_and_kept_by_id(store: Store) -> None:
+async def test_a_network_given_by_name_is_stored_by_id(store: Store) -> None:
     await store.update(lambda tx: tx.create(Network(id="net1", spec=NetworkSpec(name="back"))))
     service = await create(store, spec(TaskTemplate={"Networks": [{"Target": "back"}, {"Target": "bridge"}]}))
     assert [network.target for network in service.spec.task_template.networks] == ["net1", "bridge"]
@@ -284,7 +286,7 @@ async def test_networks_that_cannot_be_used(store: Store, target: str, error: ty
 
 
 @pytest.mark.parametrize("target", ["host", "none"])
-async def test_a_network_that_suffers_no_other_is_refused_beside_others(store: Store, target: str) -> None:
+async def test_host_and_none_exclude_other_networks_and_ingress_ports(store: Store, target: str) -> None:
     def on(*targets: str) -> dict[str, Any]:
         return {"TaskTemplate": {"Networks": [{"Target": name} for name in targets]}}
 
@@ -322,7 +324,7 @@ async def test_removing_frees_name_and_port_at_once(store: Store) -> None:
     await create(store, spec(**ports(80)))
 
 
-async def test_an_ambiguous_beginning_of_an_id_is_refused(store: Store) -> None:
+async def test_an_ambiguous_id_prefix_is_refused(store: Store) -> None:
     for id_ in ("abc1", "abc2"):
         await store.update(lambda tx, id_=id_: tx.create(Service(id=id_, spec=spec(f"n{id_}"))))
     with pytest.raises(BadRequest) as caught:

@@ -1,4 +1,4 @@
-"""Archives of `docker save`, as the engines' generations write them."""
+"""`docker save` archives in the formats of different engine versions."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def archive(files: dict[str, bytes], links: dict[str, str] | None = None) -> io.
 
 
 def old_engine() -> tuple[str, io.BytesIO]:
-    """Up to 24: a folder for each layer, and a link for one that comes twice."""
+    """Up to version 24: a folder for each layer, and a symlink for a repeated layer."""
     listing = [{"Config": "c.json", "Layers": ["a/layer.tar", "b/layer.tar", "c/layer.tar"]}]
     files = {"a/layer.tar": LOW, "a/json": b"{}", "b/layer.tar": HIGH, "c.json": CONFIGURATION}
     files["manifest.json"] = json.dumps(listing).encode()
@@ -41,7 +41,7 @@ def old_engine() -> tuple[str, io.BytesIO]:
 
 
 def new_engine() -> tuple[str, io.BytesIO]:
-    """From 25 on: blobs by their digest, and the listing before the layers end."""
+    """From version 25: blobs are named by digest, and manifest.json may come before the last layer."""
     names = [f"blobs/sha256/{file_name(digest_of(one))}" for one in (CONFIGURATION, LOW, HIGH)]
     listing = [{"Config": names[0], "Layers": [names[1], names[2], names[1]]}]
     files = dict(zip(names, (CONFIGURATION, LOW, HIGH), strict=True))
@@ -58,7 +58,7 @@ def containerd_store() -> tuple[str, io.BytesIO]:
 
 
 @pytest.mark.parametrize("engine", [old_engine, new_engine, containerd_store])
-def test_an_engines_archive_becomes_layer_files_and_an_archive_again(engine, tmp_path: Path) -> None:  # type: ignore[no-untyped-def]
+def test_an_archive_is_unpacked_into_layer_files_and_packed_again(engine, tmp_path: Path) -> None:  # type: ignore[no-untyped-def]
     image, saved = engine()
     contents = unpack(saved, tmp_path, image)
     check(image, contents)

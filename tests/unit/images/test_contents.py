@@ -1,4 +1,4 @@
-"""The proof that layers belong to an image, and which image a reference means."""
+"""Verifying that layers belong to an image, and choosing the image name for a container."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def contents(*documents: bytes, digests: list[str] = DIFF_IDS) -> Contents:
     return Contents(list(documents), [Layer(digest, 1) for digest in digests])
 
 
-def test_the_id_of_a_classic_store_proves_the_layers() -> None:
+def test_the_id_of_a_classic_store_verifies_the_layers() -> None:
     check(digest_of(CONFIGURATION), contents(CONFIGURATION))
 
 
-def test_the_id_of_a_containerd_store_proves_packed_layers() -> None:
+def test_the_id_of_a_containerd_store_verifies_compressed_layers() -> None:
     check(digest_of(INDEX), contents(INDEX, MANIFEST, CONFIGURATION, digests=PACKED))
     check(digest_of(MANIFEST), contents(MANIFEST, CONFIGURATION, digests=PACKED))
 
@@ -36,7 +36,7 @@ def test_the_id_of_a_containerd_store_proves_packed_layers() -> None:
     "wrong", [contents(INDEX, digests=[]), contents(INDEX, MANIFEST, CONFIGURATION, digests=DIFF_IDS)]
 )
 def test_a_source_cannot_withhold_what_the_manifest_names(wrong: Contents) -> None:
-    """The engine would store an image with the right id that cannot run."""
+    """Otherwise the engine would store an image that has the right id but cannot run."""
     with pytest.raises(ValueError, match=r"belong|do not lead"):
         check(digest_of(INDEX), wrong)
 
@@ -52,7 +52,7 @@ def test_a_source_cannot_withhold_what_the_manifest_names(wrong: Contents) -> No
         contents(),
     ],
 )
-def test_what_does_not_belong_to_the_image_is_refused(wrong: Contents) -> None:
+def test_contents_that_do_not_match_the_image_id_are_refused(wrong: Contents) -> None:
     with pytest.raises(ValueError, match=r"belong|layers|do not lead"):
         check(digest_of(CONFIGURATION), wrong)
 

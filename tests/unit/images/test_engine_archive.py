@@ -1,4 +1,4 @@
-"""An engine that refuses an archive. tests/lab/test_image_transfer.py has real ones that accept it."""
+"""An engine that refuses an archive. tests/lab/test_image_transfer.py covers real engines that accept it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarm_agent.images.archive import EngineArchive
 REFUSAL = b'HTTP/1.1 500 Internal Server Error\r\nContent-Length: 38\r\n\r\n{"message":"no space left on device"}\n'
 
 
-def test_the_reason_is_told_when_the_engine_stops_reading(tmp_path: Path) -> None:
+def test_the_engines_error_is_reported_when_it_stops_reading(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(tmp_path / "engine.sock"))
         listener.listen()

@@ -1,4 +1,4 @@
-"""Layers in an engine's store that is damaged. tests/lab/test_image_transfer.py reads a real one."""
+"""Reading layers from a damaged engine store. tests/lab/test_image_transfer.py reads a real store."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from swarm_agent.images.layers import StoredLayer
 
 
-def test_a_record_that_is_cut_off_is_told_as_damaged(tmp_path: Path) -> None:
+def test_a_truncated_record_is_reported_as_damaged(tmp_path: Path) -> None:
     record = tmp_path / "tar-split.json.gz"
     whole = gzip.compress(b'{"type":2,"payload":"aGVsbG8="}\n')
     record.write_bytes(whole)
@@ -23,7 +23,7 @@ def test_a_record_that_is_cut_off_is_told_as_damaged(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(20)
 def test_a_link_does_not_lead_out_of_a_layer(tmp_path: Path) -> None:
-    os.mkfifo(tmp_path / "secret")  # to open it blocks, as opening some devices has an effect
+    os.mkfifo(tmp_path / "secret")  # opening a FIFO blocks; it stands for devices where opening has a side effect
     files = tmp_path / "diff"
     files.mkdir()
     (files / "link").symlink_to(tmp_path)

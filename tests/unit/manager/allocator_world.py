@@ -1,4 +1,4 @@
-"""Objects for the tests of the allocator, and a world in which its core's decisions count as stored."""
+"""Helpers for allocator tests: object builders, and a world that treats the core's decisions as stored."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def network(name: str, subnet: str = "", **spec: Any) -> Network:
 
 
 def dual(name: str, subnet: str, subnet6: str, **config: Any) -> Network:
-    """A network with IPv6; `config` is of its IPv6 subnet."""
+    """A network with IPv6. `config` applies to its IPv6 subnet."""
     options = IPAMOptions(configs=[IPAMConfig(subnet), IPAMConfig(subnet6, **config)])
     return Network(id=f"net-{name}", spec=NetworkSpec(name=name, ipam_options=options, ipv6_enabled=True))
 
@@ -57,7 +57,7 @@ def publish(target: int, published: int = 0, mode: str = "ingress", protocol: st
 
 
 class World:
-    """A core fed with objects; its decisions count as stored."""
+    """Feeds objects to an allocator core and treats its decisions as stored."""
 
     def __init__(self, *objects: Any) -> None:
         self.core = AllocatorCore()

@@ -1,4 +1,4 @@
-"""A dispatcher on a store in virtual time, and peers: the nodes' ends of its channels."""
+"""Helpers for dispatcher tests: a dispatcher and a store in virtual time, and peers that act as nodes."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Peer:
         return message
 
     async def silent(self, seconds: float = 1.0) -> bool:
-        """Nothing is sent to the node for a while."""
+        """Wait, then return whether the node has no unread message."""
         await asyncio.sleep(seconds)
         return self._to_node.empty()
 
@@ -85,7 +85,7 @@ class Peer:
 
 
 class World:
-    """A dispatcher on a store in virtual time, with gossip's verdicts as told."""
+    """A dispatcher and a store in virtual time. Tests set gossip's view of the nodes in `gossip`."""
 
     def __init__(self) -> None:
         self.store: Store = memory_store(clock=lambda: rfc3339(virtual_time.clock()))
@@ -119,7 +119,7 @@ class World:
         return task.status
 
     async def join(self, node_id: str = "n") -> Peer:
-        """A node that is a member, connected and told everything so far."""
+        """Connect a node, creating it if needed, and read its welcome and first assignments."""
         if self.store.view().get(Node, node_id) is None:
             await self.create(Node(id=node_id))
         peer = Peer(self.dispatcher, node_id)
@@ -129,7 +129,7 @@ class World:
         return peer
 
     async def beat(self, peer: Peer, seconds: float) -> None:
-        """The node beats once a second for a time."""
+        """Send one heartbeat per second for `seconds`."""
         for _ in range(round(seconds)):
             peer.say(Heartbeat())
             await asyncio.sleep(1)
@@ -152,7 +152,7 @@ def simulate(scenario: Any) -> None:
 
 
 def skip(seconds: float) -> None:
-    """Let the clock leap, as on a machine that was suspended."""
+    """Move the clock forward at once, as on a machine that was suspended."""
     asyncio.get_running_loop()._virtual.now += seconds  # type: ignore[attr-defined]
 
 
@@ -169,7 +169,7 @@ def task(id_: str, node_id: str = "n", state: TaskState = TaskState.ASSIGNED, **
 
 
 def large(size: int = 20_000) -> TaskSpec:
-    """The spec of tasks of which less than a hundred fit into one log entry."""
+    """A task spec so large that fewer than 100 tasks fit into one log entry."""
     return TaskSpec(container_spec=ContainerSpec(env=["X=" + "x" * size]))
 
 

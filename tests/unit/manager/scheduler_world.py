@@ -1,4 +1,4 @@
-"""Nodes and tasks for the tests of the scheduler, and a world in which its core's decisions count as stored."""
+"""Helpers for scheduler tests: nodes, tasks, and a world that treats the core's decisions as stored."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def host_port(port: int) -> Endpoint:
 
 
 class World:
-    """A core fed with objects; its decisions count as stored."""
+    """Feeds objects to a scheduler core and treats its decisions as stored."""
 
     def __init__(self, *objects: Node | Task) -> None:
         self.core = SchedulerCore()

@@ -1,4 +1,4 @@
-"""The allocator's addresses of tasks and nodes, in both families: nothing leaks, nothing is given twice."""
+"""Allocation of IPv4 and IPv6 addresses to tasks and nodes. No address leaks or is allocated twice."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.unit.manager.allocator_world import (
 # --- tasks and nodes -------------------------------------------------------------------------------------------------
 
 
-def test_a_task_gets_the_address_that_it_wants_or_none() -> None:
+def test_a_task_gets_its_requested_address_or_waits() -> None:
     net = network("front", "10.5.0.0/24")
     web = service("web", "front", mode="dnsrr")
     wants = [
@@ -88,7 +88,7 @@ def test_every_node_gets_an_address_on_ingress_and_on_networks_of_its_tasks() ->
     assert world.get(nodes[1]).attachments == {"ing": "10.0.0.3/24", "net-front": "10.0.1.4/24"}
 
 
-def test_a_node_gives_an_unused_address_back_after_a_while() -> None:
+def test_a_node_releases_an_unused_address_after_a_delay() -> None:
     net = network("front")
     web = service("web", "front")
     first, second = task(web, node_id="n"), task(web, node_id="n")
@@ -111,7 +111,7 @@ def test_a_node_gives_an_unused_address_back_after_a_while() -> None:
     assert world.core.wake_at is None
 
 
-def test_unused_addresses_of_nodes_are_given_back_at_once_when_needed() -> None:
+def test_unused_addresses_of_nodes_are_released_at_once_when_needed() -> None:
     net = network("tiny", "10.5.0.0/29")
     web = service("web", "tiny", mode="dnsrr")
     gone = task(web, node_id="n")
@@ -137,7 +137,7 @@ def test_a_removed_network_leaves_no_address_on_nodes() -> None:
     assert world.get(Node(id="n")).attachments == {}
 
 
-def test_refused_decisions_hold_nothing() -> None:
+def test_refused_decisions_release_their_addresses() -> None:
     net, web = network("tiny", "10.5.0.0/30"), service("web", "tiny", mode="dnsrr")
     only = task(web)
     world = World(net, web)
@@ -151,7 +151,7 @@ def test_refused_decisions_hold_nothing() -> None:
     assert world.address(other) == "10.5.0.2/30"
 
 
-def test_a_network_whose_allocation_was_refused_gives_addresses_of_its_later_subnet() -> None:
+def test_after_a_refused_allocation_a_network_uses_its_new_subnet() -> None:
     net, web = network("front"), service("web", "front", mode="dnsrr")
     world = World(Cluster(id="c"), net)
     refused = list(world.core.plan(10, NOW))
@@ -163,7 +163,7 @@ def test_a_network_whose_allocation_was_refused_gives_addresses_of_its_later_sub
     assert world.address(placed) == "10.0.1.2/24"
 
 
-def test_what_is_to_be_given_up_is_not_free_before_that_is_stored() -> None:
+def test_an_address_is_not_free_until_its_release_is_stored() -> None:
     net = network("tiny", "10.5.0.0/30")
     one = service("one", "tiny")
     world = World(Cluster(id="c"), net, one)
@@ -198,7 +198,7 @@ def check_no_double(objects: dict[str, Any]) -> None:
 
 
 def check_beside(objects: dict[str, Any]) -> None:
-    """On networks with IPv6, and only there, an address of each family is given, with one number."""
+    """Networks with IPv6 give one address per family, with the same host number. Others give only IPv4."""
     for obj in objects.values():
         places = (
             [(each.network.id, each.addresses) for each in obj.networks_attachments] if isinstance(obj, Task) else []
@@ -217,7 +217,7 @@ def check_beside(objects: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_any_history_gives_no_address_twice_and_a_new_leader_sees_the_same(seed: int) -> None:
+def test_random_changes_and_new_leaders_never_duplicate_or_leak_an_address(seed: int) -> None:
     rng = random.Random(seed)
     world = World(
         Cluster(id="c"),
@@ -276,7 +276,7 @@ def test_any_history_gives_no_address_twice_and_a_new_leader_sees_the_same(seed:
 # --- IPv6 ------------------------------------------------------------------------------------------------------------
 
 
-def test_a_network_with_ipv6_gives_addresses_with_one_number_in_both_families() -> None:
+def test_ipv4_and_ipv6_addresses_have_the_same_host_number() -> None:
     world, web = World(dual("a", "10.9.0.0/24", "fd00:9::/64")), service("web", "a")
     one = task(web)
     world.put(web, one)
@@ -289,7 +289,7 @@ def test_a_network_with_ipv6_gives_addresses_with_one_number_in_both_families() 
     assert world.vips(web) == ["10.9.0.2/24", "fd00:9::2/64"], "a change leaves both as they are"
 
 
-def test_ipv6_without_a_subnet_gets_a_unique_local_one_that_follows_from_the_network() -> None:
+def test_ipv6_without_a_subnet_gets_its_own_unique_local_subnet() -> None:
     world = World(network("a", ipv6_enabled=True), network("b", ipv6_enabled=True))
     world.plan()
     first, second = (dual_stack(world.objects[name]) for name in ("net-a", "net-b"))
@@ -299,7 +299,7 @@ def test_ipv6_without_a_subnet_gets_a_unique_local_one_that_follows_from_the_net
     )
 
 
-def test_what_the_user_keeps_of_ipv6_is_given_to_nobody() -> None:
+def test_ipv6_addresses_that_the_user_reserved_are_not_allocated() -> None:
     kept = {"gateway": "fd00:9::3", "auxiliary_addresses": {"router": "fd00:9::2", "far": "fd00:9::ffff"}}
     world, web = World(dual("a", "10.9.0.0/24", "fd00:9::/64", **kept)), service("web", "a")
     world.put(web)

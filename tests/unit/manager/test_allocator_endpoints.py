@@ -1,4 +1,4 @@
-"""The allocator's endpoints of services: VIPs and published ports, and which services may share a port."""
+"""Allocation of service endpoints: VIPs, published ports, and which services may share a port."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def test_ports_are_chosen_from_30000_by_protocol_and_survive_an_update() -> None
     assert world.vips(web) == vips
 
 
-def test_ports_are_chosen_up_to_32767_and_then_waited_for() -> None:
+def test_ports_are_chosen_up_to_32767_and_further_services_wait() -> None:
     all_but_last = service("most", ports=tuple(publish(80, number) for number in range(30000, 32767)))
     first, second = (service(name, ports=(publish(80),)) for name in ("first", "second"))
     other = service("other", ports=(publish(80, protocol="udp"),))
@@ -114,7 +114,7 @@ def test_removing_a_service_frees_its_ports_at_once_but_its_vip_only_after_its_t
     assert not pool.is_held(int(ipaddress.IPv4Interface(vip).ip))
 
 
-def test_two_services_on_one_port_the_later_waits_and_says_why() -> None:
+def test_the_later_of_two_services_on_one_port_waits_with_an_error() -> None:
     first = service("first", ports=(publish(80, 8080),), created_at="2024-01-01T00:00:00Z")
     second = service("second", ports=(publish(80, 8080),), created_at="2024-01-02T00:00:00Z")
     waiting = task(second)
@@ -156,7 +156,7 @@ async def test_services_bound_to_different_addresses_may_share_a_port(one: str, 
     assert (port_conflict(store.view(), second.spec) is None) == share
 
 
-def test_a_service_that_gives_up_addresses_of_its_port_lets_another_have_them() -> None:
+def test_binding_a_port_to_fewer_addresses_frees_the_others() -> None:
     first, second = bound("one", ""), bound("two", "10.0.0.6")
     world = World(Cluster(id="c"), INGRESS, first, second)
     world.plan()
@@ -189,7 +189,7 @@ def test_without_an_ingress_network_publishing_waits() -> None:
         (publish(80), publish(81, 8080), None),
     ],
 )
-async def test_port_conflicts_are_worded_as_swarm_does(mine: PortConfig, theirs: PortConfig, how: str | None) -> None:
+async def test_port_conflicts_have_swarms_messages(mine: PortConfig, theirs: PortConfig, how: str | None) -> None:
     store = memory_store()
     other = service("db", ports=(theirs,))
     await store.update(lambda tx: tx.create(other))
@@ -203,7 +203,7 @@ async def test_port_conflicts_are_worded_as_swarm_does(mine: PortConfig, theirs:
 
 
 async def until(store: Store, condition: Any) -> None:
-    """Return when the condition holds for the store's view; it is tried after each change."""
+    """Wait until the condition holds for the store's view. Check it after each change."""
     changed = asyncio.Event()
     unsubscribe = store.subscribe(lambda _: changed.set())
     async with asyncio.timeout(10):
@@ -234,7 +234,7 @@ async def test_a_published_service_created_in_the_store_is_ready_for_scheduling(
 
 @pytest.mark.parametrize("name", ["host", "bridge", "none"])
 async def test_services_on_a_hosts_own_network_are_ready_for_scheduling(name: str) -> None:
-    """They stayed in New with "network host not found"."""
+    """Regression: their tasks stayed in New with the error "network host not found"."""
     store = memory_store()
     allocator = Allocator(store)
     await allocator.start()

@@ -1,4 +1,4 @@
-"""The allocator's networks: each gets a subnet, a gateway and a VNI that nothing else has, from pools of numbers."""
+"""Allocation of networks: each gets a unique subnet, gateway and VNI from pools of numbers."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_numbers_are_given_in_rising_order_and_freed_ones_last() -> None:
     assert pool.peek() is None
 
 
-def test_a_number_is_free_when_its_last_holder_let_go() -> None:
+def test_a_number_is_free_when_its_last_holder_releases_it() -> None:
     pool = NumberPool(1, 1)
     pool.hold(1)
     pool.hold(1)
@@ -95,7 +95,7 @@ def test_subnets_agree_with_a_plain_search(seed: int) -> None:
     assert pool.peek() == next(iter(free), None)
 
 
-def test_auxiliary_addresses_are_given_to_nobody() -> None:
+def test_auxiliary_addresses_are_not_allocated() -> None:
     pool = AddressPool("10.0.9.0/29", reserved=["10.0.9.1", "10.0.9.3"])
     given = []
     while (number := pool.peek()) is not None:
@@ -151,7 +151,7 @@ def test_the_clusters_own_pools_are_used_and_may_run_out() -> None:
     assert world.get(waiting).status.err == ""
 
 
-def test_options_for_the_address_manager_are_shown_with_the_order_of_addresses() -> None:
+def test_ipam_options_are_shown_with_the_serial_option() -> None:
     plain = network("plain")
     chosen = network("chosen", "10.9.0.0/24")
     options = replace(chosen.spec.ipam_options, driver=Driver(name="default", options={"a": "b"}))
@@ -179,7 +179,7 @@ def test_a_network_keeps_the_vxlan_id_that_was_asked_for(number: int) -> None:
     assert len({given_vni(world, each) for each in (*others, wanted)}) == 3
 
 
-def test_a_vxlan_id_is_waited_for_until_the_last_task_of_its_old_network_has_ended() -> None:
+def test_a_vxlan_id_is_reused_only_after_the_last_task_of_its_old_network_has_ended() -> None:
     old, web = chosen_vni("old", 300), service("web", "old")
     running = task(web)
     world = World(Cluster(id="c"), old, web, running)
@@ -233,7 +233,7 @@ def test_a_network_of_another_driver_has_neither_addresses_nor_vni() -> None:
     assert world.get(web).endpoint == Endpoint()
 
 
-def test_the_gateway_of_a_network_is_no_auxiliary_address() -> None:
+def test_the_gateway_skips_auxiliary_addresses() -> None:
     config = IPAMConfig(subnet="10.0.9.0/24", auxiliary_addresses={"router": "10.0.9.1"})
     wanted = Network(id="n", spec=NetworkSpec(name="n", ipam_options=IPAMOptions(configs=[config])))
     assert complete_ipam(wanted, SubnetPool()).configs[0].gateway == "10.0.9.2"

@@ -1,4 +1,4 @@
-"""An outbox: a node that applies all messages it is sent knows exactly what it would be told anew."""
+"""The outbox: a node that applies all its messages has the same state that a new session would send."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Knowledge:
         known.update({each.id: each for each in new})
 
     def content(self) -> tuple[Any, ...]:
-        """All of it, without what the node itself reported."""
+        """Everything the node knows, except statuses, versions, update times and gossip seeds."""
         assert self.welcome is not None
         node = replace(self.welcome.node, version=None, updated_at="", status=None)
         welcome = replace(self.welcome, node=node, gossip_seeds=[])
@@ -76,7 +76,7 @@ class Knowledge:
 
 
 def mark(outbox: Outbox, changes: list[Change]) -> None:
-    """As the dispatcher does."""
+    """Mark the changes in the outbox, as the dispatcher does."""
     for change in changes:
         if change.kind is Task:
             if "me" in nodes_to_notify(change.old, change.new):
@@ -144,7 +144,7 @@ def one_change(rng: random.Random, tx: Any, number: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(25))
-async def test_applying_all_messages_gives_what_a_new_session_would_tell(seed: int) -> None:
+async def test_applying_all_messages_gives_the_same_state_as_a_new_session(seed: int) -> None:
     rng = random.Random(seed)
     store = memory_store()
     await store.update(lambda tx: [tx.create(Cluster(id="c")), tx.create(Node(id="me")), tx.create(Node(id="other"))])
@@ -164,7 +164,7 @@ async def members(store: Store, *nodes: Node) -> None:
     await store.update(lambda tx: [tx.create(node) for node in nodes])
 
 
-async def test_seeds_are_the_managers_and_ready_nodes_when_these_are_few() -> None:
+async def test_seeds_are_the_managers_plus_ready_nodes_when_managers_are_few() -> None:
     store = memory_store()
     manager = Node(id="m", status=NodeStatus(addr="fd00::7"), manager_status=ManagerStatus(addr="[fd00::7]:2377"))
     workers = [Node(id=f"w{n}", status=NodeStatus(state="ready", addr=f"10.9.0.{n}")) for n in range(1, 7)]
@@ -179,7 +179,7 @@ async def test_seeds_are_the_managers_and_ready_nodes_when_these_are_few() -> No
     ]
 
 
-async def test_a_secret_that_is_named_before_it_exists_is_told_when_it_does() -> None:
+async def test_a_secret_created_after_its_task_is_sent_when_it_exists() -> None:
     store = memory_store()
     outbox = Outbox("me", 7946)
     store.subscribe(lambda changes: mark(outbox, changes))
@@ -195,7 +195,7 @@ async def test_a_secret_that_is_named_before_it_exists_is_told_when_it_does() ->
     assert [secret.id for secret in told.secrets] == ["s"]
 
 
-async def test_networks_are_told_in_a_stable_order() -> None:
+async def test_networks_are_sent_in_a_stable_order() -> None:
     store = memory_store()
     ingress = Network(id="z", spec=NetworkSpec(name="ingress", ingress=True))
     others = [Network(id=each, spec=NetworkSpec(name=each)) for each in "ba"]

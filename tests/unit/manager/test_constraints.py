@@ -85,7 +85,7 @@ def test_all_constraints_have_to_hold() -> None:
         ("node.id == ä", "value 'ä' is invalid"),
     ],
 )
-def test_malformed_constraints_are_refused_in_swarms_words(expression: str, text: str) -> None:
+def test_malformed_constraints_are_refused_with_swarms_messages(expression: str, text: str) -> None:
     with pytest.raises(ConstraintError) as caught:
         parse([expression])
     assert str(caught.value) == text

@@ -38,7 +38,7 @@ def test_what_is_due_is_decided_by_policy(labels: dict[str, str], now: str, busy
     assert due[1] is runs
 
 
-def test_nothing_is_due_between_two_times() -> None:
+def test_nothing_is_due_between_two_scheduled_times() -> None:
     since = parse_rfc3339("2026-01-01T10:05:00Z")
     assert what_is_due(Schedule.parse("*/5 * * * *"), {}, since=since, now=since + 4 * MINUTE, busy=False) is None
 
@@ -50,7 +50,7 @@ async def job(w: World, image: str = "exits:3", cron: str = "*/5 * * * *", **lab
 
 
 def starts(w: World) -> list[str]:
-    """Notes when tasks are made (minute and second), from now on."""
+    """Return a list that records the minute and second of each task creation from now on."""
     seen: list[str] = []
 
     def note(changes: list[Any]) -> None:
@@ -64,7 +64,7 @@ def _is_task(change: Any) -> bool:
     return hasattr(change.new, "desired_state")
 
 
-def test_it_runs_at_its_times_and_not_before() -> None:
+def test_a_job_runs_at_its_scheduled_times_and_not_before() -> None:
     async def main() -> None:
         async with world() as w:
             made = starts(w)
@@ -89,13 +89,13 @@ def test_a_failed_run_is_retried_by_its_restart_policy() -> None:
     run(main())
 
 
-def test_a_run_that_is_under_way_is_left_or_replaced() -> None:
+def test_the_overlap_policy_keeps_or_replaces_an_active_run() -> None:
     async def main() -> None:
         async with world() as w:
             left, replaced = await job(w, "exits:420"), await job(w, "exits:420", overlap="replace")
             await asyncio.sleep(3 * 60 + 30)
             first = [w.tasks(left)[0].id, w.tasks(replaced)[0].id]
-            await asyncio.sleep(5 * 60)  # the time at 15:00 passes; the first runs end at 17:00
+            await asyncio.sleep(5 * 60)  # the scheduled time 15:00 passes; the first runs end at 17:00
             assert [task.id for task in w.tasks(left)] == first[:1]
             wanted = [task.job_iteration for task in w.tasks(replaced) if task.desired_state is not S.REMOVE]
             assert wanted == [Version(index=2)]
@@ -105,7 +105,7 @@ def test_a_run_that_is_under_way_is_left_or_replaced() -> None:
     run(main())
 
 
-def test_a_time_that_passed_without_a_leader_is_made_up_for_once() -> None:
+def test_runs_missed_without_a_leader_cause_one_late_run() -> None:
     async def main() -> None:
         async with world() as w:
             made = starts(w)
@@ -123,7 +123,7 @@ def test_a_time_that_passed_without_a_leader_is_made_up_for_once() -> None:
     run(main())
 
 
-def test_a_new_leader_does_not_run_it_twice() -> None:
+def test_a_new_leader_does_not_run_a_job_twice() -> None:
     async def main() -> None:
         async with world() as w:
             made = starts(w)
@@ -150,7 +150,7 @@ def test_a_global_job_runs_on_every_node_at_its_time() -> None:
     run(main())
 
 
-def test_a_schedule_that_is_taken_away_lets_the_job_run() -> None:
+def test_removing_the_schedule_runs_the_job() -> None:
     async def main() -> None:
         async with world() as w:
             service = await job(w, cron="0 0 1 1 *")
@@ -161,8 +161,8 @@ def test_a_schedule_that_is_taken_away_lets_the_job_run() -> None:
     run(main())
 
 
-def test_the_schedule_wakes_though_nothing_else_happens() -> None:
-    """A month of nothing, then the run: the loop's timer is not tied to what the wall clock said a month ago."""
+def test_a_scheduled_job_runs_in_an_idle_cluster() -> None:
+    """The job runs after an idle month. The loop's timer does not depend on a wall clock reading from a month ago."""
 
     async def main() -> None:
         async with world() as w:

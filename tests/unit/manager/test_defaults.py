@@ -20,7 +20,7 @@ from swarm_agent.model.times import SECOND
 
 
 @pytest.mark.parametrize("policy", [None, RestartPolicy()])
-def test_tasks_are_restarted_always_after_five_seconds(policy: RestartPolicy | None) -> None:
+def test_by_default_tasks_always_restart_after_five_seconds(policy: RestartPolicy | None) -> None:
     wanted = Restart(Condition.ANY, delay=5 * SECOND, attempts=0, window=0)
     assert restart_policy(TaskSpec(restart_policy=policy)) == wanted
 
@@ -32,7 +32,7 @@ def test_updates_and_rollbacks_go_one_by_one_stop_first_and_pause_at_the_first_f
 ) -> None:
     service = Service(id="s", spec=ServiceSpec(update_config=config, rollback_config=config))
     assert update_config(service, rollback=rollback) == Update(
-        parallelism=parallelism,  # of a config that names none: all at once
+        parallelism=parallelism,  # a config without parallelism updates all tasks at once
         delay=0,
         failure_action=FailureAction.PAUSE,
         monitor=5 * SECOND,
@@ -44,7 +44,7 @@ def test_updates_and_rollbacks_go_one_by_one_stop_first_and_pause_at_the_first_f
 @pytest.mark.parametrize(
     ("limit", "attempts", "kept"), [(None, 0, 5), (2, 0, 2), (-1, 0, -1), (5, 1, 2), (5, 9, 10), (-1, 3, 4)]
 )
-def test_history_is_the_cluster_s_limit_or_one_more_than_the_attempts(
+def test_history_is_the_clusters_limit_or_one_more_than_the_attempts(
     limit: int | None, attempts: int, kept: int
 ) -> None:
     cluster = Cluster(spec=SwarmSpec(orchestration=OrchestrationConfig(task_history_retention_limit=limit)))

@@ -1,4 +1,4 @@
-"""The dispatcher and what nodes report of their tasks: what is accepted, and how it is written."""
+"""Task status reports from nodes: which ones the dispatcher accepts, and how it writes them."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from tests.unit.manager.dispatcher_world import World, large, replace, simulate,
         (TaskState.RUNNING, TaskState.REMOVE, False),
     ],
 )
-def test_observed_states_only_rise_and_only_to_what_a_node_can_see(
+def test_observed_states_only_advance_and_only_to_states_a_node_can_observe(
     old: TaskState, new: TaskState, accepted: bool
 ) -> None:
     found = advance(task("t", state=old), "n", TaskStatus(state=new))
     assert (found is not None) is accepted
 
 
-def test_a_node_speaks_only_for_its_own_tasks() -> None:
+def test_a_node_may_report_only_its_own_tasks() -> None:
     assert advance(task("t", "n"), "intruder", TaskStatus(state=TaskState.FAILED)) is None
 
 

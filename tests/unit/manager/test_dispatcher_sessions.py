@@ -1,4 +1,4 @@
-"""The dispatcher's sessions: who is let in, and what nodes are told."""
+"""Dispatcher sessions: which nodes may connect, and what they receive."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.unit.manager.dispatcher_world import Peer, World, replace, simulate, 
 # --- sessions --------------------------------------------------------------------------------------------------------
 
 
-def test_a_node_that_reports_becomes_ready_and_is_told_of_the_cluster() -> None:
+def test_a_node_that_connects_becomes_ready_and_receives_a_welcome() -> None:
     async def scenario(world: World) -> None:
         ingress = Network(id="ing", spec=NetworkSpec(name="ingress", ingress=True))
         manager = Node(
@@ -56,7 +56,7 @@ def test_a_node_that_reports_becomes_ready_and_is_told_of_the_cluster() -> None:
     simulate(scenario)
 
 
-def test_someone_who_is_no_member_is_turned_away() -> None:
+def test_a_node_that_is_not_a_member_is_refused() -> None:
     async def scenario(world: World) -> None:
         peer = Peer(world.dispatcher, "stranger")
         peer.hello()
@@ -67,7 +67,7 @@ def test_someone_who_is_no_member_is_turned_away() -> None:
 
 
 @pytest.mark.parametrize("first", [b"\xff\x00", encode_message(Heartbeat()), None], ids=["noise", "beat", "closed"])
-def test_a_session_that_does_not_begin_with_hello_ends_and_disturbs_nobody(first: bytes | None) -> None:
+def test_a_session_without_hello_ends_and_does_not_affect_others(first: bytes | None) -> None:
     async def scenario(world: World) -> None:
         good = await world.join("good")
         await world.create(Node(id="bad"))
@@ -81,7 +81,7 @@ def test_a_session_that_does_not_begin_with_hello_ends_and_disturbs_nobody(first
     simulate(scenario)
 
 
-def test_noise_within_a_session_ends_it() -> None:
+def test_an_invalid_message_ends_the_session() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         peer.say_bytes(b"\x81\xa4type\xa4beep")
@@ -90,7 +90,7 @@ def test_noise_within_a_session_ends_it() -> None:
     simulate(scenario)
 
 
-def test_a_silent_connection_is_not_kept() -> None:
+def test_a_silent_connection_is_closed() -> None:
     async def scenario(world: World) -> None:
         await world.create(Node(id="n"))
         peer = Peer(world.dispatcher, "n")
@@ -132,10 +132,10 @@ def test_stopping_ends_all_sessions_and_takes_no_new_ones() -> None:
     simulate(scenario)
 
 
-# --- what nodes are told ---------------------------------------------------------------------------------------------
+# --- messages to nodes -----------------------------------------------------------------------------------------------
 
 
-def test_a_node_is_first_told_all_its_tasks_from_assigned_on() -> None:
+def test_the_first_assignments_have_all_tasks_from_state_assigned_on() -> None:
     async def scenario(world: World) -> None:
         await world.create(
             Node(id="n"),
@@ -157,7 +157,7 @@ def test_a_node_is_first_told_all_its_tasks_from_assigned_on() -> None:
     simulate(scenario)
 
 
-def test_changes_follow_and_what_the_node_said_itself_is_not_repeated() -> None:
+def test_changes_are_sent_but_the_nodes_own_reports_are_not_echoed() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         await world.create(task("t", "", TaskState.PENDING))
@@ -180,7 +180,7 @@ def test_changes_follow_and_what_the_node_said_itself_is_not_repeated() -> None:
     simulate(scenario)
 
 
-def test_many_changes_at_once_are_told_in_one_message() -> None:
+def test_simultaneous_changes_are_sent_in_one_message() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         await world.create(*(task(f"t{number}") for number in range(50)))
@@ -211,7 +211,7 @@ def test_secrets_and_configs_go_only_where_an_unfinished_task_names_them() -> No
     simulate(scenario)
 
 
-def test_a_changed_secret_is_told_again() -> None:
+def test_a_changed_secret_is_sent_again() -> None:
     async def scenario(world: World) -> None:
         await world.create(Secret(id="s", spec=SecretSpec(name="s")), Secret(id="unused", spec=SecretSpec(name="u")))
         peer = await world.join()
@@ -227,7 +227,7 @@ def test_a_changed_secret_is_told_again() -> None:
     simulate(scenario)
 
 
-def test_the_welcome_is_repeated_when_something_in_it_changes_and_only_then() -> None:
+def test_the_welcome_is_sent_again_only_when_its_content_changes() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         node = world.node()
@@ -247,7 +247,7 @@ def test_the_welcome_is_repeated_when_something_in_it_changes_and_only_then() ->
     simulate(scenario)
 
 
-def test_a_node_knows_the_networks_of_its_tasks_before_the_tasks() -> None:
+def test_a_node_receives_the_networks_of_its_tasks_before_the_tasks() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         front = Network(id="front", spec=NetworkSpec(name="front"))

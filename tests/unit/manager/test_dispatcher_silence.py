@@ -1,4 +1,4 @@
-"""The dispatcher and nodes that fall silent or go: silence is told from death, and tasks become orphans."""
+"""How the dispatcher handles silent and removed nodes: it detects failures and orphans their tasks."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND
 from tests.unit.manager.dispatcher_world import Peer, World, large, replace, simulate, skip, task
 
-# --- life and death --------------------------------------------------------------------------------------------------
+# --- failure detection -----------------------------------------------------------------------------------------------
 
 
-def test_a_node_that_beats_stays_ready_whatever_gossip_says() -> None:
+def test_a_node_that_sends_heartbeats_stays_ready_whatever_gossip_says() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         world.gossip["n"] = False
@@ -29,9 +29,7 @@ def test_a_node_that_beats_stays_ready_whatever_gossip_says() -> None:
 @pytest.mark.parametrize(
     ("gossip", "ready_at", "down_at"), [(None, 2.5, 3.6), (False, 0.9, 1.6), (True, 14.5, 15.6)], ids=str
 )
-def test_a_silent_node_is_down_as_soon_as_the_witnesses_agree(
-    gossip: bool | None, ready_at: float, down_at: float
-) -> None:
+def test_the_timeout_for_a_silent_node_depends_on_gossip(gossip: bool | None, ready_at: float, down_at: float) -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         if gossip is not None:
@@ -45,7 +43,7 @@ def test_a_silent_node_is_down_as_soon_as_the_witnesses_agree(
     simulate(scenario)
 
 
-def test_a_closed_connection_is_not_yet_death() -> None:
+def test_a_closed_connection_does_not_mark_the_node_down_at_once() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         peer.say_bytes(None)
@@ -93,7 +91,7 @@ def test_after_a_change_of_leader_nodes_have_time_to_report() -> None:
     simulate(scenario)
 
 
-def test_a_longer_heartbeat_period_is_told_and_kept() -> None:
+def test_a_longer_heartbeat_period_is_sent_to_nodes_and_extends_the_timeout() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         cluster = world.store.view().get(Cluster, "cluster")
@@ -109,7 +107,7 @@ def test_a_longer_heartbeat_period_is_told_and_kept() -> None:
     simulate(scenario)
 
 
-def test_time_in_which_the_leader_itself_was_asleep_counts_for_nobody() -> None:
+def test_a_pause_of_the_leader_does_not_count_as_silence_of_nodes() -> None:
     nodes = Liveness(5.0)
     nodes.heartbeat("n", 0.0)
     assert nodes.check(0.2, lambda _: None) == []
@@ -123,7 +121,7 @@ def test_time_in_which_the_leader_itself_was_asleep_counts_for_nobody() -> None:
     assert dead == [("n", FAILED)]
 
 
-def test_a_node_that_never_reported_is_given_up_with_swarms_words() -> None:
+def test_a_node_that_never_reported_fails_with_swarms_message() -> None:
     nodes = Liveness(5.0)
     nodes.expect("n", 0.0)
     found = [(time, dead) for time in range(40) for dead in nodes.check(float(time) / 2, lambda _: None)]

@@ -1,4 +1,4 @@
-"""Nodes that say what no honest node says. Others must not notice."""
+"""Hostile nodes send invalid or excessive data. Other nodes must not be affected."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from swarm_agent.model.times import parse_rfc3339
 from tests.unit.manager.dispatcher_world import Peer, World, simulate, task
 
 
-def test_an_error_of_a_megabyte_is_cut_and_holds_up_nobody() -> None:
+def test_a_huge_error_is_truncated_and_does_not_block_other_reports() -> None:
     async def scenario(world: World) -> None:
         await world.create(task("bad", "x"), task("good"))
         hostile, honest = await world.join("x"), await world.join()
@@ -30,7 +30,7 @@ def test_an_error_of_a_megabyte_is_cut_and_holds_up_nobody() -> None:
     simulate(scenario)
 
 
-def test_the_leader_says_when_something_was_reported() -> None:
+def test_the_leader_replaces_the_reported_timestamp() -> None:
     async def scenario(world: World) -> None:
         await world.create(task("t"))
         peer = await world.join()
@@ -41,7 +41,7 @@ def test_the_leader_says_when_something_was_reported() -> None:
     simulate(scenario)
 
 
-def test_reports_on_tasks_of_nobody_take_no_memory() -> None:
+def test_reports_on_unknown_tasks_are_not_queued() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         for number in range(100):
@@ -67,7 +67,7 @@ def describing(**resources: int) -> NodeDescription:
     ],
     ids=["cpus", "negative", "memory", "size"],
 )
-def test_a_description_beyond_all_reason_ends_the_session_and_changes_nothing(told: NodeDescription) -> None:
+def test_a_description_beyond_the_limits_ends_the_session_and_changes_nothing(told: NodeDescription) -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         before = world.node().description
@@ -82,7 +82,7 @@ def test_a_description_beyond_all_reason_ends_the_session_and_changes_nothing(to
     simulate(scenario)
 
 
-def test_only_an_ip_address_is_an_address() -> None:
+def test_the_advertised_address_must_be_an_ip_address() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
         peer.say_bytes(None)
@@ -104,12 +104,12 @@ def test_only_an_ip_address_is_an_address() -> None:
     ],
     ids=["pid", "port", "ports"],
 )
-def test_a_status_that_no_engine_gives_is_refused(told: dict[str, Any]) -> None:
+def test_a_status_beyond_the_limits_is_refused(told: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match="status has"):
         reported.status(TaskStatus(state=TaskState.RUNNING, **told), "2026-01-01T00:00:00Z")
 
 
-def test_what_an_honest_node_reports_is_kept_as_it_is() -> None:
+def test_a_valid_status_is_kept_unchanged() -> None:
     told = TaskStatus(
         state=TaskState.RUNNING, message="started", timestamp="2026-01-01T00:00:00Z",
         container_status=ContainerStatus(container_id="c" * 64, pid=4711, exit_code=0),
@@ -118,7 +118,7 @@ def test_what_an_honest_node_reports_is_kept_as_it_is() -> None:
     assert reported.status(told, told.timestamp) == told
 
 
-def test_a_node_that_describes_itself_again_and_again_fills_no_log() -> None:
+def test_repeated_descriptions_do_not_flood_the_raft_log() -> None:
     async def scenario(world: World) -> None:
         peer, honest = await world.join("x"), await world.join()
         await world.create(task("t"))
@@ -133,7 +133,7 @@ def test_a_node_that_describes_itself_again_and_again_fills_no_log() -> None:
     simulate(scenario)
 
 
-def test_a_node_without_an_address_is_no_seed() -> None:
+def test_a_node_without_a_valid_address_is_not_a_seed() -> None:
     async def scenario(world: World) -> None:
         await world.create(Node(id="old", status=NodeStatus(state="ready", addr="no such host")))
         await world.create(Node(id="good", status=NodeStatus(state="ready", addr="10.9.0.7")))

@@ -1,4 +1,4 @@
-"""From which host others get an image, and whom the leader believes."""
+"""How the leader chooses the hosts that send an image, and which hosts it trusts to identify an image."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from swarm_agent.manager.image_sources import ImageSources, agreed
 HOSTS = [f"host{number}" for number in range(12)]
 
 
-def test_hosts_form_a_line_in_which_each_sends_the_image_once() -> None:
+def test_hosts_form_a_chain_in_which_each_sends_the_image_once() -> None:
     sources = ImageSources()
     sources.has("image", "host0")
     first = [sources.choose("image", host, HOSTS, ())[0] for host in HOSTS[1:]]
     assert first == HOSTS[:-1]
 
 
-def test_a_host_that_has_given_the_image_gives_it_again() -> None:
+def test_a_host_that_finished_sending_the_image_is_chosen_again() -> None:
     sources = ImageSources()
     sources.has("image", "host0")
     sources.choose("image", "host1", HOSTS, ())
@@ -44,7 +44,7 @@ def test_a_host_that_has_the_image_is_always_among_the_sources() -> None:
     assert offered[0] == "host10" and "host0" in offered and len(offered) <= 5
 
 
-def test_dead_hosts_are_no_sources() -> None:
+def test_dead_hosts_are_not_sources() -> None:
     sources = ImageSources()
     sources.has("image", "host0")
     assert not sources.known("image", ["host1"])
@@ -58,7 +58,7 @@ def test_a_host_that_lost_the_image_gets_it_from_those_that_came_later() -> None
     assert sources.choose("image", "host0", HOSTS, ()) == ["host1"]
 
 
-def test_a_host_whose_engine_lost_the_image_is_no_source_and_one_that_gets_it_stays_in_line() -> None:
+def test_losing_the_image_removes_a_source_but_not_a_host_that_is_fetching_it() -> None:
     sources = ImageSources()
     sources.has("image", "host0")
     sources.has("image", "host1")
@@ -74,7 +74,7 @@ GOOD, EVIL = ImageInfo("sha256:good", created="1"), ImageInfo("sha256:evil", cre
 @pytest.mark.parametrize(
     ("digest", "found", "image"),
     [
-        ("sha256:good", {"worker1": GOOD}, "sha256:good"),  # an id proves itself
+        ("sha256:good", {"worker1": GOOD}, "sha256:good"),  # an image id can be verified, so one worker is enough
         ("sha256:registry", {"worker1": EVIL}, ""),
         ("", {"worker1": EVIL}, ""),
         ("", {"worker1": EVIL, "manager1": GOOD}, "sha256:good"),
@@ -83,5 +83,7 @@ GOOD, EVIL = ImageInfo("sha256:good", created="1"), ImageInfo("sha256:evil", cre
         ("", {}, ""),
     ],
 )
-def test_no_single_worker_says_what_a_name_means(digest: str, found: dict[str, ImageInfo], image: str) -> None:
+def test_a_single_worker_cannot_decide_which_image_a_name_means(
+    digest: str, found: dict[str, ImageInfo], image: str
+) -> None:
     assert agreed(digest, found, {"manager1", "manager2"}) == image

@@ -1,4 +1,4 @@
-"""When a node counts as dead: silence, gossip's word, and what a closed connection says."""
+"""When a node counts as dead, depending on missed heartbeats, gossip and a closed connection."""
 
 from swarm_agent.manager.dispatcher.liveness import Liveness
 
@@ -16,7 +16,7 @@ def unknown(_: str) -> None:
 
 
 def after(seconds: float, gossip, *, closed: bool = False) -> bool:
-    """Whether a node last heard at 0 counts as dead after so many seconds of regular checks."""
+    """Whether a node whose last heartbeat was at time 0 counts as dead after `seconds` of regular checks."""
     liveness = Liveness()
     liveness.heartbeat("n", 0.0)
     if closed:
@@ -28,23 +28,23 @@ def after(seconds: float, gossip, *, closed: bool = False) -> bool:
     return bool(found)
 
 
-def test_three_silent_beats_are_death_when_gossip_does_not_object():
+def test_three_missed_heartbeats_mean_dead_when_gossip_knows_nothing():
     assert not after(2.5, unknown)
     assert after(3.5, unknown)
 
 
-def test_gossips_word_shortens_it_and_its_objection_lengthens_it():
+def test_gossip_shortens_or_extends_the_timeout():
     assert after(1.5, dead)
     assert not after(12, alive)
     assert after(16, alive)
 
 
-def test_a_closed_connection_means_that_the_agent_restarts_on_a_living_host():
+def test_a_closed_connection_gives_the_agent_time_to_restart():
     assert not after(14, dead, closed=True)
     assert after(16, dead, closed=True)
 
 
-def test_an_agent_that_is_back_is_judged_as_before():
+def test_a_reconnected_agent_gets_the_normal_timeout():
     liveness = Liveness()
     liveness.heartbeat("n", 0.0)
     liveness.closed("n", 0.0)

@@ -1,4 +1,4 @@
-"""What happens to tasks whose node changes under them."""
+"""What happens to running tasks when their node changes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_a_task_whose_node_no_longer_meets_the_constraints_is_rejected_and_repla
     run(main())
 
 
-def test_the_youngest_tasks_go_when_a_node_has_less_than_is_reserved_on_it() -> None:
+def test_the_newest_tasks_are_rejected_when_reservations_exceed_the_nodes_resources() -> None:
     async def main() -> None:
         async with world(nodes=1) as w:
             node = w.node_ids[0]
@@ -66,7 +66,7 @@ async def resize(w: World, node_id: str, memory: int, generic: list[GenericResou
     await w.store.update(change)
 
 
-def test_a_paused_node_s_tasks_are_left_in_peace() -> None:
+def test_constraints_are_not_enforced_on_a_paused_node() -> None:
     async def main() -> None:
         async with world() as w:
             for node in w.node_ids:
@@ -84,7 +84,7 @@ def test_a_paused_node_s_tasks_are_left_in_peace() -> None:
     run(main())
 
 
-def test_a_global_task_too_says_why_it_had_to_go() -> None:
+def test_a_global_task_is_rejected_with_the_same_error() -> None:
     async def main() -> None:
         async with world() as w:
             for node in w.node_ids:
@@ -101,7 +101,7 @@ def test_a_global_task_too_says_why_it_had_to_go() -> None:
     run(main())
 
 
-def test_new_constraints_are_the_update_s_business_not_the_enforcer_s() -> None:
+def test_the_update_applies_new_constraints_and_the_enforcer_does_not() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(replicas=3, update_config=update_config(delay=2 * SECOND))
@@ -124,7 +124,7 @@ def test_new_constraints_are_the_update_s_business_not_the_enforcer_s() -> None:
     run(main())
 
 
-def test_a_task_that_new_constraints_left_in_place_is_held_to_them() -> None:
+def test_new_constraints_are_enforced_on_a_task_that_the_update_kept() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create()
@@ -147,7 +147,7 @@ def test_a_task_that_new_constraints_left_in_place_is_held_to_them() -> None:
     run(main())
 
 
-def test_a_task_goes_when_its_node_no_longer_has_the_very_thing_that_it_was_given() -> None:
+def test_a_task_is_rejected_when_its_node_loses_its_named_resource() -> None:
     async def main() -> None:
         async with world(nodes=1, placing=True) as w:
             node = w.node_ids[0]

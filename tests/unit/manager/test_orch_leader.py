@@ -1,4 +1,4 @@
-"""The leader as a whole: a declared service becomes running tasks through all loops and a node's session, and back."""
+"""The whole leader: all control loops and node sessions together run, update and remove a service's tasks."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ from tests.sim.virtual_time import clock, run
 
 
 class Agent:
-    """A node that runs all it is given at once. It is the dispatcher's channel, too."""
+    """A node that runs all assigned tasks at once. It also acts as the dispatcher's channel."""
 
     def __init__(self, node_id: str, address: str) -> None:
         self.node_id = node_id
@@ -129,7 +129,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
                 and task.spec.container_spec == ContainerSpec(image=image)
             ]
 
-        # The loops' own latency, every debounce included.
+        # The timeout covers the latency of all loops, including every debounce.
         await wait(store, lambda: len(running("web:1")) == 4, 0.2)
         assert {task.node_id for task in running("web:1")} == set(ids)
         service = store.view().get(Service, "web")
@@ -141,7 +141,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         await store.update(lambda tx: tx.update(updated))
         await wait(store, lambda: len(running("web:2")) == 4, 2)
 
-        # A scale does not touch what runs, though the allocator has completed the tasks' ports.
+        # Scaling keeps the running tasks, although the allocator has filled in their ports.
         before = {task.id for task in running("web:2")}
 
         def scale(tx) -> None:  # type: ignore[no-untyped-def]
@@ -167,7 +167,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
     run(main())
 
 
-def test_a_replacement_placed_and_running_by_one_entry_of_the_log_ends_the_old_task() -> None:
+def test_a_replacement_that_is_placed_and_running_in_one_log_entry_ends_the_old_task() -> None:
     async def main() -> None:
         store = memory_store(clock=lambda: rfc3339(clock()))
         orchestrator = Orchestrator(store, clock=clock, rng=random.Random(1))
@@ -197,7 +197,7 @@ def test_a_replacement_placed_and_running_by_one_entry_of_the_log_ends_the_old_t
     run(main())
 
 
-def test_tasks_too_large_for_a_plan_s_log_entry_are_made_in_smaller_plans() -> None:
+def test_a_plan_too_large_for_one_log_entry_is_split() -> None:
     async def main() -> None:
         store = memory_store(clock=lambda: rfc3339(clock()))
         orchestrator = Orchestrator(store, clock=clock, rng=random.Random(1))
@@ -218,7 +218,7 @@ def test_tasks_too_large_for_a_plan_s_log_entry_are_made_in_smaller_plans() -> N
     run(main())
 
 
-def test_large_tasks_that_must_leave_their_node_do_so_in_several_entries() -> None:
+def test_large_tasks_are_rejected_in_several_log_entries() -> None:
     async def main() -> None:
         store = memory_store(clock=lambda: rfc3339(clock()))
         orchestrator = Orchestrator(store, clock=clock, rng=random.Random(1))

@@ -1,4 +1,4 @@
-"""The driver of planners: marks, times, failures and rest."""
+"""The key loop that drives planners: marks, timers, retries and rest periods."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def driven(work: Callable[[str], Awaitable[None]], main: Callable[[KeyLoop], Awa
     run(body())
 
 
-def test_marks_gather_while_a_plan_is_written() -> None:
+def test_marks_accumulate_while_a_plan_is_written() -> None:
     planned: list[str] = []
 
     async def work(key: str) -> None:
@@ -62,7 +62,7 @@ def test_a_key_is_never_planned_twice_at_once() -> None:
     driven(work, main)
 
 
-def test_a_key_is_planned_at_its_time_and_the_last_time_set_counts() -> None:
+def test_a_key_is_planned_once_at_the_time_that_was_set_last() -> None:
     planned: list[float] = []
 
     async def work(_: str) -> None:
@@ -77,7 +77,7 @@ def test_a_key_is_planned_at_its_time_and_the_last_time_set_counts() -> None:
     driven(work, main)
 
 
-def test_a_failed_plan_is_tried_again_ever_later_until_it_succeeds() -> None:
+def test_a_failed_plan_is_retried_with_exponential_backoff() -> None:
     tried: list[float] = []
 
     async def work(_: str) -> None:

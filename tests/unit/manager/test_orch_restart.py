@@ -58,13 +58,13 @@ def test_attempts_count_the_restarts_of_the_slot() -> None:
     assert not should_restart(third, [first, second, third])
 
 
-def test_attempts_start_anew_with_a_new_spec() -> None:
+def test_attempts_reset_with_a_new_spec() -> None:
     old = [ended(made=made, again=True, version=1, max_attempts=2) for made in (0, 10, 20)]
     new = ended(made=30, version=2, max_attempts=2)
     assert should_restart(new, [*old, new])
 
 
-def test_attempts_start_anew_when_a_spec_comes_back() -> None:
+def test_attempts_reset_when_an_earlier_spec_returns() -> None:
     before = [ended(made=made, again=made > 0, version=1, max_attempts=2) for made in (0, 10, 20)]
     between = ended(made=30, version=2, max_attempts=2)
     back = ended(made=40, version=1, max_attempts=2)
@@ -98,7 +98,7 @@ def test_a_failed_task_is_replaced_at_once_and_started_after_the_delay() -> None
     run(main())
 
 
-def test_tasks_that_fail_while_they_are_prepared_are_tried_again_at_the_pace_of_the_delay() -> None:
+def test_tasks_that_fail_during_preparation_are_retried_after_the_restart_delay() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create("missing")
@@ -125,7 +125,7 @@ def test_a_slot_whose_attempts_are_used_up_stays_dead_until_the_next_update() ->
     run(main())
 
 
-def test_the_count_of_attempts_outlives_the_leader() -> None:
+def test_the_attempt_count_survives_a_leader_change() -> None:
     async def main() -> None:
         async with world() as w:
             policy = RestartPolicy(condition="any", delay=SECOND, max_attempts=5)
@@ -140,7 +140,7 @@ def test_the_count_of_attempts_outlives_the_leader() -> None:
     run(main())
 
 
-def test_the_delay_outlives_the_leader() -> None:
+def test_the_restart_delay_survives_a_leader_change() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create("dies:1", template={"restart_policy": RestartPolicy(delay=20 * SECOND)})
@@ -156,7 +156,7 @@ def test_the_delay_outlives_the_leader() -> None:
     run(main())
 
 
-def test_a_lost_node_s_tasks_are_replaced_without_delay() -> None:
+def test_tasks_of_a_lost_node_are_replaced_without_delay() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(replicas=6)
@@ -166,7 +166,7 @@ def test_a_lost_node_s_tasks_are_replaced_without_delay() -> None:
             await w.until(lambda: len(w.running(service)) == 6, 1.5)
             old = [task for task in w.tasks(service) if task.node_id == lost]
             assert len(old) == 2 and all(task.desired_state is S.SHUTDOWN for task in old)
-            assert all(task.status.state is S.RUNNING for task in old)  # nobody could say otherwise yet
+            assert all(task.status.state is S.RUNNING for task in old)  # the node has not reported since
             await w.hosts[lost].heal()
             await w.until(
                 lambda: all(task.status.state.is_terminal for task in w.tasks(service) if task.node_id == lost)
@@ -176,7 +176,7 @@ def test_a_lost_node_s_tasks_are_replaced_without_delay() -> None:
     run(main())
 
 
-def test_a_node_that_was_only_cut_off_stops_what_was_replaced() -> None:
+def test_a_reconnected_node_stops_its_replaced_tasks() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(replicas=3)
@@ -208,7 +208,7 @@ def test_a_drained_node_is_emptied_at_once_and_stays_empty() -> None:
     run(main())
 
 
-def test_a_drain_is_start_first_when_the_service_is() -> None:
+def test_a_drain_follows_the_services_start_first_order() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create("slow:5", update_config=update_config(order="start-first"))
@@ -225,7 +225,7 @@ def test_a_drain_is_start_first_when_the_service_is() -> None:
     run(main())
 
 
-def test_a_drain_does_not_wait_for_ever_for_a_replacement_without_a_place() -> None:
+def test_a_drain_does_not_wait_forever_for_a_replacement_without_a_node() -> None:
     async def main() -> None:
         async with world(nodes=1) as w:
             service = await w.create(update_config=update_config(order="start-first"))
@@ -239,7 +239,7 @@ def test_a_drain_does_not_wait_for_ever_for_a_replacement_without_a_place() -> N
     run(main())
 
 
-def test_a_paused_node_keeps_what_it_has() -> None:
+def test_a_paused_node_keeps_its_tasks_and_gets_no_new_ones() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(replicas=3)
@@ -266,7 +266,7 @@ def test_a_node_of_unknown_state_is_not_lost() -> None:
     run(main())
 
 
-def test_a_removed_node_s_tasks_are_replaced() -> None:
+def test_tasks_of_a_removed_node_are_replaced() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(replicas=3)
@@ -284,7 +284,7 @@ def test_a_removed_node_s_tasks_are_replaced() -> None:
 
 
 @pytest.mark.parametrize("how", ["lost", "drained"])
-def test_with_condition_none_not_even_a_lost_node_or_a_drain_brings_a_replacement(how: str) -> None:
+def test_condition_none_does_not_replace_tasks_of_lost_or_drained_nodes(how: str) -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(template={"restart_policy": RestartPolicy(condition="none")})
@@ -297,7 +297,7 @@ def test_with_condition_none_not_even_a_lost_node_or_a_drain_brings_a_replacemen
     run(main())
 
 
-def test_what_failed_on_a_drained_node_is_replaced_without_delay() -> None:
+def test_a_task_that_failed_on_a_drained_node_is_replaced_without_delay() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create()
@@ -318,7 +318,7 @@ def test_a_replacement_waits_a_minute_at_most_for_the_old_task_to_stop() -> None
             service = await w.create()
             await w.until(lambda: w.running(service))
             node = w.running(service)[0].node_id
-            w.hosts[node].connected = False  # hangs, and nobody finds out
+            w.hosts[node].connected = False  # the node hangs but is not marked down
             await w.set_node(node, availability="pause")
             await w.force(service)
             await asyncio.sleep(55)

@@ -44,7 +44,7 @@ def slots_of(w: World, service: str) -> list[int]:
 # --- making tasks ----------------------------------------------------------------------------------------------------
 
 
-def test_a_new_task_carries_what_the_service_is_now() -> None:
+def test_a_new_task_copies_the_current_state_of_its_service() -> None:
     template = TaskSpec(container_spec=ContainerSpec(image="web:1"))
     service = Service(
         id="s",
@@ -88,7 +88,7 @@ def test_slots_are_numbered_from_one_and_the_lowest_free_is_used_again() -> None
     run(main())
 
 
-def test_scaling_by_hundreds_takes_several_transactions_and_ends_exact() -> None:
+def test_scaling_by_hundreds_takes_several_transactions_and_reaches_the_exact_count() -> None:
     async def main() -> None:
         async with world(nodes=5) as w:
             service = await w.create(replicas=450)
@@ -123,14 +123,14 @@ def test_the_fullest_nodes_lose_tasks_first() -> None:
     assert set(victims(dict(slots), 2)) == {2, 3}
 
 
-def test_of_equal_slots_those_go_that_do_not_run_then_the_highest_numbers() -> None:
+def test_on_a_tie_slots_that_do_not_run_are_removed_first_then_the_highest_numbers() -> None:
     slots = {1: slot(1, "a", S.PREPARING), 2: slot(2, "b"), 3: slot(3, "c")}
     assert victims(dict(slots), 1) == [1]
     slots = {1: slot(1, "a"), 2: slot(2, "b"), 3: slot(3, "c")}
     assert victims(dict(slots), 2) == [3, 2]
 
 
-def test_slots_without_a_node_go_before_all() -> None:
+def test_slots_without_a_node_are_removed_first() -> None:
     slots = {1: slot(1, "", S.PENDING), 2: slot(2, "a"), 3: slot(3, "a")}
     assert victims(dict(slots), 1) == [1]
 
@@ -144,7 +144,7 @@ def test_removing_a_service_removes_its_tasks_when_they_have_stopped() -> None:
             await host.cut()
             await w.remove(service)
             await asyncio.sleep(20)
-            # the cut-off node may still run its task: that one is not forgotten
+            # the disconnected node may still run its task, so that task stays in the store
             assert [(task.node_id, task.desired_state) for task in w.tasks(service)] == [(host.node_id, S.REMOVE)]
             await host.heal()
             await w.until(lambda: not w.tasks(service) and not host.containers)
@@ -152,7 +152,7 @@ def test_removing_a_service_removes_its_tasks_when_they_have_stopped() -> None:
     run(main())
 
 
-def test_a_removed_service_s_waiting_tasks_go_at_once() -> None:
+def test_pending_tasks_of_a_removed_service_are_deleted_at_once() -> None:
     async def main() -> None:
         async with world() as w:
             placement = Placement(constraints=["node.labels.x == y"])
@@ -217,7 +217,7 @@ def test_a_global_service_keeps_its_history_by_node() -> None:
     run(main())
 
 
-def test_an_orphan_goes_with_its_service() -> None:
+def test_an_orphaned_task_of_a_removed_service_is_deleted() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create()
@@ -241,7 +241,7 @@ def nodes_of(w: World, service: str) -> set[str]:
     return {task.node_id for task in w.running(service)}
 
 
-def test_a_global_service_runs_once_on_each_node_also_on_new_ones() -> None:
+def test_a_global_service_runs_once_on_each_node_including_new_ones() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create(mode=ServiceMode(global_=Global()))
@@ -282,7 +282,7 @@ def test_a_global_service_follows_constraints_and_availability() -> None:
 
 
 async def on_labelled_nodes(w: World) -> str:
-    """A global service on all nodes, bound to a label."""
+    """Create a global service with a constraint on a label that all nodes have."""
     for node in w.node_ids:
         await w.set_node(node, labels={"disk": "ssd"})
     service = await w.create(mode=ServiceMode(global_=Global()), template={"placement": SSD})
@@ -360,7 +360,7 @@ def completed(w: World, service: str) -> list[Task]:
     return [task for task in w.tasks(service) if task.status.state is S.COMPLETE]
 
 
-def test_a_job_completes_so_many_runs_and_no_more_than_allowed_at_a_time() -> None:
+def test_a_job_reaches_its_total_completions_within_its_concurrency_limit() -> None:
     async def main() -> None:
         async with world() as w:
             mode = ServiceMode(replicated_job=ReplicatedJob(max_concurrent=3, total_completions=8))
@@ -380,7 +380,7 @@ def test_a_job_completes_so_many_runs_and_no_more_than_allowed_at_a_time() -> No
     ("mode", "together", "slots"),
     [(ReplicatedJob(), 1, 1), (ReplicatedJob(max_concurrent=3), 3, 3), (ReplicatedJob(total_completions=3), 1, 3)],
 )
-def test_a_job_runs_once_unless_told_otherwise_and_as_often_as_at_a_time(
+def test_job_concurrency_defaults_to_one_and_completions_default_to_the_concurrency(
     mode: ReplicatedJob, together: int, slots: int
 ) -> None:
     async def main() -> None:
@@ -423,7 +423,7 @@ def test_an_update_of_a_job_runs_it_again() -> None:
     run(main())
 
 
-def test_a_job_s_run_moves_away_from_a_drained_node() -> None:
+def test_a_job_task_moves_away_from_a_drained_node() -> None:
     async def main() -> None:
         async with world() as w:
             service = await w.create("exits:10", mode=ServiceMode(replicated_job=ReplicatedJob()))
@@ -436,7 +436,7 @@ def test_a_job_s_run_moves_away_from_a_drained_node() -> None:
     run(main())
 
 
-def test_a_global_job_runs_once_on_each_active_node_also_on_later_ones() -> None:
+def test_a_global_job_runs_once_on_each_active_node_including_new_ones() -> None:
     async def main() -> None:
         async with world() as w:
             paused = w.node_ids[0]
@@ -453,8 +453,7 @@ def test_a_global_job_runs_once_on_each_active_node_also_on_later_ones() -> None
     run(main())
 
 
-# --- what makes a task outdated
-# ----------------------------------------------------------------------------------------
+# --- what makes a task outdated --------------------------------------------------------------------------------------
 
 
 def port_service(version: int, *ports: PortConfig, **spec: Any) -> Service:
@@ -469,7 +468,7 @@ def made_from(service: Service, endpoint: Endpoint | None) -> Task:
     return replace(task, endpoint=endpoint)
 
 
-def test_ports_as_the_allocator_completes_them_do_not_make_a_task_outdated() -> None:
+def test_ports_filled_in_by_the_allocator_do_not_make_a_task_outdated() -> None:
     old = port_service(1, PortConfig(target_port=80))
     allocated = Endpoint(
         spec=EndpointSpec(mode="vip", ports=[PortConfig(protocol="tcp", target_port=80, publish_mode="ingress")]),

@@ -1,4 +1,4 @@
-"""Updates: order, parallelism, delay, what is replaced at all, and a new leader."""
+"""Updates: order, parallelism, delay, which changes replace tasks, and leader changes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def coming_up(tasks: list[Task], version: int) -> int:
     )
 
 
-def test_an_update_replaces_all_tasks_one_by_one_and_says_so() -> None:
+def test_an_update_replaces_all_tasks_one_by_one_and_reports_its_status() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w)
@@ -86,7 +86,7 @@ def test_start_first_never_has_fewer_tasks_than_declared() -> None:
     run(main())
 
 
-def test_the_new_task_of_stop_first_is_started_when_the_old_one_has_stopped() -> None:
+def test_stop_first_starts_the_new_task_after_the_old_one_has_stopped() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, replicas=1)
@@ -100,21 +100,21 @@ def test_the_new_task_of_stop_first_is_started_when_the_old_one_has_stopped() ->
     run(main())
 
 
-def test_the_delay_lies_between_batches_and_the_monitor_period_after_the_last() -> None:
+def test_an_update_waits_the_delay_after_each_batch_and_then_the_monitor_period() -> None:
     async def main() -> None:
         async with world() as w:
             config = update_config(delay=10 * SECOND, monitor=3 * SECOND)
             service = await started(w, replicas=3, update_config=config)
             await w.force(service)
             await updated(w, service)
-            # three slots with a delay after each, then the monitor period (delay + 1 s, as it would not outlast the
-            # delay)
+            # Three slots with a delay after each, then the monitor period. That period is extended to delay + 1 s,
+            # because it is not longer than the delay.
             assert 41 < duration(w, service) < 43
 
     run(main())
 
 
-def test_a_change_that_does_not_touch_the_tasks_is_no_update() -> None:
+def test_a_change_that_does_not_affect_tasks_starts_no_update() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w)
@@ -140,12 +140,12 @@ def test_a_new_update_cancels_the_running_one() -> None:
             await w.set_image(service, "dies:1000")
             await updated(w, service)
             assert len(w.running(service, "dies:1000")) == 6
-            assert min(lowest) == 5  # the slot left half-way went first
+            assert min(lowest) == 5  # the half-updated slot was replaced first
 
     run(main())
 
 
-def test_an_update_goes_on_under_a_new_leader() -> None:
+def test_an_update_continues_under_a_new_leader() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, replicas=6, update_config=update_config(delay=5 * SECOND))
@@ -167,7 +167,7 @@ def test_an_update_goes_on_under_a_new_leader() -> None:
     run(main())
 
 
-def test_a_placement_change_leaves_tasks_where_the_node_still_suits() -> None:
+def test_a_placement_change_keeps_tasks_on_nodes_that_still_match() -> None:
     async def main() -> None:
         async with world() as w:
             from swarm_agent.model.specs import Placement
@@ -213,7 +213,7 @@ def test_a_global_service_is_updated_node_by_node_but_not_on_paused_ones() -> No
     run(main())
 
 
-def test_a_node_lost_during_an_update_does_not_let_the_next_slot_go_early() -> None:
+def test_a_node_lost_during_an_update_does_not_start_the_next_slot_early() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, replicas=6)
@@ -225,7 +225,7 @@ def test_a_node_lost_during_an_update_does_not_let_the_next_slot_go_early() -> N
             others = [other for other in w.running(service) if other.node_id != task.node_id]
             await w.hosts[task.node_id].power_off()
             await asyncio.sleep(5)
-            # of the tasks on other nodes none was touched: the lost slot's successor has to come up first
+            # tasks on other nodes are unchanged: the replacement in the lost slot must run first
             assert {other.id for other in others} <= {other.id for other in w.running(service)}
             await updated(w, service, "completed", 300)
             assert len(w.running(service, "slow:20")) == 6
@@ -233,7 +233,7 @@ def test_a_node_lost_during_an_update_does_not_let_the_next_slot_go_early() -> N
     run(main())
 
 
-def test_a_change_of_how_containers_are_made_replaces_them_and_other_labels_do_not() -> None:
+def test_only_labels_that_affect_containers_replace_tasks() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, 2)
@@ -248,7 +248,7 @@ def test_a_change_of_how_containers_are_made_replaces_them_and_other_labels_do_n
     run(main())
 
 
-def test_new_credentials_reach_tasks_that_could_not_be_prepared_and_leave_the_others() -> None:
+def test_new_credentials_replace_only_tasks_that_could_not_be_prepared() -> None:
     async def main() -> None:
         async with world() as w:
             policy = RestartPolicy(condition="none")
@@ -267,7 +267,7 @@ def test_new_credentials_reach_tasks_that_could_not_be_prepared_and_leave_the_ot
     run(main())
 
 
-def test_a_user_pauses_an_update_and_continues_it_or_takes_it_back() -> None:
+def test_a_user_pauses_and_resumes_an_update() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, update_config=update_config(delay=5 * SECOND))

@@ -17,7 +17,7 @@ from tests.unit.manager.updates import started, updated
 
 
 async def next_running(w: World, service: str, known: set[str]) -> Task:
-    """The next task that comes to run and is not one of these."""
+    """Wait for a running task that is not in `known`, and return it."""
     await w.until(lambda: any(task.id not in known for task in w.running(service)))
     return next(task for task in w.running(service) if task.id not in known)
 
@@ -56,7 +56,7 @@ def test_a_good_update_recovers_a_paused_service() -> None:
     ("config", "within", "after"),
     [
         (update_config(monitor=10 * SECOND, parallelism=0), 8, 12),
-        (update_config(monitor=3 * SECOND, delay=20 * SECOND), 2, 10),  # a longer delay makes no later end a failure
+        (update_config(monitor=3 * SECOND, delay=20 * SECOND), 2, 10),  # the delay does not extend the period
     ],
 )
 def test_ending_early_is_a_failure_within_the_monitor_period_only(
@@ -90,7 +90,7 @@ def test_failures_up_to_the_ratio_are_tolerated() -> None:
     run(main())
 
 
-def test_continue_goes_on_whatever_happens() -> None:
+def test_failure_action_continue_completes_the_update_despite_failures() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, update_config=update_config(failure_action="continue"))
@@ -101,7 +101,7 @@ def test_continue_goes_on_whatever_happens() -> None:
     run(main())
 
 
-def test_a_failing_update_rolls_back_by_itself() -> None:
+def test_a_failing_update_rolls_back_automatically() -> None:
     async def main() -> None:
         async with world() as w:
             config = update_config(failure_action="rollback", order="start-first")
@@ -144,7 +144,7 @@ def test_a_rollback_that_fails_is_paused_and_never_rolled_back() -> None:
                 update_config=update_config(failure_action="rollback"),
                 rollback_config=update_config(failure_action="rollback"),
             )
-            # the version to come back to has become bad since
+            # the previous version, which the rollback restores, is broken below
             await w.change(
                 service,
                 lambda spec: replace(spec, task_template=replace(spec.task_template, force_update=1)),
@@ -183,7 +183,7 @@ def test_a_manual_rollback_goes_back_and_a_second_one_forward() -> None:
 
 
 @pytest.mark.parametrize(("action", "word"), [("rollback", "rollback"), ("pause", "update")])
-def test_a_manual_rollback_that_fails_is_paused_in_swarms_words(action: str, word: str) -> None:
+def test_a_failed_manual_rollback_is_paused_with_swarms_message(action: str, word: str) -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, rollback_config=update_config(failure_action=action), image="exits:60")
@@ -203,7 +203,7 @@ def test_a_manual_rollback_that_fails_is_paused_in_swarms_words(action: str, wor
     run(main())
 
 
-def test_failures_are_not_forgotten_by_a_new_leader() -> None:
+def test_the_failure_count_survives_a_leader_change() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, update_config=update_config(max_failure_ratio=0.3, delay=2 * SECOND))
@@ -217,7 +217,7 @@ def test_failures_are_not_forgotten_by_a_new_leader() -> None:
     run(main())
 
 
-def test_a_paused_start_first_update_does_not_keep_trying_beside_the_old_task() -> None:
+def test_a_paused_start_first_update_does_not_restart_the_failed_task() -> None:
     async def main() -> None:
         async with world() as w:
             service = await started(w, update_config=update_config(order="start-first"))

@@ -1,4 +1,4 @@
-"""Beyond Swarm: an update that cannot be placed ends."""
+"""Unlike in Swarm, an update ends when its tasks find no node."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.manager.updates import started, updated
 
 
 def nowhere(w: World, service: str, **labels: str) -> Any:
-    """A new spec that no node can take; with labels of the service."""
+    """Update the service to a spec that no node satisfies. `labels` become its `swarm.update.*` labels."""
 
     def change(spec: ServiceSpec) -> ServiceSpec:
         container = ContainerSpec(image="good:2")
@@ -43,7 +43,7 @@ def test_an_update_that_finds_no_node_pauses_and_says_why(order: str) -> None:
                 "no suitable node (scheduling constraints not satisfied on 3 nodes)"
             )
             assert len(w.running(service)) == (4 if order == "start-first" else 3)
-            await w.set_node(w.node_ids[0], labels={"x": "1"})  # what waits comes up, what is paused stays paused
+            await w.set_node(w.node_ids[0], labels={"x": "1"})  # the waiting task starts; the update stays paused
             await w.until(lambda: len(w.running(service, "good:2")) == 1)
             await asyncio.sleep(60)
             assert w.status(service) == "paused" and len(w.running(service, "good:2")) == 1
@@ -51,19 +51,19 @@ def test_an_update_that_finds_no_node_pauses_and_says_why(order: str) -> None:
     run(main())
 
 
-def test_an_update_that_finds_no_node_is_rolled_back_where_the_service_says_so() -> None:
+def test_an_update_that_finds_no_node_is_rolled_back_if_configured() -> None:
     async def main() -> None:
         async with world(placing=True) as w:
             service = await started(w, update_config=update_config(failure_action="rollback"))
             await nowhere(w, service, place_within="30s")
             await updated(w, service, "rollback_completed", 60)
             assert len(w.running(service, "good")) == 4
-            assert "found no node within 30 s: no suitable node" not in w.message(service)  # it is over
+            assert "found no node within 30 s: no suitable node" not in w.message(service)  # the rollback has ended
 
     run(main())
 
 
-def test_with_continue_the_others_are_not_held_up() -> None:
+def test_failure_action_continue_does_not_block_the_other_slots() -> None:
     async def main() -> None:
         async with world(placing=True) as w:
             service = await started(w, 3, update_config=update_config(failure_action="continue", order="start-first"))
@@ -75,9 +75,7 @@ def test_with_continue_the_others_are_not_held_up() -> None:
 
 
 @pytest.mark.parametrize(("labels", "still"), [({"place_within": "off"}, 86400), ({}, 14 * 60)])
-def test_without_a_limit_it_waits_for_ever_and_by_default_for_a_quarter_of_an_hour(
-    labels: dict[str, str], still: int
-) -> None:
+def test_the_placement_timeout_defaults_to_15_minutes_and_can_be_turned_off(labels: dict[str, str], still: int) -> None:
     async def main() -> None:
         async with world(placing=True) as w:
             service = await started(w)
@@ -90,7 +88,7 @@ def test_without_a_limit_it_waits_for_ever_and_by_default_for_a_quarter_of_an_ho
     run(main())
 
 
-def test_a_new_leader_goes_on_counting() -> None:
+def test_the_placement_timeout_survives_a_leader_change() -> None:
     async def main() -> None:
         async with world(placing=True) as w:
             service = await started(w)

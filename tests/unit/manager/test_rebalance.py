@@ -1,4 +1,4 @@
-"""Rebalancing: what moves, what stays, and that moving ends (rebalance.py); and the driver in a simulated cluster."""
+"""Rebalancing: which tasks move and that moving ends (rebalance.py), and the rebalancer in a simulated cluster."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def test_a_new_node_gets_its_share() -> None:
     assert sorted(found) == [("a", "c"), ("b", "c")] and not left
 
 
-def test_a_difference_of_one_is_even() -> None:
+def test_a_difference_of_one_task_is_balanced() -> None:
     web = a_service("web", 3)
     assert moves([a_node("a"), a_node("b")], [web], running(web, "a", "a", "b")) == ([], {})
 
@@ -110,7 +110,7 @@ def test_services_of_one_task_each_are_spread_too() -> None:
     assert found == [("a", "b")] * 3
 
 
-def test_nothing_goes_where_it_may_not_be() -> None:
+def test_moves_respect_constraints_reservations_and_max_replicas() -> None:
     here = Placement(constraints=["node.hostname == a"])
     big = ResourceRequirements(reservations=Resources(memory_bytes=2 << 30))
     bound, large = a_service("bound", 4, placement=here), a_service("large", 4, resources=big)
@@ -121,14 +121,14 @@ def test_nothing_goes_where_it_may_not_be() -> None:
 
 
 @pytest.mark.parametrize(("availability", "state"), [("drain", "ready"), ("pause", "ready"), ("active", "down")])
-def test_nodes_that_take_no_tasks_neither_give_nor_get(availability: str, state: str) -> None:
+def test_no_task_moves_to_or_from_an_unavailable_node(availability: str, state: str) -> None:
     web = a_service("web", 4)
     shut = replace(a_node("b"), spec=NodeSpec(availability=availability), status=NodeStatus(state=state))
     assert moves([a_node("a"), shut], [web], running(web, *"aaaa"))[0] == []
     assert moves([a_node("a"), shut], [web], running(web, *"bbbb"))[0] == []
 
 
-def test_preferences_are_evened_out_part_by_part() -> None:
+def test_tasks_are_balanced_over_the_groups_of_a_spread_preference() -> None:
     spread = Placement(preferences=[PlacementPreference(spread=SpreadOver(spread_descriptor="node.labels.zone"))])
     web = a_service("web", 4, placement=spread)
     nodes = [a_node("a", labels={"zone": "1"}), a_node("b", labels={"zone": "1"}), a_node("c", labels={"zone": "2"})]
@@ -148,7 +148,7 @@ def test_preferences_are_evened_out_part_by_part() -> None:
         ({"mount": Mount(type="volume", source="data", target="/d")}, "keep data on their nodes"),
     ],
 )
-def test_who_is_left_alone(change: dict[str, Any], word: str) -> None:
+def test_skipped_services_are_reported_with_a_reason(change: dict[str, Any], word: str) -> None:
     web = a_service("web", change.pop("replicas", 4), labels=change.pop("labels", None))
     tasks = running(web, *"aaaa")
     if "mode" in change:
@@ -160,7 +160,7 @@ def test_who_is_left_alone(change: dict[str, Any], word: str) -> None:
     assert not found and word in left["web"]
 
 
-def test_a_service_that_keeps_data_is_moved_when_it_is_named_or_says_so() -> None:
+def test_a_service_with_local_data_moves_when_named_explicitly_or_labelled() -> None:
     container = ContainerSpec(image="x", mounts=[Mount(type="bind", source="/srv", target="/d")])
     for labels, explicit in ((None, True), ({"swarm.rebalance": "on"}, False)):
         web = a_service("web", 4, labels=labels, container=container)
@@ -168,7 +168,7 @@ def test_a_service_that_keeps_data_is_moved_when_it_is_named_or_says_so() -> Non
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_moving_ends_makes_things_even_and_breaks_no_rule(seed: int) -> None:
+def test_rebalancing_ends_balanced_and_respects_all_placement_rules(seed: int) -> None:
     rng = random.Random(seed)
     zones = [str(rng.randint(1, 3)) for _ in range(rng.randint(2, 8))]
     nodes = [a_node(f"n{number}", labels={"zone": zone}, memory=8 << 30) for number, zone in enumerate(zones)]
@@ -248,7 +248,7 @@ def watch_health(w: World, service: str, least: int) -> None:
 
 
 @pytest.mark.parametrize("order", ["start-first", "stop-first"])
-def test_a_service_is_moved_one_by_one_in_its_order(order: str) -> None:
+def test_tasks_move_one_by_one_in_the_services_update_order(order: str) -> None:
     async def main() -> None:
         async with world(nodes=2, placing=True) as w:
             service = await w.create(replicas=9, update_config=update_config(order=order))
@@ -266,7 +266,7 @@ def test_a_service_is_moved_one_by_one_in_its_order(order: str) -> None:
     run(main())
 
 
-def test_a_request_outlives_the_leader() -> None:
+def test_a_rebalance_request_survives_a_leader_change() -> None:
     async def main() -> None:
         async with world(nodes=1, placing=True) as w:
             service = await w.create("slow:2", replicas=8)
@@ -282,7 +282,7 @@ def test_a_request_outlives_the_leader() -> None:
     run(main())
 
 
-def test_by_itself_it_waits_for_calm_and_moves_one_task_of_the_cluster_at_a_time() -> None:
+def test_automatic_rebalancing_waits_for_a_stable_cluster_and_moves_one_task_at_a_time() -> None:
     async def main() -> None:
         async with world(nodes=1, placing=True) as w:
             await w.set_cluster(labels={"swarm.rebalance": "auto"})
@@ -308,7 +308,10 @@ def test_by_itself_it_waits_for_calm_and_moves_one_task_of_the_cluster_at_a_time
 
 
 def test_a_move_that_finds_no_node_is_given_up_and_the_old_task_stays() -> None:
-    """Between decision and placement the new node may be gone. Here the scheduler is: start-first loses nothing."""
+    """The target node may disappear between decision and placement. The test stops the scheduler to simulate that.
+
+    With start-first, the service loses no task.
+    """
 
     async def main() -> None:
         async with world(nodes=1, placing=True) as w:
@@ -330,7 +333,7 @@ def test_a_move_that_finds_no_node_is_given_up_and_the_old_task_stays() -> None:
 
 
 def count_looks(w: World) -> list[None]:
-    """Gets an entry for each look that the rebalancer takes from now on."""
+    """Return a list that gets an entry for each automatic pass of the rebalancer from now on."""
     rebalancer = next(part for part in w.leader if isinstance(part, Rebalancer))
     look, looks = rebalancer._run_automatic, []
 

@@ -1,4 +1,4 @@
-"""A cluster of older agents begins to sign its rows when all nodes can."""
+"""A cluster created by older agents starts to sign its rows when all nodes support signatures."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def cluster(store: Store) -> Cluster:
     return next(iter(store.view().all(Cluster)))
 
 
-async def test_first_the_key_then_the_demand_and_both_only_when_everybody_is_ready() -> None:
+async def test_once_all_nodes_are_ready_the_key_is_created_and_then_signatures_are_required() -> None:
     store, ready = memory_store(), False
     await store.update(lambda tx: tx.create(Cluster(id="c")))
     signing = RowSigning(store, lambda: ready, grace=0.05)
@@ -36,14 +36,14 @@ async def test_first_the_key_then_the_demand_and_both_only_when_everybody_is_rea
         await signing.stop()
 
 
-def test_an_older_agent_is_waited_for_and_then_all_get_their_signatures() -> None:
+def test_signing_waits_for_an_old_agent_and_then_nodes_receive_signatures() -> None:
     async def scenario(world: World) -> None:
         placed = [NetworkAttachment(network=Network(id="n1"), addresses=["10.0.1.5/24"])]
         await world.create(task("t", "new", networks_attachments=placed))
         await world.join("old")
         assert not world.dispatcher.all_know_signatures()
         peers = []
-        for name in ("old", "new"):  # the first one was upgraded
+        for name in ("old", "new"):  # the node "old" has been upgraded
             if name == "new":
                 await world.create(Node(id=name))
             peers.append(Peer(world.dispatcher, name))

@@ -1,4 +1,4 @@
-"""The scheduler's decisions: made, confirmed, refused and made anew, and written by the loop on the store."""
+"""Scheduler decisions: how they are made, confirmed and retried after a refusal, and how the loop stores them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_an_assigned_task_carries_swarms_message_and_time() -> None:
 
 
 def test_searching_makes_no_work_for_the_garbage_collector() -> None:
-    """It would stop the whole manager: with 100,000 tasks in memory a collection takes a third of a second."""
+    """A collection pauses the whole manager. With 100,000 tasks in memory, it takes a third of a second."""
     nodes = [node(f"n{number}", labels={"rack": f"r{number % 3}"}) for number in range(9)]
     spread = placed("node.labels.rack != r2", prefer=("node.labels.rack",))
     world = World(*nodes, *(task(service, spec=spread) for service in "abcdef" for _ in range(4)))
@@ -56,7 +56,7 @@ def test_a_preassigned_task_is_confirmed_or_waits_for_its_own_node() -> None:
     assert world.task(big).node_id == "b"
 
 
-def test_a_task_stopped_before_it_had_a_node_is_shut_down_here() -> None:
+def test_the_scheduler_shuts_down_a_task_that_was_stopped_before_it_had_a_node() -> None:
     stopped = [
         task(desired_state=TaskState.SHUTDOWN),
         task(desired_state=TaskState.SHUTDOWN, status=TaskStatus(state=TaskState.NEW)),
@@ -68,7 +68,7 @@ def test_a_task_stopped_before_it_had_a_node_is_shut_down_here() -> None:
     assert world.task(removed) == removed, "the reaper deletes those"
 
 
-def test_refused_decisions_are_taken_back_and_made_anew() -> None:
+def test_refused_decisions_are_undone_and_made_again() -> None:
     first, second = task(spec=reserving(cpus=3)), task(spec=reserving(cpus=3))
     core = SchedulerCore()
     core.apply(creations([node("a"), first, second]), NOW)
@@ -99,7 +99,7 @@ async def create(store: Store, *objects: Any) -> None:
 
 
 async def until(store: Store, condition: Any) -> None:
-    """Return when the condition holds for the store's view; it is tried after each change."""
+    """Wait until the condition holds for the store's view. Check it after each change."""
     changed = asyncio.Event()
     unsubscribe = store.subscribe(lambda _: changed.set())
     async with asyncio.timeout(10):
@@ -145,7 +145,7 @@ async def test_the_loop_survives_a_time_without_quorum() -> None:
     await scheduler.stop()
 
 
-async def test_a_task_that_nobody_can_read_is_set_aside_and_the_others_are_scheduled(store: Store) -> None:
+async def test_a_malformed_task_is_skipped_and_the_others_are_scheduled(store: Store) -> None:
     broken = task(status=TaskStatus(state=TaskState.FAILED, timestamp="never"), node_id="a", service_id="s")
     await create(store, node("a"), broken)
     wanted = task()
@@ -153,7 +153,7 @@ async def test_a_task_that_nobody_can_read_is_set_aside_and_the_others_are_sched
     await until(store, lambda view: view.get(Task, wanted.id).node_id == "a")
 
 
-async def test_the_same_at_the_start_of_a_leader() -> None:
+async def test_a_malformed_task_is_also_skipped_when_the_scheduler_starts() -> None:
     store = memory_store()
     broken = task(status=TaskStatus(state=TaskState.FAILED, timestamp="never"), node_id="a", service_id="s")
     wanted = task()

@@ -1,4 +1,4 @@
-"""The scheduler's filters: which nodes a task can have, and Swarm's words while it waits for one."""
+"""Scheduler filters: which nodes can run a task, and Swarm's messages while a task waits for a node."""
 
 from __future__ import annotations
 
@@ -61,9 +61,7 @@ from tests.unit.manager.scheduler_world import GIB, World, host_port, node, plac
         ),
     ],
 )
-def test_a_task_that_fits_nowhere_says_why_in_swarms_words(
-    nodes: list[Node], spec: TaskSpec | None, reason: str
-) -> None:
+def test_a_task_that_fits_nowhere_gets_swarms_message(nodes: list[Node], spec: TaskSpec | None, reason: str) -> None:
     wanted = task(spec=spec)
     world = World(*nodes, wanted)
     world.plan()
@@ -76,7 +74,7 @@ def test_a_task_that_fits_nowhere_says_why_in_swarms_words(
         assert status.state is TaskState.ASSIGNED
 
 
-def test_of_several_reasons_on_a_node_the_first_in_swarms_order_is_given() -> None:
+def test_a_node_that_fails_several_filters_reports_the_first_in_swarms_order() -> None:
     texts = [
         "1 node not available for new tasks",
         "insufficient resources on 1 node",
@@ -144,7 +142,7 @@ def test_max_replicas_per_node_is_kept_within_one_pass_and_over_passes() -> None
     assert world.task(waiting).status.err == ""
 
 
-def test_reservations_are_summed_up_and_given_back_when_a_task_has_ended() -> None:
+def test_reservations_add_up_and_are_released_when_a_task_has_ended() -> None:
     spec = reserving(cpus=1.5)
     tasks = [task(spec=spec) for _ in range(3)]
     world = World(node("a"), *tasks)
@@ -160,7 +158,7 @@ def test_reservations_are_summed_up_and_given_back_when_a_task_has_ended() -> No
     assert world.task(waiting).node_id == "a"
 
 
-def test_more_room_on_a_node_places_what_waited() -> None:
+def test_a_waiting_task_is_placed_when_a_node_gains_resources() -> None:
     wanted = task(spec=reserving(cpus=6))
     small = node("a")
     world = World(small, wanted)
@@ -222,7 +220,7 @@ def test_named_and_counted_generic_resources_are_handed_out_once() -> None:
     assert world.task(none).status.err == "no suitable node (insufficient resources on 1 node)"
 
 
-LOCAL = PluginDescription(type="Volume", name="local")  # an engine that tells of its plugins
+LOCAL = PluginDescription(type="Volume", name="local")  # shows that the engine reports its plugins
 
 
 @pytest.mark.parametrize(
@@ -230,11 +228,11 @@ LOCAL = PluginDescription(type="Volume", name="local")  # an engine that tells o
     [
         ([LOCAL, WIREGUARD], ""),
         ([LOCAL], "no suitable node (no WireGuard for the encrypted network on 1 node)"),
-        ([], ""),  # not known: the host itself says so if it cannot
+        ([], ""),  # unknown: the host itself reports an error if it has no WireGuard
     ],
     ids=["has it", "has it not", "not known"],
 )
-def test_an_encrypted_network_takes_a_node_whose_kernel_can(plugins: list[PluginDescription], reason: str) -> None:
+def test_an_encrypted_network_needs_a_node_with_wireguard(plugins: list[PluginDescription], reason: str) -> None:
     spec = NetworkSpec(name="secret", driver_configuration=Driver(name="overlay", options={"encrypted": ""}))
     attachment = NetworkAttachment(network=Network(id="n", spec=spec), addresses=["10.0.1.5/24"])
     wanted, other = task(networks_attachments=[attachment]), task("open")
@@ -270,7 +268,7 @@ def test_a_network_driver_must_be_on_the_node_unless_it_is_our_own(network: str)
 @pytest.mark.parametrize(
     ("architecture", "kernel"), [("amd64", "x86_64"), ("x86_64", "x86_64"), ("", "x86_64"), ("arm64", "aarch64")]
 )
-def test_platform_names_of_images_and_kernels_are_the_same(architecture: str, kernel: str) -> None:
+def test_architecture_names_of_images_match_those_of_kernels(architecture: str, kernel: str) -> None:
     wanted = task(spec=TaskSpec(placement=Placement(platforms=[Platform(architecture=architecture, os="linux")])))
     place = node("a")
     platform = Platform(architecture=kernel, os="linux")

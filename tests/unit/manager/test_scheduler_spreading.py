@@ -74,7 +74,7 @@ def test_nodes_where_this_version_failed_often_come_last_until_the_window_has_pa
         (6, 7, TaskState.FAILED, 0, "a"),
     ],
 )
-def test_five_failures_in_five_minutes_and_of_two_such_nodes_the_one_with_fewer(
+def test_nodes_with_five_failures_in_five_minutes_come_last_ordered_by_failures(
     on_a: int, on_b: int, state: TaskState, ago: int, chosen: str
 ) -> None:
     world = World(node("a"), node("b"), *(running("other", "b") for _ in range(3)))
@@ -100,7 +100,7 @@ def test_failures_in_the_history_count_after_a_change_of_leader() -> None:
     assert assigned.node_id == "b"
 
 
-def test_preferences_make_branches_equal_level_by_level() -> None:
+def test_preferences_balance_branches_level_by_level() -> None:
     nodes = [
         node(f"{dc}{rack}{n}", labels={"dc": dc, "rack": rack})
         for dc, rack, count in (("east", "r1", 1), ("east", "r2", 3), ("west", "r1", 6))
@@ -130,7 +130,7 @@ def test_a_full_branch_leaves_its_share_to_the_others() -> None:
 
 
 def naive_part(nodes: list[Node], tasks: list[Task], labels: list[str], cap: int) -> set[str]:
-    """Node ids that a task may go to: at each level into the part with the fewest tasks, of those with room."""
+    """The ids of the nodes that may get a task. At each level, choose the group with room and the fewest tasks."""
     count = Counter(each.node_id for each in tasks)
     for label in labels:
         parts: dict[str, list[Node]] = {}
@@ -140,7 +140,7 @@ def naive_part(nodes: list[Node], tasks: list[Task], labels: list[str], cap: int
         if not with_room:
             return set()
         fewest = min(sum(count[each.id] for each in part) for part in with_room)
-        # Parts with equally many are all right; the deeper levels are then looked at in each of them.
+        # All groups with the same count are valid, so check the deeper levels in each of them.
         equal = [part for part in with_room if sum(count[each.id] for each in part) == fewest]
         if len(equal) > 1:
             return set().union(*(naive_part(part, tasks, labels[labels.index(label) + 1 :], cap) for part in equal))
@@ -150,7 +150,7 @@ def naive_part(nodes: list[Node], tasks: list[Task], labels: list[str], cap: int
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_every_choice_by_preference_is_in_the_part_with_the_fewest_tasks(seed: int) -> None:
+def test_every_choice_by_preference_is_in_the_group_with_the_fewest_tasks(seed: int) -> None:
     rng = random.Random(seed)
     labels = ["dc", "rack"][: rng.randrange(1, 3)]
     cap = rng.randrange(1, 5)
@@ -181,7 +181,7 @@ def test_every_choice_by_preference_is_in_the_part_with_the_fewest_tasks(seed: i
                 world.drop(found)
 
 
-def test_small_services_take_turns_among_equal_parts() -> None:
+def test_small_services_are_spread_over_equal_groups() -> None:
     world = World(*(node(f"n{number}", labels={"dc": "abc"[number % 3]}) for number in range(9)))
     tasks = [task(f"s{number}", spec=placed(prefer=("node.labels.dc",))) for number in range(9)]
     for each in tasks:
@@ -194,7 +194,7 @@ CONSTRAINTS = ("node.labels.disk==ssd", "node.labels.disk!=ssd", "node.hostname=
 
 
 def naive_best(nodes: dict[str, Node], tasks: dict[str, Task], wanted: Task) -> tuple[int, int] | None:
-    """Fewest tasks of the service, then fewest tasks, by counting everything."""
+    """The best rank of any node, by brute force: fewest tasks of the service, then fewest tasks in total."""
     ranks = []
     for each in nodes.values():
         if each.status.state != "ready":
@@ -218,7 +218,7 @@ def naive_best(nodes: dict[str, Node], tasks: dict[str, Task], wanted: Task) -> 
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_every_choice_is_the_best_that_plain_counting_finds(seed: int) -> None:
+def test_every_choice_matches_a_brute_force_search(seed: int) -> None:
     rng = random.Random(seed)
     world = World(*(node(f"n{i}", labels={"disk": rng.choice(("ssd", "hdd"))}) for i in range(6)))
     nodes = {each.id: each for each in world.objects.values() if isinstance(each, Node)}

@@ -1,4 +1,4 @@
-"""The loop of keepers: what makes it look, and that no failure ends it."""
+"""SingleLoop: what triggers a reconcile pass, and that no failure ends the loop."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from tests.memory_store import memory_store
 
 
 class Looks(SingleLoop):
-    """Counts its looks and fails as told."""
+    """Counts its reconcile passes and raises the errors in `failures`."""
 
     NAME = "looks"
     KINDS = (Config,)
@@ -33,11 +33,11 @@ async def settle():
 
 async def until(keeper, looks):
     async with asyncio.timeout(5):
-        while keeper.looks < looks:  # noqa: ASYNC110 (the test's own count)
+        while keeper.looks < looks:  # noqa: ASYNC110 (polls the test's own counter)
             await asyncio.sleep(0.001)
 
 
-async def test_it_looks_at_the_start_at_changes_of_its_kinds_and_when_woken():
+async def test_it_reconciles_at_the_start_on_changes_of_its_kinds_and_when_woken():
     store = memory_store()
     keeper = Looks(store)
     await keeper.start()
@@ -55,7 +55,7 @@ async def test_it_looks_at_the_start_at_changes_of_its_kinds_and_when_woken():
     assert keeper.looks == 3
 
 
-async def test_it_looks_again_after_its_time_and_after_failures_of_any_kind():
+async def test_it_reconciles_periodically_and_after_any_failure():
     keeper = Looks(memory_store(), every=0.001, retry=0.001)
     keeper.failures = [NoLeader(), OSError("disk full"), KeyError("a defect")]
     await keeper.start()

@@ -1,4 +1,4 @@
-"""What tests of updates wait for: a service that runs, and an update in a given state."""
+"""Helpers for update tests: wait for a running service, or for an update to reach a state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A host that comes up with another address: what its node notices, and what it makes of it."""
+"""A host that starts with another address: how its node detects the change and updates its state."""
 
 import pytest
 
@@ -13,7 +13,7 @@ GONE = "192.0.2.7"  # for documentation (RFC 5737): no host has it
 
 
 class NoEngine:
-    """An engine that is not there yet."""
+    """An engine that is not running yet."""
 
     async def network_subnets(self):
         raise EngineGone("no engine")
@@ -28,7 +28,7 @@ def state(advertise=GONE, own=True, others=("127.0.0.1:2377",), **changes):
     )  # fmt: skip
 
 
-async def test_a_lost_address_is_replaced_by_the_one_that_leads_to_the_managers():
+async def test_a_lost_address_is_replaced_by_the_one_that_reaches_the_managers():
     assert await address_change.new_address(state(), NoEngine()) == "127.0.0.1"
 
 
@@ -45,26 +45,26 @@ async def test_an_address_is_kept(kept):
     assert await address_change.new_address(kept, NoEngine()) == ""
 
 
-def test_what_was_at_the_old_address_moves_along():
+def test_all_uses_of_the_old_address_are_updated():
     after = address_change.moved(state(listen=GONE), "10.0.0.9")
     assert (after.advertise_addr, after.data_path, after.listen) == ("10.0.0.9:2377", "10.0.0.9", "10.0.0.9")
     assert after.managers == [ManagerPeer("me", "10.0.0.9:2377"), ManagerPeer("m0", "127.0.0.1:2377")]
     assert (after.node_id, after.raft_id) == ("me", 5)
 
 
-def test_a_link_of_its_own_for_data_stays():
+def test_a_separate_data_path_address_is_kept():
     after = address_change.moved(state(data_path="172.16.0.1"), "10.0.0.9")
     assert (after.data_path, after.listen) == ("172.16.0.1", "0.0.0.0")
 
 
 @pytest.mark.parametrize(("advertise", "own"), [("127.0.0.1", True), (GONE, False)])
-def test_whether_the_address_is_the_hosts_own_is_remembered(advertise, own):
+def test_the_state_records_whether_the_address_is_local(advertise, own):
     where = Resolved("0.0.0.0", 2377, advertise, 2377, advertise)
     made = state_at(where, "n", "c", "worker", [])
     assert made.advertise_own is own
 
 
-def test_a_members_own_word_counts_until_the_log_follows():
+def test_the_address_that_a_member_announces_is_used_until_the_log_changes():
     log = {7: "10.0.0.1:2377"}
     transport = PeerTransport(1, "10.0.0.2:2377", lambda member: log.get(member, ""), lambda: None)
     assert transport.address_of(7) == "10.0.0.1:2377"
@@ -72,7 +72,7 @@ def test_a_members_own_word_counts_until_the_log_follows():
     assert transport.address_of(7) == "10.0.0.9:2377"
     log[7] = "10.0.0.9:2377"
     assert transport.address_of(7) == "10.0.0.9:2377"
-    log[7] = "10.0.0.11:2377"  # it moved on, and the leader heard of that first
+    log[7] = "10.0.0.11:2377"  # the member moved again, and the leader learned of that first
     assert transport.address_of(7) == "10.0.0.11:2377"
     transport.introduced(8, "10.0.0.3:2377")
     assert transport.address_of(8) == "10.0.0.3:2377"

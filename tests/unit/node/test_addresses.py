@@ -1,4 +1,4 @@
-"""The choice of addresses: one is taken, several are refused with words that name them (moby's texts)."""
+"""Address selection: a single candidate is used, and several are refused with moby's messages that list them."""
 
 import ipaddress
 
@@ -33,7 +33,7 @@ def test_two_addresses_on_two_interfaces_are_refused_by_name():
         resolve("0.0.0.0:2377", "", "", [nic("eth0", "10.0.0.5"), nic("eth1", "192.168.1.5")])
 
 
-def test_the_engines_own_networks_are_no_candidates():
+def test_the_engines_own_networks_are_not_candidates():
     found = resolve(
         "", "", "", [nic("eth0", "10.0.0.5"), nic("docker0", "172.17.0.1")], [ipaddress.ip_network("172.17.0.0/16")]
     )
@@ -63,7 +63,7 @@ def test_bad_advertise_addresses_are_refused(advertise, text):
         resolve("0.0.0.0:2377", advertise, "", nics)
 
 
-def test_an_address_that_only_others_see_needs_one_own_address_or_a_word():
+def test_a_nat_address_needs_a_single_local_address_or_a_listen_address():
     one, two = nic("eth0", "10.0.0.5"), nic("eth1", "192.168.1.5")
     assert resolve("0.0.0.0:2377", "203.0.113.9", "", [LO, one]).advertise_addr == "203.0.113.9:2377"
     with pytest.raises(BadRequest, match="must specify a listening address because the address to advertise is not"):
@@ -72,7 +72,7 @@ def test_an_address_that_only_others_see_needs_one_own_address_or_a_word():
     assert resolve("0.0.0.0:2377", "192.168.1.5", "", [LO, one, two]).advertise == "192.168.1.5"
 
 
-def test_no_address_at_all():
+def test_a_host_without_an_address_is_refused():
     with pytest.raises(BadRequest, match="could not find the system's IP address"):
         resolve("", "", "", [LO])
 

@@ -1,4 +1,4 @@
-"""Joining over real TLS on loopback: what a token opens, and every way in which it does not."""
+"""Joining over real TLS on loopback: what a token permits, and how requests are refused."""
 
 import asyncio
 import datetime
@@ -32,7 +32,7 @@ NOW = datetime.datetime.now(datetime.UTC)
 
 
 class RecordingDispatcher:
-    """Takes sessions and remembers whose they were."""
+    """Accepts sessions and records their node ids."""
 
     def __init__(self):
         self.seen: list[str] = []
@@ -45,7 +45,7 @@ class RecordingDispatcher:
 
 @dataclass
 class Manager:
-    """What the management plane asks of a manager."""
+    """The parts of a manager that the management server uses."""
 
     store: object
     dispatcher: object
@@ -110,30 +110,30 @@ async def test_a_wrong_secret_is_refused_with_swarms_text_and_leaves_no_node(man
     assert manager.store.view().all(Node) == []
 
 
-async def test_another_clusters_token_is_noticed_before_its_secret_is_shown(manager):
+async def test_a_token_of_another_cluster_is_detected_before_its_secret_is_sent(manager):
     foreign = tokens.new_token(Authority.create(NOW).cert, random.Random(1))
     with pytest.raises(BadRequest, match="remote CA does not match fingerprint"):
         await request_admission(manager.address, foreign, "active", "host7")
 
 
-async def test_no_token_at_all(manager):
+async def test_a_malformed_token_is_refused(manager):
     with pytest.raises(BadRequest, match=r"^invalid join token$"):
         await request_admission(manager.address, "SWMTKN-nonsense", "active", "host7")
 
 
 @pytest.mark.parametrize("token", ["", " "])
-async def test_an_empty_token_is_told_in_swarms_words(manager, token):
+async def test_an_empty_token_is_refused_with_swarms_message(manager, token):
     with pytest.raises(ClusterError, match="A valid join token is necessary to join this cluster") as refusal:
         await request_admission(manager.address, token, "active", "host7")
     assert refusal.value.status == 400
 
 
-async def test_nobody_at_the_address(manager):
+async def test_a_refused_connection_is_reported(manager):
     with pytest.raises(Unavailable, match=r"dial tcp 127\.0\.0\.1:1: connect: connection refused"):
         await request_admission("127.0.0.1:1", manager.cluster.join_tokens.worker, "active", "host7")
 
 
-async def test_a_manager_that_does_not_lead_sends_the_joiner_to_the_leader(manager):
+async def test_a_follower_redirects_a_joining_node_to_the_leader(manager):
     follower = Manager(manager.store, None, leader_addr=manager.address)
     server = ManagementServer(follower)
     certificate = NodeCertificate.load(manager.folder / "m1")
@@ -166,8 +166,10 @@ async def test_a_members_session_reaches_the_dispatcher_under_its_own_id(manager
 
 
 async def test_a_worker_cannot_pose_as_a_manager(manager, monkeypatch):
-    """Its certificate is of the same root. It must be told neither the token nor what a member asks of the leader. The
-    joiner does not take it for a manager without a leader, which it would wait for."""
+    """The worker's certificate has the same root, but it must receive neither the token nor requests for the leader.
+
+    The joining node must not mistake it for a manager without a leader, because it would then wait.
+    """
     monkeypatch.setattr(join, "LEADER_TIMEOUT", 3600.0)
     key = authority.new_key()
     request = authority.new_signing_request(key)
@@ -195,7 +197,7 @@ async def test_a_worker_cannot_pose_as_a_manager(manager, monkeypatch):
     assert said[0].startswith(b"GET /v1/root") and not any(b"POST" in line for line in said)
 
 
-async def test_nobody_without_a_certificate_gets_a_session(manager):
+async def test_a_client_without_a_certificate_gets_no_session(manager):
     with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
         await _open_session(manager, tls.root_only_context(manager.root.cert))
     assert refusal.value.status == 403
@@ -216,7 +218,7 @@ async def test_a_removed_node_gets_no_session(manager):
     assert manager.dispatcher.seen == []
 
 
-async def test_a_managers_certificate_from_before_its_demotion_opens_nothing(manager):
+async def test_the_old_certificate_of_a_demoted_manager_is_refused(manager):
     found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
     found.certificate.save(manager.folder / "m")
 
@@ -260,7 +262,7 @@ async def test_garbage_is_answered_with_400(manager):
 
 
 async def test_a_connection_costs_a_manager_little_memory(manager):
-    """asyncio's own default is 256 KiB a connection; a thousand nodes would take a quarter of a gigabyte."""
+    """asyncio's default is 256 KiB per connection, so a thousand nodes would use a quarter of a gigabyte."""
     context = tls.root_only_context(manager.root.cert)
     host, port = manager.address.split(":")
     _, writer = await asyncio.open_connection(host, int(port), ssl=context)
@@ -269,7 +271,7 @@ async def test_a_connection_costs_a_manager_little_memory(manager):
     writer.close()
 
 
-async def test_a_connection_that_asks_nothing_is_closed_and_one_that_does_goes_on(manager, monkeypatch):
+async def test_a_connection_without_a_request_is_closed_and_an_active_one_stays_open(manager, monkeypatch):
     monkeypatch.setattr(server, "HANDSHAKE_TIMEOUT", 0.2)
     monkeypatch.setattr(server, "FIRST_REQUEST", 0.2)
     context = tls.root_only_context(manager.root.cert)
@@ -285,8 +287,8 @@ async def test_a_connection_that_asks_nothing_is_closed_and_one_that_does_goes_o
         writer.close()
 
 
-async def test_a_joiner_waits_while_the_managers_elect_a_leader(manager):
-    """As when the second manager has just joined and is slow: two managers have no majority without it."""
+async def test_a_joining_node_waits_while_the_managers_elect_a_leader(manager):
+    """Example: the second manager has just joined and is slow. Two managers have no quorum without it."""
     manager.store.proposer.refusal = NotLeader(0)
     joining = asyncio.create_task(
         request_admission(manager.address, manager.cluster.join_tokens.worker, "active", "host7")

@@ -1,4 +1,4 @@
-"""Plain containers on cluster networks: the tasks that hold their places, and what a node makes of them."""
+"""Plain containers on cluster networks: their attachment tasks, and how a node handles them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ TASK_ID = "t" * 25
 
 
 def placed(task: Task, container: str = "") -> Task:
-    """As the allocator and the scheduler leave it."""
+    """The task after the allocator and the scheduler have processed it."""
     spec = replace(task.spec, network_attachment_spec=NetworkAttachmentSpec(container_id=container))
     return replace(
         task,
@@ -45,7 +45,7 @@ async def store():
     await store.close()
 
 
-async def test_a_place_is_given_when_it_has_an_address(store):
+async def test_attach_returns_when_the_task_has_an_address(store):
     waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open"))
     while store.view().get(Task, TASK_ID) is None:  # noqa: ASYNC110
         await asyncio.sleep(0)
@@ -56,7 +56,7 @@ async def test_a_place_is_given_when_it_has_an_address(store):
     assert (await waiting).networks_attachments[0].addresses == ["10.0.1.7/24"]
 
 
-async def test_an_address_that_is_not_to_be_had_is_waited_for_less_long(store, monkeypatch):
+async def test_a_requested_address_that_is_in_use_has_a_shorter_timeout(store, monkeypatch):
     monkeypatch.setattr(attachment_routes, "ADDRESS_TIMEOUT", 0.05)
     waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open", "10.0.1.9"))
     while store.view().get(Task, TASK_ID) is None:  # noqa: ASYNC110
@@ -69,7 +69,7 @@ async def test_an_address_that_is_not_to_be_had_is_waited_for_less_long(store, m
     assert store.view().get(Task, TASK_ID) is None
 
 
-async def test_what_cannot_be_attached_leaves_nothing(store, monkeypatch):
+async def test_a_failed_attach_leaves_no_task(store, monkeypatch):
     monkeypatch.setattr(attachment_routes, "TIMEOUT", 0.05)
     for term, error, text in (
         ("closed", PermissionDenied, "network closed not manually attachable"),
@@ -81,7 +81,7 @@ async def test_what_cannot_be_attached_leaves_nothing(store, monkeypatch):
     assert store.view().all(Task) == []
 
 
-async def test_a_node_changes_its_own_places_only(store):
+async def test_a_node_may_change_only_its_own_attachments(store):
     await store.update(lambda tx: attachment_routes.create_attachment(tx, TASK_ID, "n1", "open"))
     service_task = Task(id="s" * 25, node_id="n2")
     await store.update(lambda tx: tx.create(service_task))
@@ -98,7 +98,7 @@ async def test_a_node_changes_its_own_places_only(store):
         await store.update(lambda tx: attachment_routes.bind(tx, TASK_ID, "n1", "c"))
 
 
-async def test_one_node_cannot_take_all_places_of_a_network(store):
+async def test_attachments_per_node_and_network_are_limited(store):
     def take(tx, node_id, count):
         for number in range(count):
             attachment_routes.create_attachment(tx, f"{node_id}{number:023}", node_id, "open")
@@ -110,7 +110,7 @@ async def test_one_node_cannot_take_all_places_of_a_network(store):
 
 
 class Plane:
-    """What the data plane was told, and an engine that has some containers."""
+    """A fake data plane, engine and leader. It records rows and requests, and holds some containers."""
 
     def __init__(self) -> None:
         self.rows: dict[str, EndpointRow] = {}
@@ -219,13 +219,13 @@ def released(plane: Plane) -> list[str]:
     return [body["task_id"] for path, body in plane.asked if path == attachment_routes.DETACH]
 
 
-async def test_the_worker_never_hears_of_places(attachments):
+async def test_attachment_tasks_are_not_passed_to_the_worker(attachments):
     service_task = Task(id="s1")
     rest = attachments.assign(assigned(placed(attachment(id="a1"), "box1"), service_task, complete=True))
     assert (rest.tasks, rest.complete) == ([service_task], True)
 
 
-async def test_a_running_container_is_told_to_all_and_silenced_when_it_stops(attachments, plane):
+async def test_a_running_container_is_announced_and_withdrawn_when_it_stops(attachments, plane):
     plane.has("box1")
     attachments.assign(assigned(placed(attachment(id="a1"), "box1")))
     await until(lambda: "a1" in plane.rows)
@@ -244,7 +244,7 @@ async def test_a_running_container_is_told_to_all_and_silenced_when_it_stops(att
     await until(lambda: plane.rows)
 
 
-async def test_others_are_told_the_mac_that_the_engine_chose_at_each_start(attachments, plane):
+async def test_the_row_has_the_mac_that_the_engine_chose_at_each_start(attachments, plane):
     plane.has("box1", mac="5a:11:22:33:44:55")
     attachments.assign(assigned(placed(attachment(id="a1"), "box1")))
     await until(lambda: plane.rows)
@@ -254,7 +254,7 @@ async def test_others_are_told_the_mac_that_the_engine_chose_at_each_start(attac
 
 
 @pytest.mark.parametrize("accident", ["removed", "disconnected"])
-async def test_the_place_is_given_back_with_the_container(attachments, plane, accident):
+async def test_an_attachment_is_released_when_its_container_is_removed_or_disconnected(attachments, plane, accident):
     plane.has("box1")
     attachments.assign(assigned(placed(attachment(id="a1"), "box1")))
     await until(lambda: plane.rows)
@@ -267,7 +267,7 @@ async def test_the_place_is_given_back_with_the_container(attachments, plane, ac
     assert plane.rows == {}
 
 
-async def test_a_place_is_kept_while_its_container_is_being_made(attachments, plane):
+async def test_an_attachment_is_kept_while_its_container_is_being_created(attachments, plane):
     place = await attachments.attach("open")
     assert (place.engine_network, place.ip, place.resolvers) == ("open", "10.0.1.7", ("10.0.1.2",))
     task = attachment(id=place.task_id)
@@ -281,8 +281,8 @@ async def test_a_place_is_kept_while_its_container_is_being_made(attachments, pl
     await until(lambda: place.task_id in plane.rows)
 
 
-async def test_a_place_is_kept_when_its_container_comes_while_another_is_looked_at(attachments, plane):
-    """It was judged by what the leader had said before, as a place without a container, and given back."""
+async def test_an_attachment_is_kept_when_it_is_bound_while_another_is_inspected(attachments, plane):
+    """Regression: the node used the outdated task, which had no container yet, and released the attachment."""
     plane.has("box1")
     place = await attachments.attach("open")
     task = attachment(id=place.task_id)
@@ -304,8 +304,8 @@ async def test_a_place_is_kept_when_its_container_comes_while_another_is_looked_
     assert released(plane) == []
 
 
-async def test_a_place_is_kept_while_its_container_changes_its_settings_there(attachments, plane):
-    """For that it leaves the network for a moment."""
+async def test_an_attachment_is_kept_while_its_container_changes_its_network_settings(attachments, plane):
+    """The container leaves the network for a moment to change them."""
     plane.has("box1")
     attachments.assign(assigned(placed(attachment(id="a1"), "box1")))
     await until(lambda: plane.rows)
@@ -318,7 +318,7 @@ async def test_a_place_is_kept_while_its_container_changes_its_settings_there(at
     assert released(plane) == [] and plane.rows
 
 
-async def test_a_connected_container_finds_the_clusters_names_at_once_and_until_this_host_leaves(
+async def test_a_connected_container_uses_the_cluster_dns_at_once_and_until_this_host_leaves(
     attachments, plane, tmp_path
 ):
     file = tmp_path / "resolv.conf"
@@ -338,12 +338,12 @@ async def test_a_connected_container_finds_the_clusters_names_at_once_and_until_
     assert file.read_text() == "nameserver 127.0.0.11\n"
 
 
-async def test_a_place_that_nobody_uses_is_given_back(attachments, plane):
+async def test_an_unused_attachment_is_released(attachments, plane):
     attachments.assign(assigned(placed(attachment(id="a1")), complete=True))
     await until(lambda: released(plane) == ["a1"])
 
 
-async def test_a_place_that_the_managers_took_away_is_silenced(attachments, plane):
+async def test_an_attachment_that_the_managers_removed_is_withdrawn(attachments, plane):
     plane.has("box1")
     attachments.assign(assigned(placed(attachment(id="a1"), "box1")))
     await until(lambda: plane.rows)

@@ -1,4 +1,4 @@
-"""The management plane writes down which node changed what, by its certificate."""
+"""The management server logs each change with the node that made it, identified by its certificate."""
 
 import json
 
@@ -16,7 +16,7 @@ def lines(caplog):
 
 
 @pytest.mark.timeout(120)
-async def test_a_forwarded_change_names_the_user_and_the_node_and_others_the_node(two, caplog):
+async def test_forwarded_changes_log_user_and_node_and_other_changes_log_the_node(two, caplog):
     first, second = two
     first.role.api = serve_forwarded
     caplog.clear()

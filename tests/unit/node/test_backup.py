@@ -1,4 +1,4 @@
-"""A saved cluster is restored on a host of its own: same objects, new raft group, one manager."""
+"""Restoring a backup on a single host gives the same objects, a new raft group and one manager."""
 
 import random
 
@@ -87,18 +87,18 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
         assert own.spec.labels == {"was": "m2"}
         assert (other.spec.role, other.raft_id, other.manager_status) == ("worker", 0, None)
         assert store.view().all(Cluster)[0].blacklisted == {}
-        assert own.version.index > head.index  # versions go on rising
+        assert own.version.index > head.index  # versions keep increasing
     finally:
         await raft.stop()
 
 
-async def test_a_host_takes_the_identity_of_its_name_unless_that_is_not_clear(file):
+async def test_a_host_takes_the_node_id_of_its_hostname_or_a_new_one(file):
     view = backup.load(file, SECRET)[1]
     assert backup.identity_for(view, "host1", "fresh") == "m1"
     assert backup.identity_for(view, "elsewhere", "fresh") == "fresh"
 
 
-async def test_a_wrong_secret_and_a_missing_file_are_told(file):
+async def test_a_wrong_secret_and_a_missing_file_are_reported(file):
     with pytest.raises(BadRequest, match="wrong passphrase or key"):
         backup.load(file, b"another secret")
     with pytest.raises(BadRequest, match="No such file"):

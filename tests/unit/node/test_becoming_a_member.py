@@ -21,8 +21,8 @@ from tests.unit.node.whole_node import init_request
 ELSEWHERE = "203.0.113.7"  # for documentation (RFC 5737): this host cannot reach it
 
 
-async def test_a_manager_needs_no_way_to_the_address_that_it_advertises(hosts):
-    """As behind NAT: only the others reach a floating IP."""
+async def test_a_manager_does_not_need_to_reach_its_advertised_address(hosts):
+    """Example: behind NAT, only other hosts can reach the floating IP."""
     node = await hosts.make()
     await node.init(init_request(advertise_addr=ELSEWHERE))
     assert (node.local_state, node.node_addr) == ("active", ELSEWHERE)
@@ -51,7 +51,7 @@ async def test_an_unlocked_manager_is_active_when_the_call_returns(hosts):
     assert node.manager().cluster.unlock_key == key
 
 
-async def test_a_join_on_a_slow_disk_saves_its_state_once_at_a_time(hosts, monkeypatch):
+async def test_a_join_on_a_slow_disk_does_not_save_its_state_concurrently(hosts, monkeypatch):
     """The first Welcome saves the state too."""
     manager, worker, request = await hosts.make("m"), await hosts.make("w"), init_request()
     await manager.init(request)
@@ -70,12 +70,12 @@ async def test_a_join_on_a_slow_disk_saves_its_state_once_at_a_time(hosts, monke
 
 @pytest.fixture
 def impatient(monkeypatch):
-    """Nobody waits long for managers that do not answer."""
+    """Shorten the timeouts for managers that do not answer."""
     monkeypatch.setattr(cluster_node, "READY_TIMEOUT", 1.0)
     monkeypatch.setattr(join, "CONNECT_TIMEOUT", 0.3)
 
 
-async def test_a_join_goes_on_in_the_background_until_the_manager_answers(hosts, impatient):
+async def test_a_join_continues_in_the_background_until_the_manager_answers(hosts, impatient):
     manager = await hosts.make("m")
     request = init_request()
     await manager.init(request)
@@ -88,7 +88,7 @@ async def test_a_join_goes_on_in_the_background_until_the_manager_answers(hosts,
         assert worker.local_state == "pending"
         with pytest.raises(Unavailable, match="already part of a swarm"):
             await worker.join(asked)
-    await asyncio.sleep(0.5)  # nobody listens there for a moment, as while a host starts
+    await asyncio.sleep(0.5)  # the port is closed for a moment, as it is while a host starts
     await hosts.make("m")
     await until(lambda: worker.local_state == "active")
 
@@ -106,7 +106,7 @@ async def test_a_node_that_is_still_joining_can_leave(hosts, impatient):
 
 @contextlib.contextmanager
 def silence(address):
-    """Somebody who takes connections and never says a word."""
+    """Listen on the address, but never answer."""
     host, port = address.split(":")
     with socket.create_server((host, int(port))):
         yield

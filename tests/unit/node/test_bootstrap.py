@@ -1,4 +1,4 @@
-"""The first objects of a cluster, and the limits on what an init may ask."""
+"""The first objects of a cluster, and the validation of init requests."""
 
 import datetime
 import random
@@ -25,7 +25,7 @@ def first_objects() -> bootstrap.FirstObjects:
     return bootstrap.found(settings, state, "host1", Authority.create(NOW), random.Random(1))
 
 
-def test_the_first_node_manages_and_leads():
+def test_the_first_node_is_a_manager_and_the_leader():
     node = first_objects().node
     assert (node.spec.role, node.spec.availability, node.raft_id) == ("manager", "drain", 7)
     assert node.manager_status.leader and node.manager_status.addr == "192.168.0.1:2377"
@@ -44,7 +44,7 @@ def test_clients_never_see_keys():
     assert cluster.ca_key and "PRIVATE KEY" not in shown and cluster.gossip_keys[0] not in shown
 
 
-def test_ingress_is_there_from_the_start():
+def test_the_ingress_network_exists_from_the_start():
     ingress = first_objects().ingress
     assert ingress.spec.ingress and ingress.spec.name == "ingress"
 

@@ -1,4 +1,4 @@
-"""A membership that cannot be taken up says why and what to do, wherever a user asks."""
+"""When a membership cannot be resumed, every request reports the cause and the remedy."""
 
 import asyncio
 import datetime
@@ -24,7 +24,7 @@ HOUR = datetime.timedelta(hours=1)
 
 @pytest.fixture
 async def host(tmp_path):
-    """A host outside any cluster yet, and `host.member(role, at)`: it was made a member at that time, for ten hours."""
+    """A host outside any cluster. `host.member(role, at)` saves a membership that is valid for ten hours from `at`."""
     folder = StateFolder(tmp_path)
     engine = Engine(str(tmp_path / "no.sock"))
     node = ClusterNode(
@@ -59,12 +59,12 @@ async def host(tmp_path):
 
 async def failure(node: ClusterNode) -> str:
     async with asyncio.timeout(10):
-        while not node.error:  # noqa: ASYNC110 (no event tells)
+        while not node.error:  # noqa: ASYNC110 (there is no event to wait for)
             await asyncio.sleep(0.01)
     return node.error
 
 
-async def test_a_damaged_log_is_told_with_the_way_out(host):
+async def test_a_damaged_log_is_reported_with_recovery_steps(host):
     folder = host.member("manager")
     folder.raft.mkdir()
     (folder.raft / "0000000000000001.wal").write_bytes(b"something else" * 100)
@@ -82,7 +82,7 @@ async def test_a_damaged_log_is_told_with_the_way_out(host):
     assert host.local_state == "inactive" and not folder.raft.exists()
 
 
-async def test_a_missing_certificate_is_told(host, monkeypatch):
+async def test_a_missing_certificate_is_reported(host, monkeypatch):
     cleaned = []
 
     async def clean(membership):
@@ -103,31 +103,31 @@ async def test_a_missing_certificate_is_told(host, monkeypatch):
     assert cleaned == [("n", None)], "its tasks would run on without a cluster"
 
 
-async def test_certificates_that_have_expired_are_told_in_swarms_words(host):
+async def test_expired_certificates_are_reported_with_swarms_message(host):
     host.member("worker", NOW - 20 * HOUR)
     await host.start()
     text = "Swarm certificates have expired. To replace them, leave the swarm and join again."
     assert await failure(host) == text
     assert host.local_state == "error"
-    with pytest.raises(Unavailable, match=text):  # also of a worker: that it is none of the managers helps nobody
+    with pytest.raises(Unavailable, match=text):  # also on a worker, where "not a manager" would not help
         host.manager()
 
 
-async def test_outside_a_cluster_a_new_one_needs_no_force(host):
-    """As in Swarm, where --force-new-cluster is of no account there: the request is looked at like any other."""
+async def test_force_new_cluster_is_ignored_outside_a_cluster(host):
+    """As in Swarm, the request is validated like any other init request."""
     await host.start()
     with pytest.raises(BadRequest, match="Datapath port number is not in valid range"):
         await host.init(InitRequest(force_new_cluster=True, data_path_port=80))
 
 
-async def test_valid_ones_are_not(host):
+async def test_valid_certificates_cause_no_error(host):
     host.member("worker")
     await host.start()
     assert host.error == "" and host.local_state == "pending"
 
 
-async def test_leaving_ends_a_membership_that_is_still_being_taken_up(host, monkeypatch):
-    """It went on behind the back of a node that had left: it held the port, and asked for its old cluster's leader."""
+async def test_leaving_ends_a_membership_that_is_still_being_resumed(host, monkeypatch):
+    """Regression: the membership kept running after the node left. It held the port and looked for the old leader."""
     host.member("worker")
     looking, found, started = asyncio.Event(), asyncio.Event(), []
 

@@ -1,4 +1,4 @@
-"""Whatever is cancelled while it starts lets go of its ports when it is stopped: the next cluster needs them."""
+"""A component whose start is cancelled frees its ports when it is stopped, because the next cluster needs them."""
 
 import asyncio
 import datetime

@@ -1,4 +1,4 @@
-"""Certificates of a running node: renewed in time, swapped under a listener, old roots forgotten."""
+"""Certificates of a running node: timely renewal, replacement in a running listener, and removal of old roots."""
 
 import asyncio
 import datetime
@@ -39,17 +39,17 @@ def issued(root: Authority, node_id: str = "n", role: str = "worker", *, at=NOW,
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_renewal_is_between_half_and_four_fifths_of_a_life(seed):
-    cert = issued(Authority.create(NOW)).cert  # back-dated by an hour: a life of ten
+def test_renewal_is_between_half_and_four_fifths_of_the_lifetime(seed):
+    cert = issued(Authority.create(NOW)).cert  # backdated by an hour, so the lifetime is ten hours
     assert NOW + 4 * HOUR <= renewal_time(cert, random.Random(seed)) <= NOW + 7 * HOUR
 
 
-def test_hosts_that_were_made_together_do_not_renew_together():
+def test_certificates_issued_together_are_renewed_at_different_times():
     cert = issued(Authority.create(NOW)).cert
     assert len({renewal_time(cert, random.Random(seed)) for seed in range(20)}) == 20
 
 
-async def test_a_listener_shows_the_newest_certificate_and_forgets_old_roots(tmp_path):
+async def test_a_listener_presents_the_newest_certificate_and_drops_old_roots(tmp_path):
     old, new = Authority.create(NOW), Authority.create(NOW)
     holder = CertificateHolder(issued(old, "m", "manager"), NodeKeys(StateFolder(tmp_path)))
     before, after = issued(old), issued(new)
@@ -94,7 +94,7 @@ async def _greeted(port: int, certificate: NodeCertificate) -> tuple[bytes, str]
 
 @dataclass
 class Manager:
-    """What the management plane asks of a manager."""
+    """The parts of a manager that the management server uses."""
 
     store: object
     dispatcher: object
@@ -105,7 +105,7 @@ class Manager:
 
 @pytest.fixture
 async def member(tmp_path):
-    """Makes a worker with a given certificate, before a management plane that renews it."""
+    """A factory for a worker whose certificate has a given start and lifetime. A management server renews it."""
     root = Authority.create(NOW - 100 * HOUR)
     store = memory_store()
     token = tokens.new_token(root.cert, random.Random(1))
@@ -160,7 +160,7 @@ async def _renewed(membership: Membership, first: str, seconds: float) -> bool:
     return True
 
 
-async def test_a_certificate_at_nine_tenths_of_its_life_is_renewed(member):
+async def test_a_certificate_at_nine_tenths_of_its_lifetime_is_renewed(member):
     membership = member(NOW - 9 * HOUR, 10 * HOUR)
     old = membership.certificates.current
     assert await _renewed(membership, old.cert, 10)
@@ -169,13 +169,13 @@ async def test_a_certificate_at_nine_tenths_of_its_life_is_renewed(member):
     assert authority.validity(current.cert)[1] > NOW + HOUR / 2
 
 
-async def test_a_young_certificate_is_kept(member):
+async def test_a_recent_certificate_is_kept(member):
     membership = member(NOW, 10 * HOUR)
     assert not await _renewed(membership, membership.certificates.current.cert, 0.3)
 
 
 async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tmp_path):
-    """Autolock requests one, because the old key was on disk in clear."""
+    """Autolock requests a renewal, because the old key was stored unencrypted."""
     results = [NoLeader(), None]
 
     async def renew(_: OwnRole) -> None:

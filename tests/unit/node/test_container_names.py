@@ -1,4 +1,4 @@
-"""Names for containers that came to a cluster network after they were created."""
+"""DNS for containers that were connected to a cluster network after they were created."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def text(file: Path) -> str:
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """The engine's file, which must stay the same one: it is mounted into the container."""
+    """The engine's resolv.conf. Its inode must not change, because it is mounted into the container."""
     path = tmp_path / "resolv.conf"
     path.write_text(ENGINES)
     return path
@@ -75,19 +75,19 @@ async def test_a_container_that_is_connected_later_asks_this_hosts_dns_until_it_
     assert os.stat(file).st_ino == inode
 
 
-async def test_a_container_that_was_created_with_our_dns_goes_on_as_it_is(file: Path) -> None:
+async def test_a_container_that_was_created_with_our_dns_is_not_changed(file: Path) -> None:
     plane = Plane()
     await configure_container(container(file, "10.0.1.7", dns=("10.0.1.2", "10.0.1.3")), plane)
     assert (text(file), plane.inside) == (ENGINES, {"10.0.1.7": 0})
 
 
-async def test_the_file_of_a_stopped_container_is_the_engines(file: Path) -> None:
+async def test_the_file_of_a_stopped_container_is_not_changed(file: Path) -> None:
     plane = Plane()
     await configure_container(container(file, "10.0.1.7", running=False), plane)
     assert (text(file), plane.inside) == (ENGINES, {"10.0.1.7": 0})
 
 
-async def test_a_file_that_cannot_be_written_is_told(tmp_path: Path, caplog: Any) -> None:
+async def test_a_file_that_cannot_be_written_is_logged(tmp_path: Path, caplog: Any) -> None:
     await configure_container(container(tmp_path / "nowhere", "10.0.1.7"), Plane())
     assert "cannot set the DNS server" in caplog.text
 
@@ -111,7 +111,7 @@ async def test_a_task_asks_this_host_first_while_it_has_only_its_own_networks(fi
 
 
 @pytest.mark.parametrize("networks", [(), ("ingress",)])
-async def test_a_task_without_cluster_names_keeps_the_engines_file(file: Path, networks: tuple[str, ...]) -> None:
+async def test_a_task_without_cluster_dns_keeps_the_engines_file(file: Path, networks: tuple[str, ...]) -> None:
     await configure_task(task(*networks), container(file, "10.0.0.7", dns=("9.9.9.9",)))
     assert text(file) == ENGINES
 
@@ -148,7 +148,7 @@ while True:
 
 @pytest.fixture
 def program() -> Iterator[subprocess.Popen[str]]:
-    """A container's network namespace with a resolver where the engine has its own."""
+    """A network namespace like a container's, with a resolver at the address of the engine's resolver."""
     inside = "ip link set lo up && exec " + sys.executable + ' -c "$0"'
     command = ["unshare", "--net", "sh", "-c", inside, PROGRAM]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:

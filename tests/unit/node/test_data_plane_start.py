@@ -1,4 +1,4 @@
-"""The data plane comes up as soon as what was in its way is gone, without another word from the leader."""
+"""The data plane starts as soon as the obstacle is gone, without another message from the leader."""
 
 import asyncio
 import base64
@@ -15,7 +15,7 @@ from tests.unit.node.two_managers import free_port
 
 
 class NoKernel:
-    """Stands for the network part: it would change this machine's kernel."""
+    """Replaces the network part, which would change this machine's kernel state."""
 
     has_ipv6_vips = True
     public_key = ""
@@ -49,7 +49,7 @@ def plane_at(port, tmp_path, monkeypatch, network) -> DataPlane:
     return plane
 
 
-async def test_a_taken_gossip_port_delays_the_start_and_does_not_end_it(tmp_path, monkeypatch):
+async def test_a_gossip_port_in_use_only_delays_the_start(tmp_path, monkeypatch):
     blocker = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     blocker.bind(("127.0.0.1", 0))
     plane = plane_at(blocker.getsockname()[1], tmp_path, monkeypatch, NoKernel())

@@ -1,4 +1,4 @@
-"""A node tells its managers when its engine's resources, labels or plugins have changed."""
+"""A node notifies its managers when its engine's resources, labels or plugins change."""
 
 import asyncio
 from types import SimpleNamespace
@@ -9,7 +9,7 @@ from swarm_agent.node.membership import Membership
 from tests.sim.virtual_time import clock, run
 
 
-def test_it_looks_every_20_seconds_and_tells_what_is_new():
+def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
     answers = iter(["a", EngineGone("away"), "a", "b"])
     told: list[tuple[float, str]] = []
 

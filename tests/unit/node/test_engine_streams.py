@@ -1,4 +1,4 @@
-"""Byte streams to nodes' engines, over real TLS on loopback: leader, follower, worker, and who may not."""
+"""Byte streams to the engines of nodes, over real TLS on loopback: leader, follower, worker and access control."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NOW = datetime.datetime.now(datetime.UTC)
 
 
 class World:
-    """A leader "m1" that serves the management plane, and members that hear it as in a session."""
+    """A leader "m1" that runs the management server, and members that receive its messages as if in a session."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -66,7 +66,7 @@ class World:
         return self.members[node_id]
 
     async def status(self, path: str, node_id: str, role: str) -> int:
-        """What the management plane answers to this member."""
+        """The HTTP status that the management server returns to this member."""
         async with (
             aiohttp.ClientSession() as http,
             http.get(f"https://{self.address}{path}", ssl=self.context(node_id, role)) as reply,
@@ -90,7 +90,7 @@ async def world(tmp_path):
 
 @asynccontextmanager
 async def engine(world: World, node_id: str, talk):
-    """Something that listens where the node's engine does."""
+    """Run a server on the node's engine socket."""
     server = await asyncio.start_unix_server(talk, str(world.folder / f"{node_id}.sock"))
     try:
         yield
@@ -99,7 +99,7 @@ async def engine(world: World, node_id: str, talk):
 
 
 async def echo(reader, writer):
-    """Answers in capital letters, at the end of what it was told."""
+    """Read the input to its end, then return it in upper case."""
     writer.write((await reader.read()).upper())
     writer.close()
 
@@ -115,13 +115,13 @@ async def talk(sock: socket.socket, data: bytes) -> bytes:
     return answer
 
 
-async def test_the_leader_reaches_a_workers_engine_and_each_direction_ends_by_itself(world):
+async def test_the_leader_reaches_a_workers_engine_and_each_direction_closes_separately(world):
     world.member("w1")
     async with engine(world, "w1", echo):
         assert await talk(await world.server.streams.open("w1"), b"hello") == b"HELLO"
 
 
-async def test_a_follower_reaches_it_through_the_leader(world):
+async def test_a_follower_reaches_a_workers_engine_through_the_leader(world):
     world.member("w1")
     follower = world.member("m2", "manager")
     async with engine(world, "w1", echo):
@@ -137,7 +137,7 @@ async def test_a_manager_also_reaches_the_agents_of_other_nodes(world):
     agent.close()
 
 
-async def test_megabytes_pass_unharmed(world):
+async def test_megabytes_pass_unchanged(world):
     world.member("w1")
     follower = world.member("m2", "manager")
     data = bytes(range(256)) * 20_000
@@ -162,7 +162,7 @@ async def test_an_answer_arrives_although_the_engine_did_not_take_the_whole_uplo
         near.close()
 
 
-async def test_the_engine_is_let_go_when_the_client_leaves(world):
+async def test_the_engine_connection_closes_when_the_client_disconnects(world):
     left = asyncio.Event()
 
     async def wait(reader, writer):
@@ -193,7 +193,7 @@ async def test_a_worker_may_not_ask_for_streams(world):
 
 
 async def test_a_stream_is_only_for_the_node_that_was_asked(world):
-    world.members["w1"] = None  # told, but it does not come
+    world.members["w1"] = None  # the node gets the request but never connects
     world.send = lambda node_id, message: world.asked.append((node_id, message)) or True
     waiting = asyncio.create_task(world.server.streams.open("w1"))
     await asyncio.sleep(0)

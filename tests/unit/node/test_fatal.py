@@ -1,4 +1,4 @@
-"""The process when it must end, asked to or because something that must not fail did: it says why, whatever hangs."""
+"""On a stop request or a fatal error, the process exits and logs the reason, even if a component hangs."""
 
 import subprocess
 import sys
@@ -54,7 +54,7 @@ def run_agent(folder, *arguments):
 
 
 @pytest.mark.parametrize("stop", ["ends", "hangs"])
-def test_a_failed_sync_ends_the_process_with_words(tmp_path, stop):
+def test_a_failed_sync_ends_the_process_with_an_explanation(tmp_path, stop):
     ended = run_agent(tmp_path, stop, "fatal")
     assert ended.returncode == 1, ended.stderr
     assert (
@@ -63,7 +63,7 @@ def test_a_failed_sync_ends_the_process_with_words(tmp_path, stop):
     assert "check the disk (space, dmesg) and start it again" in ended.stderr
 
 
-def test_a_stop_that_was_asked_for_ends_although_a_part_hangs_and_names_it(tmp_path):
+def test_a_requested_stop_completes_and_logs_the_task_that_hangs(tmp_path):
     ended = run_agent(tmp_path, "hangs", "ordered")
     assert ended.returncode == 0, ended.stderr
     assert "ERROR shutdown waits for task the hanging part at " in ended.stderr

@@ -1,4 +1,4 @@
-"""What a host remembers of services is gone when they are. A host runs for months, and services come and go."""
+"""A host frees the memory of removed services. It runs for months, while services are created and removed."""
 
 from __future__ import annotations
 

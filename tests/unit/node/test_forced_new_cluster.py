@@ -10,7 +10,7 @@ from swarm_agent.node.keys import is_locked
 from tests.unit.node.two_managers import free_port, until
 from tests.unit.node.whole_node import init_request
 
-DEFAULT_LISTEN = "0.0.0.0:2377"  # what the CLI sends when it is not told anything
+DEFAULT_LISTEN = "0.0.0.0:2377"  # the CLI's default
 
 
 @pytest.fixture
@@ -20,7 +20,7 @@ async def manager(hosts):
     return node
 
 
-async def test_it_takes_over_addresses_settings_and_lock_from_the_request(hosts, manager):
+async def test_addresses_settings_and_autolock_are_taken_from_the_request(hosts, manager):
     before, port = manager.manager().cluster, free_port()
     asked = InitRequest(
         force_new_cluster=True,
@@ -46,7 +46,7 @@ async def test_it_takes_over_addresses_settings_and_lock_from_the_request(hosts,
     assert manager.node_addr == "127.0.0.2"
 
 
-async def test_what_the_request_does_not_name_stays(manager):
+async def test_settings_that_the_request_omits_are_kept(manager):
     before, address = manager.manager().cluster, manager.manager().leader_addr
     await manager.init(InitRequest(force_new_cluster=True, listen_addr=DEFAULT_LISTEN, subnet_size=24))
     cluster = manager.manager().cluster

@@ -1,4 +1,4 @@
-"""Gossip's key is replaced under real gossip nodes on loopback, and nothing is lost on the way."""
+"""Key rotation with real gossip nodes on loopback. No message is lost."""
 
 import asyncio
 import base64
@@ -30,7 +30,7 @@ def test_three_steps_from_one_key_to_the_next():
     assert seen[-1].gossip_changed_at == rfc3339(START + 1)
 
 
-def test_a_key_is_used_for_its_period_and_a_change_waits_for_everybody():
+def test_a_key_is_used_for_its_period_and_each_step_waits_for_all_hosts():
     assert PERIOD == 12 * 3600 * 10**9
     everybody, nobody = (lambda keys: True), (lambda keys: False)
     assert not is_due(cluster(OLD), START + PERIOD - 1, everybody)
@@ -40,7 +40,7 @@ def test_a_key_is_used_for_its_period_and_a_change_waits_for_everybody():
     assert not is_due(cluster(OLD, NEW, step=1), START, nobody)
 
 
-def test_what_a_host_tells_names_its_keys_without_giving_them_away():
+def test_host_metadata_identifies_its_keys_without_revealing_them():
     meta = encode_meta("10.0.0.1", [b"o" * 32, b"n" * 32])
     assert decode_meta(meta)[0] == "10.0.0.1" and b"oooo" not in meta
     assert have_all([meta], [b"o" * 32, b"n" * 32])
@@ -58,7 +58,7 @@ async def test_hosts_that_get_their_keys_late_lose_no_message(monkeypatch):
         return have_all((member.meta for member in nodes[0].members() if member.state.live), keys)
 
     async def deliver(node, delay):
-        """A session that brings the keys some time after they changed."""
+        """Simulate a session that delivers the keys `delay` seconds after they change."""
         while True:
             keys = raw(store.view().get(Cluster, "c"))
             if keys != held[node] or not node.members()[0].meta:
@@ -92,7 +92,7 @@ async def test_hosts_that_get_their_keys_late_lose_no_message(monkeypatch):
         assert len(final.gossip_keys) == 1 and final.gossip_keys != [OLD]
         assert published > 2
         assert [refused(node) for node in nodes] == [{}, {}, {}]
-        nodes[0].set_keys([b"x" * 32])  # and it would have been noticed:
+        nodes[0].set_keys([b"x" * 32])  # control: a wrong key does show in the counters
         nodes[0].publish("t", "k", b"under a key that nobody has")
         waiting = asyncio.create_task(nodes[0].wait_applied(nodes[0].publish("t", "k", b"again"), 1.0))
         await waiting

@@ -1,4 +1,4 @@
-"""The setting `gossip_port` reaches the leader, which tells nodes where to join the gossip."""
+"""The leader uses the setting `gossip_port` in the gossip seeds that it sends to nodes."""
 
 from swarm_agent.model.objects import Node, NodeStatus
 from swarm_agent.node.data_plane import DataPlane

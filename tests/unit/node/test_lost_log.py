@@ -1,4 +1,4 @@
-"""A manager whose raft log is gone must not come back as the member that it was: it has forgotten what it promised."""
+"""A manager that lost its raft log must not return as the same member, because it has forgotten its promises."""
 
 import datetime
 import socket
@@ -19,7 +19,7 @@ NOW = datetime.datetime.now(datetime.UTC)
 
 @pytest.fixture
 async def resumed(tmp_path):
-    """Makes the membership of a manager as a new process finds it, and takes it up."""
+    """A factory that loads a manager's membership from disk and resumes it, as a new process does."""
     root, key = Authority.create(NOW), authority.new_key()
     cert = root.issue(
         authority.new_signing_request(key), Identity("n", "manager", "cluster1"), NOW, datetime.timedelta(days=1)
@@ -68,13 +68,13 @@ async def resumed(tmp_path):
     await engine.close()
 
 
-async def test_a_manager_comes_back_as_the_member_that_its_log_is_of(resumed):
+async def test_a_manager_with_its_log_returns_as_the_same_member(resumed):
     await resumed(bootstrap=True)
     again = await resumed()
     assert again.state.raft_id == again.manager.raft.id == 5 and again.manager.is_member
 
 
-async def test_without_its_log_it_comes_back_as_another_member(resumed, caplog):
+async def test_a_manager_without_its_log_returns_as_a_new_member(resumed, caplog):
     first = await resumed(bootstrap=True)
     await first.manager.stop()
     resumed.folder.forget_raft()

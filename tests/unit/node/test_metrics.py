@@ -1,4 +1,4 @@
-"""Metrics: the text format, the families, the engine's own, the port; and what explains a task on a manager."""
+"""Metrics: the text format, the families, the engine's metrics and the port. Also task explanations on a manager."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def values(families: list[Family]) -> dict[str, float]:
     return found
 
 
-def test_the_text_is_what_prometheus_reads() -> None:
+def test_metrics_are_rendered_in_the_prometheus_text_format() -> None:
     text = render([gauge("a", "Some\nthing.", 1.5), counters("b_total", "Others.", "reason", {'say "x"': 2})])
     assert text == (
         "# HELP a Some\\nthing.\n# TYPE a gauge\na 1.5\n"
@@ -75,7 +75,7 @@ def test_the_histogram_of_loop_lag_adds_up() -> None:
     assert found["swarm_loop_lag_seconds_worst"] == 9.0 and found["swarm_loop_lag_seconds_sum"] == 9.0405
 
 
-def test_raft_tells_term_indexes_and_who_is_there() -> None:
+def test_raft_metrics_report_term_indexes_and_active_members() -> None:
     members = (MemberStatus(1, "a", True, True, 7), MemberStatus(2, "b", True, False, 3))
     found = values(metrics.raft(Status(1, 4, 1, True, 2, 9, 8, 7, members)))
     assert (found["swarm_raft_term"], found["swarm_raft_last_index"]) == (4, 9)
@@ -96,7 +96,7 @@ async def test_a_manager_has_the_metrics_of_docker_swarm() -> None:
 
     await reach("t0", TaskState.RUNNING)  # another manager leads and counts this start
     leads[0] = True
-    await reach("t1", TaskState.RUNNING)  # the second after the third
+    await reach("t1", TaskState.RUNNING)  # 3 s after the task was created
     await reach("t2", TaskState.FAILED)
     await store.update(lambda tx: tx.delete(Task, "t3"))
     await store.read()
@@ -116,7 +116,7 @@ async def test_a_manager_has_the_metrics_of_docker_swarm() -> None:
 
 
 async def test_the_engines_own_metrics_are_relayed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An engine that is away, hangs or answers nonsense costs the scrape nothing but its lines."""
+    """If the engine is down, hangs or returns garbage, the scrape only omits the engine's metrics."""
     body = b"# HELP engine_daemon_a A.\n# TYPE engine_daemon_a gauge\nengine_daemon_a 1\n# TYPE go_b gauge\ngo_b 2\n"
     answers = {
         "well": b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body),
@@ -167,7 +167,7 @@ async def test_the_port_serves_metrics_and_nothing_else() -> None:
 
 
 @pytest.mark.parametrize("address", ["9323", "host:", ":1", "host:99999"])
-async def test_an_address_that_is_none_is_refused_with_an_example(address: str) -> None:
+async def test_an_invalid_address_is_refused_with_an_example(address: str) -> None:
     with pytest.raises(ValueError, match=r"HOST:PORT, as 127\.0\.0\.1:9323"):
         await serve_metrics(lambda: asyncio.sleep(0, ""), address)
 
@@ -201,8 +201,8 @@ async def test_a_task_is_explained_by_its_state_and_its_row() -> None:
         await gossip.stop()
 
 
-def test_a_host_that_was_removed_does_not_hold_up_the_next_key() -> None:
-    """It never confirms new keys, and speaks on under the old one: waiting for it would keep it in for ever."""
+def test_a_removed_host_does_not_block_key_rotation() -> None:
+    """It never confirms new keys and keeps using the old one. Waiting for it would keep it in the gossip forever."""
     world = World(2)
     world.cluster(3)
     old, new = [bytes(32)], [bytes([7]) * 32]

@@ -1,6 +1,6 @@
-"""Managers that move to other addresses: one of two that need each other for a majority, then the other.
+"""Two managers change their addresses, one after the other. Both are needed for a quorum.
 
-A manager that has moved is known to nobody: it has to be found before there can be a leader to write its address down.
+No other node knows the new address. The moved manager must be found first; only then can a leader store its address.
 """
 
 import msgspec
@@ -31,9 +31,9 @@ async def written_by(manager, name):
 
 
 @pytest.mark.timeout(180)
-async def test_managers_that_move_are_found_and_their_new_addresses_written_down(two):
+async def test_moved_managers_are_found_and_their_new_addresses_are_stored(two):
     first, second = two
-    await second.move("127.0.0.22")  # a follower: the leader alone is no majority
+    await second.move("127.0.0.22")  # a follower; the leader alone has no quorum
     assert second.role.has_moved
     await second.ask("/v1/raft/move", first.address)
     await until(lambda: members_of(first) == members_of(second) == {1: first.address, 2: second.address})
@@ -55,7 +55,7 @@ async def test_managers_that_move_are_found_and_their_new_addresses_written_down
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("path", ["/v1/raft/move", "/v1/raft/join"])
-async def test_only_a_member_itself_may_say_where_it_is(two, path):
+async def test_a_member_may_change_only_its_own_address(two, path):
     first, second = two
     body = msgspec.json.encode(RaftJoin(raft_id=first.state.raft_id, address="127.0.0.99:1"))
     with pytest.raises(Exception, match="raft member 1"):
@@ -65,7 +65,7 @@ async def test_only_a_member_itself_may_say_where_it_is(two, path):
 
 
 @pytest.mark.timeout(180)
-async def test_the_specs_raft_settings_count_at_once_on_every_manager_and_after_a_start(two):
+async def test_raft_settings_apply_at_once_on_every_manager_and_after_a_restart(two):
     first, second = two
     wanted = RaftConfig(
         snapshot_interval=40, keep_old_snapshots=1, log_entries_for_slow_followers=3, election_tick=30, heartbeat_tick=3

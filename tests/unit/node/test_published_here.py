@@ -20,12 +20,12 @@ def test_a_node_that_meets_all_conditions_has_all_ports() -> None:
     assert published_here(ROW, node("true")) is ROW
 
 
-def test_on_others_the_port_is_not_published_but_has_its_name_still() -> None:
+def test_other_nodes_do_not_publish_the_port_but_keep_its_name() -> None:
     for other in (node("false"), node("true", "manager"), Node(id="n2")):
         everywhere, edge = published_here(ROW, other).ports
         assert everywhere == EVERYWHERE
         assert (edge.published, edge.target, edge.name) == (0, 81, "http")
 
 
-def test_the_same_row_gives_the_same_object_so_that_nothing_is_planned_anew() -> None:
+def test_the_same_row_gives_the_same_object_to_avoid_replanning() -> None:
     assert published_here(ROW, node("false")) is published_here(ROW, node("false"))

@@ -1,4 +1,4 @@
-"""Which managers may be taken out of raft."""
+"""Which managers may be removed from raft."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ def status(*members: tuple[int, bool, bool]) -> Status:
 @pytest.mark.parametrize(
     ("members", "leaving", "allowed"),
     [
-        (((1, True, False), (2, True, True), (3, True, True)), 3, True),  # the leader counts as heard of
+        (((1, True, False), (2, True, True), (3, True, True)), 3, True),  # the leader always counts as active
         (((1, True, True), (2, True, True), (3, True, False)), 2, False),  # 1 of the remaining 2 would answer
-        (((1, True, True), (2, True, True), (3, True, False)), 3, True),  # the dead one may go
+        (((1, True, True), (2, True, True), (3, True, False)), 3, True),  # the dead one may be removed
         (((1, True, True),), 1, False),
         (((1, True, True), (2, False, False)), 2, True),  # a learner has no vote to lose
         (((1, True, True), (2, True, False)), 9, True),  # not a member
     ],
 )
-def test_a_manager_may_go_while_the_rest_keeps_a_majority(members, leaving, allowed):
+def test_a_manager_may_be_removed_if_the_rest_keeps_a_quorum(members, leaving, allowed):
     assert can_remove(leaving, status(*members)) is allowed

@@ -1,4 +1,4 @@
-"""Who may speak as which raft member: two real managers, and one that a third party would like to be."""
+"""Which node may act as which raft member. Two real managers test impersonation and demotion."""
 
 import asyncio
 import datetime
@@ -27,16 +27,16 @@ def node(id_, role="manager", raft_id=0):
     ("nodes", "issued", "refused"),
     [
         ([node("n", raft_id=7)], NOON - HOUR, ""),
-        ([node("n")], NOON - HOUR, ""),  # joins
+        ([node("n")], NOON - HOUR, ""),  # the node is joining
         ([], NOON - HOUR, ""),  # this manager lags
         ([node("n", raft_id=6)], NOON - HOUR, ""),  # lost its log, and joined as another member
         ([node("n"), node("x", raft_id=7)], NOON, "raft member 7 is node x, not n"),
-        ([node("n", "worker", raft_id=7)], NOON - HOUR, ""),  # until raft is rid of it
+        ([node("n", "worker", raft_id=7)], NOON - HOUR, ""),  # demoted, but not yet removed from raft
         ([node("n", "worker")], NOON - HOUR, "node n is no longer a manager; only managers may do this"),
-        ([node("n", "worker")], NOON + HOUR, ""),  # promoted since, which this manager does not know yet
+        ([node("n", "worker")], NOON + HOUR, ""),  # promoted again; this manager does not know yet
     ],
 )
-def test_what_a_manager_knows_counts_and_what_it_does_not_know_does_not(nodes, issued, refused):
+def test_a_manager_refuses_a_peer_only_on_facts_that_it_knows(nodes, issued, refused):
     assert refusal(nodes, "n", 7, issued) == refused
 
 
@@ -46,7 +46,7 @@ async def connect(http, certificate, to, member):
 
 
 @pytest.mark.timeout(120)
-async def test_one_manager_cannot_speak_for_another(two):
+async def test_one_manager_cannot_impersonate_another(two):
     first, second = two
     term = first.role.raft.status().term
     async with aiohttp.ClientSession() as http:
@@ -60,7 +60,7 @@ async def test_one_manager_cannot_speak_for_another(two):
 
 
 @pytest.mark.timeout(120)
-async def test_a_demoted_manager_is_heard_no_more_on_old_and_new_connections(two):
+async def test_a_demoted_manager_is_refused_on_old_and_new_connections(two):
     first, second = two
     certificate = second.holder.current
     async with aiohttp.ClientSession() as http:

@@ -5,7 +5,7 @@ from swarm_agent.node.manager_role import raft_settings
 from swarm_agent.raft.settings import RaftSettings
 
 
-def test_nothing_said_means_the_defaults():
+def test_an_empty_config_gives_the_defaults():
     assert raft_settings(RaftConfig()) == RaftSettings()
 
 
@@ -18,9 +18,9 @@ def test_every_field_is_honoured():
     assert (found.election_ticks, found.heartbeat_ticks) == (20, 4)
 
 
-def test_swarms_default_of_a_heartbeat_each_tick_is_ours():
+def test_swarms_default_ticks_give_our_defaults():
     assert raft_settings(RaftConfig(election_tick=10, heartbeat_tick=1)) == RaftSettings()
 
 
-def test_elections_leave_time_for_beats():
+def test_the_election_timeout_is_at_least_three_heartbeats():
     assert raft_settings(RaftConfig(election_tick=2, heartbeat_tick=5)).election_ticks == 15

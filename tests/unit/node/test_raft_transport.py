@@ -1,4 +1,4 @@
-"""Messages to a peer that does not take them are dropped, not kept."""
+"""Messages for a peer that does not receive them are dropped, so they do not accumulate."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ async def transport():
     await transport.stop()
 
 
-async def test_what_waits_for_a_peer_is_bounded_in_bytes(transport, monkeypatch):
+async def test_the_queue_of_a_peer_is_bounded_in_bytes(transport, monkeypatch):
     monkeypatch.setattr(raft_transport, "MAX_QUEUED", 1000)
     for _ in range(50):
         transport.send(2, b"m" * 300)

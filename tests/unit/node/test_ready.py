@@ -1,4 +1,4 @@
-"""A starting agent holds requests, and systemd, until its node takes part in the cluster."""
+"""A starting agent delays requests and the systemd ready notification until its node takes part in the cluster."""
 
 import asyncio
 import os
@@ -13,7 +13,7 @@ from swarm_agent.node.settings import Settings
 
 @pytest.fixture
 async def agent(tmp_path, monkeypatch):
-    """A running agent; its node is settled when `agent.node_settled` is set. `agent.told()` is what systemd hears."""
+    """A running agent. Set `agent.node_settled` to settle its node. `agent.told()` reads the next systemd message."""
     settled = asyncio.Event()
 
     async def wait(node):
@@ -41,7 +41,7 @@ async def agent(tmp_path, monkeypatch):
 
 async def ask(path):
     async with asyncio.timeout(10):
-        while not path.exists():  # noqa: ASYNC110 (no event tells)
+        while not path.exists():  # noqa: ASYNC110 (there is no event to wait for)
             await asyncio.sleep(0.01)
     reader, writer = await asyncio.open_unix_connection(str(path))
     writer.write(b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n")

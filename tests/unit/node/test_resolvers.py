@@ -1,4 +1,4 @@
-"""Whom containers ask for names."""
+"""Which DNS servers containers use."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def plane() -> DataPlane:
     return DataPlane(state, Settings())
 
 
-def test_containers_ask_this_host_first_and_the_next_ones_while_its_agent_is_away() -> None:
+def test_containers_use_this_hosts_dns_first_and_the_next_hosts_as_fallback() -> None:
     places = {"b": "10.0.1.2", "a": "10.0.1.1", "d": "10.0.1.4", "c": "10.0.1.3"}
     assert resolvers(["10.0.1.3"], places, "c") == ["10.0.1.3", "10.0.1.4", "10.0.1.1"]
     assert resolvers(["10.0.1.3", "10.0.2.3"], places, "c") == ["10.0.1.3", "10.0.2.3", "10.0.1.4"]
@@ -32,8 +32,8 @@ def test_containers_ask_this_host_first_and_the_next_ones_while_its_agent_is_awa
     assert resolvers(["10.0.1.3"], {}, "c") == ["10.0.1.3"]
 
 
-async def test_a_services_own_dns_servers_are_asked_for_names_that_are_not_the_clusters(plane: DataPlane) -> None:
-    """They were the only ones asked, so its tasks found no other service."""
+async def test_a_services_own_dns_servers_resolve_names_outside_the_cluster(plane: DataPlane) -> None:
+    """Regression: only these servers were asked, so the service's tasks could not resolve other services."""
     container = ContainerSpec(image="x", dns_config=DNSConfig(nameservers=["9.9.9.9"]))
     tasks = [Task(id="own", spec=TaskSpec(container_spec=container)), Task(id="plain")]
     plane.assigned(Assignments(complete=True, tasks=tasks))

@@ -1,4 +1,4 @@
-"""What the leader makes of the nodes' specs: who leaves raft, who leads, and what node objects say."""
+"""The role manager: which members leave raft, which manager leads, and the manager status of node objects."""
 
 import pytest
 from msgspec.structs import replace
@@ -30,17 +30,17 @@ def node(id_, role="manager", availability="active", *, raft_id=None, reachabili
 THREE = led_by_1(member(1), member(2), member(3))
 
 
-def test_when_all_is_well_nothing_is_done():
+def test_a_consistent_cluster_needs_no_change():
     found = plan([node(1), node(2), node(3), node(4, "worker", raft_id=0)], THREE)
     assert (found.remove, found.successor, found.nodes) == (0, 0, ())
 
 
 @pytest.mark.parametrize("nodes", [[node(1), node(2), node(3, "worker")], [node(1), node(2)]], ids=["demoted", "gone"])
-def test_a_member_that_shall_not_manage_is_removed(nodes):
+def test_a_demoted_or_deleted_member_is_removed(nodes):
     assert plan(nodes, THREE).remove == 3
 
 
-def test_nobody_is_removed_whom_the_quorum_needs():
+def test_a_member_that_the_quorum_needs_is_not_removed():
     found = plan([node(1), node(2), node(3, "worker")], led_by_1(member(1), member(2, active=False), member(3)))
     assert found.remove == 0
 
@@ -52,7 +52,8 @@ def test_a_learner_that_is_just_joining_is_left_alone():
 def test_a_demoted_leader_hands_over_to_the_one_with_the_longest_log():
     nodes = [node(1, "worker"), node(2), node(3)]
     assert plan(nodes, led_by_1(member(1), member(2, match=9), member(3))).successor == 3
-    assert plan(nodes, led_by_1(member(1), member(2, match=9), member(3, active=False))).successor == 0  # quorum
+    # Member 3 is down, so the quorum needs the demoted leader.
+    assert plan(nodes, led_by_1(member(1), member(2, match=9), member(3, active=False))).successor == 0
 
 
 def test_a_drained_leader_hands_over_to_a_manager_that_is_not_drained():
@@ -62,7 +63,7 @@ def test_a_drained_leader_hands_over_to_a_manager_that_is_not_drained():
 
 
 def test_drained_managers_lead_when_there_are_no_others():
-    """Managers are often drained for good, to do nothing else than manage."""
+    """Managers are often drained permanently, so that they run no tasks."""
     nodes = [node(id_, availability="drain") for id_ in (1, 2, 3)]
     assert plan(nodes, THREE).successor == 0
     assert plan([node(1, availability="drain")], led_by_1(member(1))).successor == 0
@@ -75,7 +76,7 @@ def test_members_are_removed_before_leadership_is_handed_over():
     assert (found.remove, found.successor) == (3, 0)
 
 
-def test_node_objects_tell_who_is_reachable_and_where():
+def test_node_objects_get_the_reachability_and_address_of_members():
     moved = MemberStatus(3, "10.9.9.9:2377", True, True, 10)
     found = plan([node(1), node(2), node(3)], led_by_1(member(1), member(2, active=False), moved))
     assert {n.id: (n.manager_status.reachability, n.manager_status.addr) for n in found.nodes} == {
@@ -84,13 +85,13 @@ def test_node_objects_tell_who_is_reachable_and_where():
     }
 
 
-def test_who_is_no_member_any_more_has_no_manager_status():
+def test_a_former_member_has_no_manager_status():
     found = plan([node(1), node(2), node(3, "worker")], led_by_1(member(1), member(2)))
     assert [(n.id, n.manager_status, n.raft_id) for n in found.nodes] == [("n3", None, 0)]
 
 
-async def test_no_listener_is_left_of_past_leaderships():
-    """A manager may lead and cease to lead for years."""
+async def test_stopping_the_role_manager_removes_its_listener():
+    """A manager may gain and lose leadership many times over the years."""
     store, raft = memory_store(), Listening()
     for _ in range(3):
         keeper = RoleManager(store, raft)
@@ -101,8 +102,8 @@ async def test_no_listener_is_left_of_past_leaderships():
     await store.close()
 
 
-async def test_a_node_that_becomes_a_member_while_it_is_looked_at_stays_one():
-    """As a restored manager does: its object has the raft id of the lost cluster until it takes over."""
+async def test_a_node_that_becomes_a_member_during_a_reconcile_stays_a_member():
+    """Example: a restored manager. Its node object has the raft id from the lost cluster until it takes over."""
     store = memory_store()
     await store.update(lambda tx: tx.create(node(1, raft_id=7)))
 
@@ -119,7 +120,7 @@ async def test_a_node_that_becomes_a_member_while_it_is_looked_at_stays_one():
 
 
 class Listening:
-    """Raft as far as the role keeper listens to it."""
+    """The part of raft that the role manager uses."""
 
     def __init__(self, status=THREE):
         self.listeners = []
@@ -142,7 +143,7 @@ class Listening:
         (3, 0, "The only way to restore a swarm that has lost consensus is to reinitialize it"),
     ],
 )
-def test_a_manager_that_leaves_is_warned_in_swarms_words(reachable, unreachable, words):
+def test_a_manager_that_leaves_gets_swarms_warning(reachable, unreachable, words):
     text = leave_warning(reachable, unreachable)
     assert text.startswith(
         "You are attempting to leave the swarm on a node that is participating as a manager. " + words

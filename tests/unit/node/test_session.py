@@ -1,4 +1,4 @@
-"""A node's session with real managers over real TLS: when it is given up for one with somebody else."""
+"""A node's session with real managers over real TLS: when the node closes it to try another manager."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ from tests.unit.node.two_managers import until
 
 
 class Knowledge:
-    """A node: what it hears from others than its leader, and what became of its session."""
+    """A fake node. It holds what gossip and raft know, and reports when its sessions began and ended."""
 
     description = NodeDescription(hostname="h2")
 
@@ -27,7 +27,7 @@ class Knowledge:
         self.data_path = DataPath("127.0.0.1")
         self.dead: set[str] = set()
         self.leader = ""
-        self.moved: dict[str, str] = {}  # where gossip knows managers to be
+        self.moved: dict[str, str] = {}  # manager addresses according to gossip
 
     @property
     def states(self):
@@ -57,7 +57,7 @@ def known(two, caplog):
 
 @pytest.fixture
 async def session(known):
-    """The second manager's session, which is with the first."""
+    """The second manager's session with the first manager."""
     client = SessionClient(known, random.Random(1))
     running = asyncio.create_task(client.run())
     await until(client.connected.is_set)
@@ -65,15 +65,15 @@ async def session(known):
     await end(running)
 
 
-async def test_a_session_with_a_manager_that_gossip_finds_dead_is_given_up_once(two, session, known, caplog):
+async def test_a_session_with_a_manager_that_gossip_finds_dead_is_closed_once(two, session, known, caplog):
     known.dead.add(two[0].id)
-    await until(lambda: known.states[:3] == [True, False, True])  # nobody else leads: it is tried again, as the last
+    await until(lambda: known.states[:3] == [True, False, True])  # no other leader, so it is retried last
     assert f"closing the session with {two[0].address}: gossip reports it as dead" in caplog.text
-    await asyncio.sleep(2.5)  # some beats
+    await asyncio.sleep(2.5)  # several heartbeats
     assert session.connected.is_set() and known.states == [True, False, True]
 
 
-async def test_a_session_is_given_up_when_raft_has_another_leader(two, session, known, caplog):
+async def test_a_session_is_closed_when_raft_has_another_leader(two, session, known, caplog):
     known.leader = two[0].address
     await asyncio.sleep(1.5)
     assert known.states == [True]
@@ -82,7 +82,7 @@ async def test_a_session_is_given_up_when_raft_has_another_leader(two, session, 
     assert f"closing the session with {two[0].address}: {two[1].address} leads now" in caplog.text
 
 
-async def test_dead_managers_are_asked_last_and_the_leader_by_raft_first(two, session, known):
+async def test_dead_managers_are_tried_last_and_the_raft_leader_first(two, session, known):
     first, second = (each.address for each in two)
     known.dead.add(two[0].id)
     assert {tuple(session._candidates()) for _ in range(20)} == {(second, first)}
@@ -90,7 +90,7 @@ async def test_dead_managers_are_asked_last_and_the_leader_by_raft_first(two, se
     assert session._candidates() == [first, second]
 
 
-async def test_a_dead_manager_that_had_moved_is_asked_last_at_both_of_its_addresses(two, session, known):
+async def test_a_dead_manager_that_had_moved_is_tried_last_at_both_of_its_addresses(two, session, known):
     first, second = (each.address for each in two)
     port = first.rpartition(":")[2]
     known.moved[two[0].id] = "127.0.0.99"

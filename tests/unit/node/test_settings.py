@@ -1,4 +1,4 @@
-"""The settings file: defaults without it, clear errors for what it cannot mean."""
+"""The settings file: defaults when it is missing, and clear errors for invalid content."""
 
 from pathlib import Path
 
@@ -27,7 +27,7 @@ def test_values_replace_defaults(tmp_path):
         ('balancer = "nft"', "must be one of auto, ipvs, iptables"),
     ],
 )
-def test_mistakes_are_named(tmp_path, text, complaint):
+def test_invalid_settings_are_reported(tmp_path, text, complaint):
     file = tmp_path / "agent.toml"
     file.write_text(text)
     with pytest.raises(SettingsError, match=complaint):

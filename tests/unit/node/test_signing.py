@@ -22,7 +22,7 @@ def certificate(root: Authority, name: str) -> NodeCertificate:
     return NodeCertificate(root.cert, cert, key)
 
 
-async def test_one_that_answers_under_its_root_is_enough():
+async def test_one_reachable_authority_with_a_trusted_certificate_is_enough():
     own, outer, stranger = (Authority.create(NOW) for _ in range(3))
     member = certificate(own, "n")
     server = await asyncio.start_server(

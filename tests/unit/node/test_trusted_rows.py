@@ -1,4 +1,4 @@
-"""Rows that hosts announce in the gossip count only when the leader let their owner say so."""
+"""A gossiped row is trusted only if the leader signed it for its owner."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ WEB = Task(
 
 
 async def told(key: str = KEY, *, signed: bool = True) -> tuple[Welcome, Assignments]:
-    """What the leader tells the node "worker", which runs the task above."""
+    """The messages that the leader sends to the node "worker", which runs the task above."""
     store = memory_store()
     await store.update(lambda tx: tx.create(Cluster(id="c", row_key=key, rows_signed=signed)))
     await store.update(lambda tx: tx.create(Node(id="worker", attachments={"n1": "10.0.1.9/24"})))
@@ -73,7 +73,7 @@ async def honest() -> EndpointRow:
 
 
 class Heard:
-    """What gossip gives: rows in the name of `owner`."""
+    """Fake gossip that returns the rows with `owner` as their owner."""
 
     def __init__(self, owner: str, rows: Sequence[EndpointRow | PeerRow]) -> None:
         self._owner, self._rows = owner, rows
@@ -88,7 +88,7 @@ class Heard:
 
 
 def believed(*rows: EndpointRow | PeerRow, owner: str = "worker", key: str = "") -> list[object]:
-    """Which of the rows another host takes when `owner` gossips them."""
+    """The rows that another host accepts when `owner` gossips them."""
     gossip, key = Heard(owner, rows), key or public_key(KEY)
     found = [
         *TrustedRows(ENDPOINTS, decode_endpoint).read(gossip, "other", key),
@@ -133,7 +133,7 @@ async def test_another_node_cannot_use_the_signature() -> None:
     assert believed(await honest(), owner="removed") == []
 
 
-async def test_where_a_host_is_and_its_wireguard_key_are_what_its_session_said() -> None:
+async def test_a_peer_row_must_have_the_addresses_and_wireguard_key_from_the_session() -> None:
     welcome, _ = await told()
     (peer,) = welcome.peers
     assert (peer.gateway, peer.underlay) == ("10.0.1.9", "192.168.7.5")
@@ -143,7 +143,7 @@ async def test_where_a_host_is_and_its_wireguard_key_are_what_its_session_said()
         assert believed(msgspec.structs.replace(peer, **lie)) == [], lie
 
 
-async def test_before_all_agents_know_signatures_none_is_needed() -> None:
+async def test_signatures_are_not_required_until_all_agents_support_them() -> None:
     welcome, _ = await told(signed=False)
     assert welcome.row_key == ""
     row = row_of_task(WEB)

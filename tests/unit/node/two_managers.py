@@ -1,4 +1,4 @@
-"""Two real managers on loopback, over real TLS, that need each other for a majority."""
+"""Two real managers on loopback, over real TLS. Both are needed for a quorum."""
 
 import asyncio
 import datetime
@@ -39,7 +39,7 @@ async def listen(server, certificate):
 
 
 class Manager:
-    """One host's manager role, as the agent runs it; `move` is what the agent does when the address is another one."""
+    """One host's manager role, as the agent runs it. `move` does what the agent does after an address change."""
 
     def __init__(self, path, root, number, port):
         address = f"127.0.0.{number + 10}"
@@ -73,7 +73,7 @@ class Manager:
         await self.role.start(bootstrap=bootstrap)
 
     async def ask(self, path, *managers):
-        """As the node asks the leader: any manager that it knows, itself first."""
+        """Send a request to the leader as a node does: try the known leader, then this manager, then `managers`."""
         body = msgspec.json.encode(RaftJoin(raft_id=self.state.raft_id, address=self.address))
         known = lambda: [each for each in (self.role.leader_addr, self.address, *managers) if each]  # noqa: E731
         await LeaderClient(self.holder, known).post(path, body, patience=PATIENCE)
@@ -86,7 +86,7 @@ class Manager:
 
 async def until(fact):
     async with asyncio.timeout(PATIENCE):
-        while not fact():  # noqa: ASYNC110 (a test may look at anything)
+        while not fact():  # noqa: ASYNC110 (the condition is arbitrary, so it is polled)
             await asyncio.sleep(0.02)
 
 

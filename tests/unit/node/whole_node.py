@@ -1,4 +1,4 @@
-"""A host with the whole membership of the agent on loopback, but without an engine and without a data plane."""
+"""A host with the agent's complete membership logic on loopback, but without an engine or a data plane."""
 
 from pathlib import Path
 
@@ -13,14 +13,14 @@ from tests.unit.node.two_managers import free_port
 
 
 class NoEngine(Engine):
-    """An engine that is away, and has no networks."""
+    """An engine that is not running and has no networks."""
 
     async def network_subnets(self):
         return []
 
 
 class Hosts:
-    """Makes hosts; `restarted` is a host after a restart of its agent."""
+    """Creates hosts. `restarted` restarts a host's agent and returns the new node."""
 
     def __init__(self, path):
         self._path = path

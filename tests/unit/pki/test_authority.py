@@ -1,4 +1,4 @@
-"""The root signs node certificates that say who the node is, and TLS between members works with nothing else."""
+"""The root signs certificates that identify nodes. TLS between members needs nothing else."""
 
 import asyncio
 import datetime
@@ -47,14 +47,14 @@ def test_a_certificate_never_outlives_the_root_and_never_lives_less_than_an_hour
     assert authority.validity(short)[1] >= (NOW + datetime.timedelta(hours=1)).replace(microsecond=0)
 
 
-def test_a_root_is_swarms_an_elliptic_curve_for_twenty_years():
+def test_a_root_has_swarms_name_curve_and_twenty_year_lifetime():
     root = x509.load_pem_x509_certificate(Authority.create(NOW).cert.encode())
     assert root.subject == root.issuer == x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "swarm-ca")])
     assert root.public_key().curve.name == "secp256r1"
     assert root.not_valid_after_utc - NOW > 20 * 365 * DAY - datetime.timedelta(seconds=1)
 
 
-def test_a_host_whose_clock_is_an_hour_late_believes_new_certificates():
+def test_new_certificates_are_valid_on_a_host_whose_clock_is_an_hour_behind():
     root = Authority.create(NOW)
     for cert in (root.cert, member(root, "n", "worker").cert):
         assert authority.validity(cert)[0] <= NOW - datetime.timedelta(hours=1)
@@ -65,7 +65,7 @@ def test_garbage_requests_are_refused():
         Authority.create(NOW).issue("not a request", Identity("n", "worker", "c"), NOW, DAY)
 
 
-def test_a_root_certificate_is_no_node():
+def test_a_root_certificate_has_no_node_identity():
     with pytest.raises(InvalidArgument):
         authority.identity_of_pem(Authority.create(NOW).cert)
 
@@ -117,7 +117,7 @@ def test_a_token_for_fips_hosts_only_is_refused_with_the_reason():
         "SWMTKN-1-" + "É" * 50 + "-" + "0" * 25,
     ],
 )
-def test_anything_else_is_no_token(text):
+def test_malformed_tokens_are_refused(text):
     with pytest.raises(BadRequest, match=r"^invalid join token$"):
         tokens.parse_token(text)
 
@@ -141,7 +141,7 @@ async def _talk(server: ssl.SSLContext, client: ssl.SSLContext) -> bytes | None:
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-async def test_nothing_below_tls_1_2_is_spoken():
+async def test_tls_versions_below_1_2_are_refused():
     root = Authority.create(NOW)
     manager = member(root, "m", "manager")
     old = tls.client_context(member(root, "w", "worker"))
@@ -153,12 +153,12 @@ async def test_nothing_below_tls_1_2_is_spoken():
 
 
 def _lenient(context: ssl.SSLContext) -> ssl.SSLContext:
-    """Without what else keeps old protocols out."""
+    """Lower OpenSSL's security level, which would also refuse old protocol versions."""
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     return context
 
 
-async def test_members_know_each_other_and_strangers_stay_out():
+async def test_members_identify_each_other_and_foreign_certificates_are_refused():
     root, foreign = Authority.create(NOW), Authority.create(NOW)
     manager, worker, stranger = (
         member(root, "m", "manager"),
@@ -176,7 +176,7 @@ async def test_members_know_each_other_and_strangers_stay_out():
 
 
 def _handshake(server: ssl.SSLContext, client: ssl.SSLContext, session: ssl.SSLSession | None) -> ssl.SSLObject:
-    """The client's end of a connection that has carried a byte, so that tickets have arrived."""
+    """Complete a handshake and return the client's end. Send one byte too, so that session tickets arrive."""
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     far = server.wrap_bio(to_server, to_client, server_side=True)
     near = client.wrap_bio(to_client, to_server, session=session)
@@ -191,7 +191,7 @@ def _handshake(server: ssl.SSLContext, client: ssl.SSLContext, session: ssl.SSLS
 
 
 @pytest.mark.parametrize("newest", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_no_session_is_resumed_because_its_certificate_would_not_be_looked_at_again(newest: ssl.TLSVersion):
+def test_sessions_are_not_resumed_because_that_would_skip_the_certificate_check(newest: ssl.TLSVersion):
     root = Authority.create(NOW)
     server, client = tls.server_context(member(root, "m", "manager")), tls.client_context(member(root, "w", "worker"))
     client.maximum_version = newest

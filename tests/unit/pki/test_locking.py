@@ -1,4 +1,4 @@
-"""Key material under an unlock key: mute without it, and readable at every step of a change of the lock."""
+"""Keys encrypted with an unlock key: unreadable without it, and readable at every step of a lock change."""
 
 import datetime
 import os
@@ -32,7 +32,7 @@ def test_an_unlock_key_is_written_as_swarm_does():
 
 
 @pytest.mark.parametrize("text", ["", "SWMKEY-1-", "SWMKEY-1-AAEC", "SWMKEY-2-" + "A" * 43, "SWMKEY-1-" + "*" * 43])
-def test_other_texts_are_no_unlock_keys(text):
+def test_malformed_unlock_keys_are_refused(text):
     assert locking.parse_unlock_key(text) is None
 
 
@@ -58,7 +58,7 @@ def folder(tmp_path):
 
 
 @pytest.mark.parametrize(("old", "new"), [(None, A), (A, B), (A, None)])
-def test_a_crash_while_the_lock_changes_leaves_what_one_of_the_locks_opens(tmp_path, monkeypatch, old, new):
+def test_after_a_crash_during_a_lock_change_the_old_or_new_lock_opens_the_keys(tmp_path, monkeypatch, old, new):
     present = certificate()
     survived = set()
     for crash in range(1, 20):
@@ -95,7 +95,7 @@ def test_a_crash_while_the_lock_changes_leaves_what_one_of_the_locks_opens(tmp_p
     raise AssertionError("the change never ended")
 
 
-def test_a_crash_while_a_certificate_is_replaced_leaves_a_pair(tmp_path, monkeypatch):
+def test_a_crash_while_a_certificate_is_replaced_leaves_a_matching_key(tmp_path, monkeypatch):
     old, new = certificate(), certificate()
     for crash in range(1, 20):
         folder = tmp_path / str(crash)
@@ -132,27 +132,27 @@ def test_key_files_are_for_their_owner_only(folder):
     shutil.rmtree(folder.root)
 
 
-def test_a_turn_of_raft_keys_keeps_the_old_one_until_the_end(folder):
+def test_a_raft_key_rotation_keeps_the_old_key_until_the_end(folder):
     keys = NodeKeys(folder)
     (old,) = keys.raft_keys().keys
     turning = keys.begin_rotation()
     assert turning.keys[1] == old and turning.keys[0] != old
-    assert keys.begin_rotation() == turning == NodeKeys(folder).raft_keys()  # an interrupted turn goes on with the same
+    assert keys.begin_rotation() == turning == NodeKeys(folder).raft_keys()  # an interrupted rotation reuses its keys
     keys.end_rotation(turning, "")
     assert keys.raft_keys().keys == turning.keys[:1]
 
 
-def test_raft_keys_turn_when_the_lock_is_new_or_the_key_is_old(folder):
+def test_raft_keys_rotate_when_the_lock_is_new_or_the_key_is_old(folder):
     keys = NodeKeys(folder, A).raft_keys()
     now = time.time_ns()
     assert not rotation_is_due(keys, A, now)
     assert rotation_is_due(keys, B, now)
-    assert not rotation_is_due(keys, None, now)  # what was under a lock need not be replaced when it goes
+    assert not rotation_is_due(keys, None, now)  # removing the lock needs no rotation
     assert rotation_is_due(keys, A, now + KEY_LIFE + 10**11)
     assert keys.lock == lock_name(A)
 
 
-def test_keys_do_not_show_in_what_may_be_logged(folder):
+def test_repr_does_not_show_keys(folder):
     present = certificate()
     shown = f"{present!r} {NodeKeys(folder).raft_keys()!r} {Authority.create(NOW)!r}"
     assert "PRIVATE" not in shown and present.key not in shown

@@ -1,4 +1,4 @@
-"""A backup can be read back whole with its secret, and in no other case at all."""
+"""A backup can be read only if it is intact and the secret is correct."""
 
 import io
 
@@ -33,7 +33,7 @@ def taken(data: bytes, secret: bytes = SECRET):
     return found, list(parts)
 
 
-def test_what_was_written_comes_back():
+def test_a_written_archive_can_be_read_back():
     assert taken(made()) == (head(), PARTS)
 
 
@@ -45,26 +45,26 @@ def test_the_content_cannot_be_seen_in_the_file():
     assert b"third" not in made() and SECRET not in made()
 
 
-def test_another_secret_opens_nothing():
+def test_a_wrong_secret_is_refused():
     with pytest.raises(ArchiveError, match="wrong passphrase or key"):
         taken(made(), b"incorrect horse")
 
 
-def test_a_file_cut_anywhere_is_noticed():
+def test_any_truncation_is_detected():
     data = made()
     for end in range(len(data)):
         with pytest.raises(ArchiveError):
             taken(data[:end])
 
 
-def test_any_changed_byte_is_noticed():
+def test_any_changed_byte_is_detected():
     data = made()
     for place in range(len(data)):
         with pytest.raises(ArchiveError):
             taken(data[:place] + bytes([data[place] ^ 1]) + data[place + 1 :])
 
 
-def test_nothing_may_follow():
+def test_trailing_data_is_refused():
     with pytest.raises(ArchiveError, match="has data after"):
         taken(made() + b"x")
 

@@ -1,4 +1,4 @@
-"""Tasks of one service hold their common parts once, whichever way they came into the store."""
+"""Tasks of one service share their common parts in memory, whether they came from a write or a snapshot."""
 
 from msgspec.structs import replace
 
@@ -36,7 +36,7 @@ async def test_equal_parts_are_the_same_object_after_a_write_and_after_a_snapsho
         assert all(one is two for one, two in zip(parts_of(first), parts_of(second), strict=True))
 
 
-async def test_nothing_else_changes():
+async def test_sharing_does_not_change_any_value():
     store = await stored(task("t1"), task("t2", "web:2", 2), task("t3"))
     found = store.view().all(Task)
     assert [one.spec.container_spec.image for one in found] == ["web:1", "web:2", "web:1"]
@@ -46,7 +46,7 @@ async def test_nothing_else_changes():
     assert [(one.id, one.spec) for one in again.view().all(Task)] == [(one.id, one.spec) for one in found]
 
 
-async def test_parts_go_with_the_last_task_that_has_them():
+async def test_shared_parts_are_freed_with_the_last_task_that_uses_them():
     store = await stored(Service(id="service", spec=ServiceSpec(name="web")), task("t1"), task("t2"))
     parts = store._tables.parts.by_owner
     assert len(parts) > 0

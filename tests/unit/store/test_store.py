@@ -42,7 +42,7 @@ async def test_a_created_object_carries_the_log_index_and_times(store):
     assert stored.created_at == stored.updated_at == "2026-01-01T00:00:01.000000000Z"
 
 
-async def test_an_update_moves_version_and_updated_at_only(store):
+async def test_an_update_advances_version_and_updated_at_but_not_created_at(store):
     made = await store.update(lambda tx: tx.create(service("web")))
     renamed = replace(made, spec=ServiceSpec(name="site"))
     await store.update(lambda tx: tx.update(renamed))
@@ -59,7 +59,7 @@ async def test_an_update_of_an_old_version_is_out_of_sequence(store):
         await store.update(lambda tx: tx.update(made))
 
 
-async def test_two_updates_of_the_same_version_in_one_batch_only_the_first_wins(store):
+async def test_only_the_first_update_of_the_same_version_in_a_batch_succeeds(store):
     made = await store.update(lambda tx: tx.create(service("web")))
     results = await asyncio.gather(
         *(store.update(lambda tx: tx.update(made)) for _ in range(3)), return_exceptions=True
@@ -180,7 +180,7 @@ async def test_prefix_lookup_prefers_the_exact_id(store):
     assert ids("abc") == ["abc"] and ids("ab") == ["abc", "abcd"] and ids("q") == []
 
 
-async def test_a_view_stays_as_it_was(store):
+async def test_a_view_does_not_see_later_writes(store):
     first = await store.update(lambda tx: tx.create(service("a")))
     await store.update(lambda tx: tx.create(Task(id="t", node_id="n1")))
     view = store.view()
@@ -193,7 +193,7 @@ async def test_a_view_stays_as_it_was(store):
     assert [s.id for s in store.view().all(Service)] == ["id-b"]
 
 
-async def test_a_transaction_above_the_entry_limit_is_refused_alone(store):
+async def test_an_oversized_transaction_is_refused_without_affecting_others(store):
     big = Secret(id="big", spec=SecretSpec(name="big", data="x" * MAX_ENTRY))
     results = await asyncio.gather(
         store.update(lambda tx: tx.create(big)),
@@ -250,7 +250,7 @@ async def test_subscribers_get_every_change_of_an_entry_at_once_and_in_order(sto
     ]
 
 
-async def test_a_broken_subscriber_harms_nobody(store, caplog):
+async def test_a_failing_subscriber_does_not_affect_others(store, caplog):
     def broken(changes):
         raise RuntimeError("subscriber bug")
 
@@ -296,7 +296,7 @@ async def test_a_snapshot_restores_everything_internal_fields_included(store):
     assert copy.view().index == store.view().index == 2
 
 
-async def test_a_snapshot_is_of_the_moment_it_was_asked_for(store):
+async def test_a_snapshot_has_the_state_at_the_time_of_the_request(store):
     await store.update(lambda tx: tx.create(service("a")))
     stream = store.snapshot()
     await store.update(lambda tx: tx.create(service("b")))
@@ -312,7 +312,7 @@ async def test_a_damaged_snapshot_is_refused(store, damage):
         store.load([damage(b"".join(store.snapshot()))])
 
 
-async def test_installing_a_snapshot_tells_watchers_the_differences(store):
+async def test_installing_a_snapshot_notifies_watchers_of_the_differences(store):
     await store.update(lambda tx: [tx.create(service(n)) for n in ("a", "b", "c")])
     behind = Store()
     behind.apply(1, store.proposer.entries[0])
@@ -331,7 +331,7 @@ async def test_installing_a_snapshot_tells_watchers_the_differences(store):
     assert len(old_view.all(Service)) == 3 and old_view.get(Service, "id-d") is None
 
 
-async def test_an_entry_made_on_another_state_is_skipped_by_all(clock):
+async def test_an_entry_based_on_an_outdated_state_is_skipped(clock):
     class Interfering(MemoryProposer):
         async def propose(self, data):
             if len(self.entries) == 1:
@@ -360,7 +360,7 @@ async def test_a_caller_that_gives_up_while_waiting_writes_nothing(store):
     assert blocked.cancelled()
 
 
-async def test_close_refuses_what_still_waits(store):
+async def test_close_fails_pending_writes(store):
     running = asyncio.ensure_future(store.update(lambda tx: tx.create(service("a"))))
     await asyncio.sleep(0)
     await store.close()
@@ -370,7 +370,7 @@ async def test_close_refuses_what_still_waits(store):
 
 
 class Stuck(MemoryProposer):
-    """A log that commits nothing before it is told to."""
+    """A log that commits nothing until `go` is set."""
 
     def __init__(self):
         super().__init__()
@@ -388,10 +388,10 @@ async def test_writes_beyond_the_limit_are_refused_and_the_others_carried_out(mo
     stuck.attach(store.apply)
     first = asyncio.ensure_future(store.update(lambda tx: tx.create(service("first"))))
     await asyncio.sleep(0)
-    while store.queued:  # noqa: ASYNC110 (until the first is under way)
+    while store.queued:  # noqa: ASYNC110 (until the first write has started)
         await asyncio.sleep(0)
     waiting = [asyncio.ensure_future(store.update(lambda tx, n=n: tx.create(service(f"s{n}")))) for n in range(5)]
-    while not waiting[-1].done():  # noqa: ASYNC110 (no event tells)
+    while not waiting[-1].done():  # noqa: ASYNC110 (there is no event to wait for)
         await asyncio.sleep(0)
     for refused in waiting[3:]:
         assert "too many writes are waiting (3); try again later" in str(refused.exception())

@@ -37,7 +37,7 @@ SHIPPED = "archives.json"  # {"3.13/x86_64": {"archive": NAME, "sha256": HEX}, â
 
 
 def sources() -> list[Path]:
-    """The files that make the agent's wheel, in a fixed order."""
+    """List the source files of the agent's wheel, in a fixed order."""
     package = HERE / "swarm_agent"
     return sorted(
         [
@@ -68,7 +68,7 @@ def pip(*arguments: str) -> None:
 
 
 def unpack(wheel: Path, tree: Path) -> None:
-    """Put a wheel's packages into a tree as an installer would; its scripts and headers are left out."""
+    """Extract a wheel's packages into a tree as an installer would, without its scripts and headers."""
     with zipfile.ZipFile(wheel) as source:
         for member in source.infolist():
             top, _, inner = member.filename.partition("/")
@@ -128,7 +128,7 @@ def alone(cache: Path) -> Iterator[None]:
 
 
 def build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
-    """The archive's path, and whether it had to be built."""
+    """Build the archive unless it is cached. Returns its path and whether it was built."""
     with alone(cache):
         return _build(cache, python, machine)
 
@@ -160,7 +160,7 @@ def _build(cache: Path, python: str, machine: str) -> tuple[Path, bool]:
 
 
 def shipped(python: str, machine: str) -> Path:
-    """The archive that came with the collection. Raises SystemExit when there is none, or it is damaged."""
+    """Return the archive that came with the collection. Raises SystemExit if it is missing or damaged."""
     listed = json.loads((HERE / SHIPPED).read_text())
     found = listed.get(f"{python}/{machine}")
     if found is None:

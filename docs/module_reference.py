@@ -1,9 +1,9 @@
 """Writes docs/guide/modules.md from the documentation of the collection's modules and plugins.
 
-    python docs/module_reference.py            writes it
-    python docs/module_reference.py --check    says whether it is current (code 1 when not)
+    python docs/module_reference.py            writes the output
+    python docs/module_reference.py --check    exits with code 1 if the output is out of date
 
-It reads what ansible-doc tells, so fragments are resolved as for users. Markup such as O(name) becomes code.
+It reads the output of ansible-doc, which resolves doc fragments. Markup such as O(name) becomes code.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ on a terminal. Hosts need only Python. All modules support `--check` and `--diff
 
 
 def told(kind: str) -> dict[str, Any]:
-    """What ansible-doc tells of all plugins of a kind in the collection."""
+    """Return ansible-doc's data for all of the collection's plugins of one kind."""
     program = str(Path(sys.executable).with_name("ansible-doc"))
     listed = subprocess.run(
         [program, "-t", kind, "--list", "--json", "swarm.cluster"], cwd=ROOT, capture_output=True, text=True, check=True
@@ -39,7 +39,7 @@ def told(kind: str) -> dict[str, Any]:
 
 
 def plain(text: str | list[str]) -> str:
-    """Sentences without Ansible's markup, on one line."""
+    """Convert text with Ansible's markup to one line of Markdown."""
     text = " ".join(text) if isinstance(text, list) else text
     text = re.sub(r"\b[OVCER]V?\((?:ignore:)?([^)]*)\)", r"`\1`", text)
     text = re.sub(r"\bM\(swarm\.cluster\.([^)]*)\)", r"[`\1`](#\1)", text)
@@ -48,7 +48,7 @@ def plain(text: str | list[str]) -> str:
 
 
 def option_rows(options: dict[str, Any], prefix: str = "") -> list[str]:
-    """A row for each option, suboptions below it. Required ones come first."""
+    """Return a table row for each option, followed by its suboptions. Required options come first."""
     rows = []
     for name, option in sorted(options.items(), key=lambda item: (not item[1].get("required"), item[0])):
         kind = option.get("type", "str") + (f" of {option['elements']}" if option.get("elements") else "")
@@ -71,7 +71,7 @@ def returned_value(entry: dict[str, Any]) -> bool:
 
 
 def section(name: str, entry: dict[str, Any]) -> list[str]:
-    """One module or plugin."""
+    """Return the section for one module or plugin."""
     doc, short = entry["doc"], name.removeprefix("swarm.cluster.")
     lines = [f"### {short}", "", plain(doc["short_description"]) + ".", ""]
     lines += [f"- {plain(text)}" for text in doc["description"]]

@@ -1,9 +1,9 @@
-"""Writes what is supported into README.md and docs/guide/hosts.md, between the marks that name this file.
+"""Writes the supported platforms into README.md and docs/guide/hosts.md, between the markers that name this file.
 
-    python docs/supported_tables.py            writes it
-    python docs/supported_tables.py --check    says whether it is current (code 1 when not)
+    python docs/supported_tables.py            writes the output
+    python docs/supported_tables.py --check    exits with code 1 if the output is out of date
 
-The facts are in collections/swarm/cluster/plugins/module_utils/supported.py.
+The data comes from collections/swarm/cluster/plugins/module_utils/supported.py.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ MARKED = re.compile(r"(<!-- docs/supported_tables\.py -->\n).*?(<!-- end -->\n)"
 
 
 def listed(names: list[str], word: str) -> str:
-    """`a, b and c`."""
+    """Join names in the form `a, b and c`."""
     return f" {word} ".join([", ".join(names[:-1]), names[-1]]) if len(names) > 1 else names[0]
 
 
 def summary() -> str:
-    """What README says."""
+    """Return the text for README.md."""
     oldest, *_, newest = PYTHONS
     return (
         f"Hosts need {listed(fitting(), 'or')}, or another Linux with systemd and Python {oldest} to {newest}.\n"
@@ -41,7 +41,7 @@ def summary() -> str:
 
 
 def tables() -> str:
-    """What the page on hosts says."""
+    """Return the text for docs/guide/hosts.md."""
     lines = ["| Distribution | Its Python | Engine that is installed | Tested |", "| --- | --- | --- | --- |"]
     lines += [f"| {' | '.join(row)} |" for row in DISTRIBUTIONS]
     lines += ["", "| Python on the controller | ansible-core |", "| --- | --- |"]

@@ -1,7 +1,7 @@
-"""Writes what follows from the variables in roles/swarm/vars/main.yml.
+"""Generates files from the variables in roles/swarm/vars/main.yml.
 
-    python docs/variables.py            writes it
-    python docs/variables.py --check    says whether it is current (code 1 when not)
+    python docs/variables.py            writes the output
+    python docs/variables.py --check    exits with code 1 if the output is out of date
 
 It writes their defaults (roles/swarm/defaults/main.yml), docs/guide/variables.md, and the list in
 inventories/three-nodes.yml.
@@ -35,10 +35,10 @@ GROUPS = {
     "`adopt.yml`": "adopt",
     "`netcheck.yml`, `reset.yml`": "netcheck reset",
 }
-"""Headings, and the second word of the variables below each."""
+"""For each heading, the words after `swarm_` that put a variable under it."""
 
 INVENTORY = ("Engines", "Agents", "Certificates", "Membership")
-"""The groups that one sets in an inventory rather than with -e."""
+"""The groups of variables that users set in an inventory rather than with -e."""
 
 DEFAULTS = """---
 # Written by docs/variables.py from vars/main.yml.
@@ -86,7 +86,7 @@ def page(options: dict[str, Any]) -> str:
 
 
 def sample(options: dict[str, Any]) -> str:
-    """The variables of an inventory as comments that show the defaults."""
+    """Return the inventory variables and their defaults as comments."""
     chosen = {name: option for name, option in options.items() if group_of(name) in INVENTORY}
     return "".join(f"    # {name}: {json.dumps(option['default'])}\n" for name, option in chosen.items())
 

@@ -1,7 +1,7 @@
 ---
-# Copies networks, configs, services and secrets of a running Docker Swarm into this cluster. swarm_adopt_from is one of its
-# managers, reached by SSH. The Swarm is only read. No API returns the values of secrets, so you provide them. The contents of
-# volumes are not copied. The first command shows the plan:
+# Copies networks, configs, services and secrets of a running Docker Swarm into this cluster. swarm_adopt_from is one of
+# its managers, reached by SSH. The Swarm is not changed. No API returns the values of secrets, so you must provide
+# them. The contents of volumes are not copied. The first command shows the plan:
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager -e swarm_adopt_apply=true -e @secrets.yml
 # secrets.yml (in a vault) has swarm_adopt_secrets: {NAME: VALUE}. docs/guide/variables.md has more variables.

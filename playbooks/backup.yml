@@ -1,8 +1,8 @@
 ---
 # Saves the cluster's state (services, networks, secrets, nodes, root, tokens) as one encrypted file on the controller:
 #   ansible-playbook playbooks/backup.yml -e swarm_backup_key_file=~/cluster.key
-# The key file has a secret text of at least 8 characters, such as the output of `openssl rand -base64 32`. Keep it in another
-# place: nobody can read a backup without it. The backup does not have the contents of volumes.
+# The key file holds a passphrase of at least 8 characters, such as the output of `openssl rand -base64 32`. Store it
+# separately from the backup, which cannot be read without it. The backup does not include the contents of volumes.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
 
@@ -29,7 +29,7 @@
 
     - name: Create the backup and clean up
       block:
-        # In a file, because everyone on the host can read the arguments and the environment of a command from Ansible.
+        # Pass the key in a file: every user on the host can read the arguments and environment of an Ansible command.
         - name: Copy the key to the host
           ansible.builtin.copy:
             src: "{{ swarm_backup_key_file | expanduser | realpath }}"

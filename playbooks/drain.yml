@@ -1,5 +1,5 @@
 ---
-# Moves all tasks off a node before work on its host, and makes the node active again afterwards:
+# Moves all tasks off a node for maintenance. The second command makes the node active again:
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2 -e swarm_availability=active
 - name: Find the node

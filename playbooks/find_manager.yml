@@ -1,5 +1,5 @@
 ---
-# Other playbooks import this one. Afterwards the group swarm_answering has the managers that answer for the cluster.
+# Other playbooks import this one. It puts the reachable managers of the cluster into the group swarm_answering.
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml
 

@@ -1,11 +1,11 @@
 ---
-# Other playbooks import this one. `swarm_node` is a host's name in the inventory, a hostname or a node's id. Afterwards the group
-# swarm_meant has the host, if the inventory has it, and node_meant on the first of swarm_answering has the node's id.
+# Other playbooks import this one. `swarm_node` is an inventory name, a hostname or a node id. If the host is in the
+# inventory, it is added to the group swarm_meant. The fact node_meant on swarm_answering[0] holds the node's id.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
 
 - name: Read the node ids of hosts
-  # A name of the inventory needs one answer, any other name those of all hosts.
+  # For an inventory name, query only that host. For any other name, query all hosts.
   hosts: "{{ find_name if find_name in groups['all'] else 'managers:workers' }}"
   become: true
   gather_facts: false

@@ -1,5 +1,5 @@
 ---
-# Other playbooks import this one. The hosts `form_hosts` become one cluster, or join the one that exists.
+# Other playbooks import this one. The hosts in `form_hosts` form a new cluster or join the existing one.
 - name: Create the cluster or update its settings
   hosts: "{{ form_hosts | default('all:!all') }}"
   become: true

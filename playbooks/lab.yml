@@ -1,5 +1,5 @@
 ---
-# Hosts on this machine, to try and test a cluster on. Then: ansible-playbook -i inventories/lab.yml site.yml
+# Creates hosts on this machine for a test cluster. Then run: ansible-playbook -i inventories/lab.yml site.yml
 - name: Create hosts on this machine
   hosts: localhost
   connection: local

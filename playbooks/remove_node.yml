@@ -1,6 +1,6 @@
 ---
-# Removes a host from the cluster; it may be up or lost. Its tasks move first, and a manager is demoted. The playbook refuses
-# if the remaining managers would have no quorum.
+# Removes a running or lost host from the cluster. It first moves the host's tasks, and demotes it if it is a manager.
+# The playbook fails if the remaining managers would have no quorum.
 #   ansible-playbook playbooks/remove_node.yml -e swarm_node=host3
 - name: Find the node
   ansible.builtin.import_playbook: find_node.yml

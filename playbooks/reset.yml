@@ -26,7 +26,7 @@
       check_mode: true
       register: reset_state
 
-    # One by one, managers last: the last one ends the cluster, so no quorum is needed.
+    # Hosts leave one at a time, managers last. The last manager ends the cluster, so no quorum is needed.
     - name: Leave the cluster
       swarm.cluster.swarm_cluster:
         state: left

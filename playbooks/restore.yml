@@ -3,9 +3,9 @@
 #   ansible-playbook site.yml --skip-tags cluster
 #   ansible-playbook playbooks/restore.yml -e swarm_backup_file=FILE -e swarm_backup_key_file=~/cluster.key
 #   ansible-playbook site.yml
-# The first command installs the agents, the last one joins all other hosts. Hosts of the lost cluster must leave it before
-# (docker swarm leave --force). Remove nodes that do not come back with `docker node rm`. For a host with several addresses, set
-# the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
+# The first command installs the agents, and the last one joins all other hosts. Hosts of the lost cluster must leave it
+# first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
+# several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
 - name: Restore the cluster
   hosts: "{{ swarm_restore_host | default('managers[0]') }}"
   become: true
@@ -39,7 +39,7 @@
 
     - name: Restore the backup and clean up
       block:
-        # In a file, because everyone on the host can read the arguments and the environment of a command from Ansible.
+        # Pass the key in a file: every user on the host can read the arguments and environment of an Ansible command.
         - name: Copy the key to the host
           ansible.builtin.copy:
             src: "{{ swarm_backup_key_file | expanduser | realpath }}"

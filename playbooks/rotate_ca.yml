@@ -1,5 +1,5 @@
 ---
-# Replaces the root certificate of the running cluster, and waits until every node has a certificate by the new one:
+# Replaces the cluster's root certificate, and waits until every node has a certificate signed by the new root:
 #   ansible-playbook playbooks/rotate_ca.yml
 #   ansible-playbook playbooks/rotate_ca.yml -e swarm_rotate_cert=pki/root.pem -e swarm_rotate_key=pki/root.key
 # Nothing changes if your own certificate is already the root. Otherwise join tokens change too.

@@ -1,5 +1,5 @@
 ---
-# Replaces join tokens; nodes are not affected. With swarm_revoke, only if that leaked token is still valid:
+# Replaces join tokens. Nodes are not affected. With swarm_revoke, it acts only if that leaked token is still valid:
 #   ansible-playbook playbooks/rotate_tokens.yml
 #   ansible-playbook playbooks/rotate_tokens.yml -e swarm_rotate_role=worker
 #   ansible-playbook playbooks/rotate_tokens.yml -e swarm_revoke=SWMTKN-1-…

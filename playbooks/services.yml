@@ -1,7 +1,7 @@
 ---
 # Creates and updates what these variables declare (see docs/guide/services.md), in this order:
 #   swarm_services_networks, swarm_services_secrets, swarm_services_configs, swarm_services_stacks, swarm_services_declared
-# Each is a list with parameters of the module of that kind.
+# Each variable is a list. Each item holds the parameters for the matching module.
 #   ansible-playbook playbooks/services.yml -e @services/shop.yml
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml

@@ -1,5 +1,5 @@
 ---
-# Makes the hosts of the groups managers and workers one cluster. `--check --diff` shows what it would change.
+# Forms one cluster from the hosts in the groups managers and workers. `--check --diff` shows what it would change.
 # `--skip-tags cluster` installs the agents but does not form the cluster. `--tags preflight` only checks the hosts.
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml

@@ -1,10 +1,10 @@
 ---
-# Upgrades the agent, and the engine if you set its version, on one host after the other: workers first, the leader last.
-# The next host follows when this one is ready and no service lacks a task. Run it again after a failure: finished hosts are
-# only checked. An upgrade of the agent stops no container; one of the engine may.
+# Upgrades the agent, and the engine if you set its version, one host at a time: workers first, the leader last.
+# It continues when the host is ready and all services have their tasks. After a failure, run it again: finished hosts
+# are only checked. An agent upgrade does not stop containers, but an engine upgrade may.
 #   ansible-playbook playbooks/upgrade.yml
 #   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_drain=true -e swarm_upgrade_engine_version=27.5
-#   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_serial=25%     several workers at a time, a number or a percentage
+#   ansible-playbook playbooks/upgrade.yml -e swarm_upgrade_serial=25%     number or percentage of workers at a time
 # The engine keeps its package, unless swarm_upgrade_engine_packages names others.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
@@ -54,7 +54,7 @@
     - name: Upgrade the host
       ansible.builtin.include_tasks: tasks/upgrade_host.yml
 
-# Always one by one, because managers need a majority.
+# Managers are always upgraded one at a time, to keep the quorum.
 - name: Upgrade managers
   hosts: upgrade_manager:upgrade_leader
   become: true

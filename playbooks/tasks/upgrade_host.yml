@@ -13,7 +13,7 @@
     packages: "{{ swarm_upgrade_engine_packages | default(omit, true) }}"
     options: "{{ swarm_engine_daemon_options }}"
   check_mode: true
-  # The task that makes the change counts it.
+  # Only the task that upgrades the engine reports a change.
   changed_when: false
   register: upgrade_engine
   when: swarm_upgrade_engine_version | length > 0
@@ -24,7 +24,7 @@
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_before
 
-# If this run stops here, the label tells the next one that the playbook drained the node, not you.
+# If this run is interrupted, the label shows the next run that the playbook drained the node, not the user.
 - name: Drain the node
   swarm.cluster.swarm_node:
     name: "{{ upgrade_node }}"

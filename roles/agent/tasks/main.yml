@@ -1,10 +1,10 @@
 ---
 # Variables for playbooks that use this role:
-# - agent_only_look: in check mode, do not count a change. `agent_run.actions` says what another run will do.
-# - agent_defer_restart: do not restart the agent of a host that is in a cluster. `agent_run.deferred` is true then, and the role
-#   has to run again on one such host after the other.
+# - agent_only_look: in check mode, do not report a change. `agent_run.actions` lists what a real run would do.
+# - agent_defer_restart: do not restart the agent of a host that is in a cluster. If a restart is needed,
+#   `agent_run.deferred` is true, and the role must run again on those hosts, one at a time.
 
-# Hosts may differ in Python and architecture; each kind has its archive, built once.
+# Hosts may differ in Python version and architecture. One archive is built for each combination.
 - name: Build the agent's archive on the controller
   ansible.builtin.command:
     argv:

@@ -1,5 +1,5 @@
 ---
-# The systemd units. They are variables, since a lookup of a template copies all variables for each host.
+# The systemd units. They are variables, because a template lookup copies all variables for each host.
 agent_unit: |
   # Written by the role agent.
   [Unit]

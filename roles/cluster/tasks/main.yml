@@ -8,12 +8,12 @@
   delegate_to: "{{ item }}"
   loop: "{{ groups['managers'] | difference(ansible_play_hosts) }}"
   run_once: true
-  # The plan knows what to do about managers that do not answer. With run_once, Ansible wants both to go on.
+  # The plan handles managers that do not answer. With run_once, Ansible needs both keywords to continue.
   ignore_errors: true
   ignore_unreachable: true
   register: cluster_absent_managers
 
-# A fact is computed once, a variable for each host and task anew.
+# Use a fact, because it is computed once. A variable would be computed again for each host and task.
 - name: Plan who creates the cluster and who joins it
   ansible.builtin.set_fact:
     cluster_plan: "{{ cluster_states | swarm.cluster.membership_plan(groups['managers'], cluster_nodes) }}"

@@ -1,7 +1,7 @@
 ---
 - name: Configure and run the engine
   swarm.cluster.swarm_engine:
-    # Engines that are there change by playbooks/upgrade.yml.
+    # Only playbooks/upgrade.yml changes the version or packages of an installed engine.
     version: "{{ engine_missing | ternary(swarm_engine_version, '') | default(omit, true) }}"
     packages: "{{ engine_missing | ternary(swarm_engine_packages[engine_family] | default([]), []) | default(omit, true) }}"
     options: "{{ swarm_engine_daemon_options }}"

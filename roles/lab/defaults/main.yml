@@ -1,16 +1,16 @@
 ---
-# Whether the lab is there: present or absent.
+# Whether the lab should exist: present or absent.
 lab_state: present
 
-# How the hosts are made. `container`: systemd containers of this machine's engine, ready in seconds.
-# `qemu`: virtual machines with a kernel of their own, ready in a minute.
+# The type of hosts. `container`: systemd containers on this machine's engine, ready in seconds.
+# `qemu`: virtual machines with their own kernel, ready in a minute.
 lab_driver: container
 
-# How many hosts, named host1 and on, and how many of them are in the inventory's group of managers.
+# The number of hosts (host1, host2, ...), and how many of them are in the inventory group managers.
 lab_hosts: 3
 lab_managers: 1
 
-# A /24 for the hosts. Empty: one out of 10.64.0.0/10, derived from the checkout's path, that is free on this machine.
+# A /24 for the hosts. Empty: a free subnet of 10.64.0.0/10, derived from the checkout's path.
 lab_subnet: ""
 
 # The hosts' Docker engine: "20.10" (on Debian 12), "26.1" or "28.5" (on Debian 13).

@@ -17,5 +17,5 @@
     mode: "0644"
   vars:
     lab_members: "{{ lab_made.hosts }}"
-  # Check mode on a machine without an engine cannot know the addresses yet.
+  # In check mode on a machine without an engine, the addresses are not known yet.
   when: lab_made.hosts | length > 0

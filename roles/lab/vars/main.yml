@@ -1,13 +1,13 @@
 ---
 lab_root: "{{ role_path | dirname | dirname }}"
 
-# LAB_NAME in the environment tells the labs of one checkout apart, as in state.py of the collection swarm.lab.
+# LAB_NAME in the environment selects one of a checkout's labs, as in state.py of the collection swarm.lab.
 lab_suffix: "{{ lookup('ansible.builtin.env', 'LAB_NAME') | regex_replace('^(?=.)', '-') }}"
 
-# Where hosts find the lab's registry; identity.py of the collection swarm.lab has the same name.
+# The address of the lab's registry. It must match identity.py of the collection swarm.lab.
 lab_registry: registry.lab:5000
 
-# Programs that the driver `container` calls on this machine, and the Debian packages that bring them.
+# Programs that the driver `container` calls on this machine, and the Debian packages that provide them.
 lab_programs:
   dockerd: docker.io
   docker: docker.io

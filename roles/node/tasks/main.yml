@@ -8,7 +8,7 @@
   register: node_token
   when: cluster_plan.newcomers | length > 0
 
-# One after the other: each new manager changes who makes a majority.
+# Managers join one at a time, because each new manager changes the quorum.
 - name: Join as a manager
   swarm.cluster.swarm_cluster:
     state: joined

@@ -1,5 +1,5 @@
 ---
-# How this host's node is called: by its id once it has one.
+# The id of this host's node. It is empty until the host is in the cluster.
 node_id: >-
   {{ (cluster_founded if inventory_hostname == cluster_plan.seed
       else node_joined_manager | default({}) if 'managers' in group_names else node_joined_worker | default({})).node_id

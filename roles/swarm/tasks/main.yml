@@ -1,5 +1,5 @@
 ---
-# Once in a run and for all hosts together: Ansible reads variables much faster than it runs tasks.
+# The check runs once for all hosts, because Ansible reads variables much faster than it runs tasks.
 - name: Check the variables
   when: swarm_checked is not defined
   run_once: true

@@ -1,8 +1,9 @@
 ---
 swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables) }}"
 
-# All variables that you may set, in an inventory, in group_vars or with -e: an argument spec, as modules have it. `make reference`
-# writes defaults/main.yml, the list in inventories/three-nodes.yml and docs/guide/variables.md from it.
+# All variables that you can set in an inventory, in group_vars or with -e, in the format of a module's argument spec.
+# `make reference` generates defaults/main.yml, the list in inventories/three-nodes.yml and docs/guide/variables.md from
+# it.
 swarm_variables:
   # Engines
   swarm_engine_packages:

@@ -4,7 +4,7 @@ prerun: false
 
 ansible:
   env:
-    # Molecule writes a configuration of its own; what users run is the repository's.
+    # Molecule writes its own configuration. Use the repository's instead, as users do.
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   executor:
     args:

@@ -1,10 +1,10 @@
 ---
-# Three managers on virtual machines: bare hosts, then site.yml, then a host loses its power.
+# Three managers on virtual machines. The scenario runs site.yml on fresh hosts, then powers one host off.
 prerun: false
 
 ansible:
   env:
-    # Molecule writes a configuration of its own; what users run is the repository's.
+    # Molecule writes its own configuration. Use the repository's instead, as users do.
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   executor:
     args:

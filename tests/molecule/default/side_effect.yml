@@ -1,5 +1,5 @@
 ---
-# A service on all hosts, then the leader loses its power. What has to follow is in verify.yml.
+# Runs a service on all hosts, then powers the leader off. verify.yml checks the result.
 - name: Run a service
   ansible.builtin.import_playbook: ../shared/deploy.yml
 

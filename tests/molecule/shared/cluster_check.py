@@ -1,15 +1,16 @@
 #!/usr/bin/python3
-"""What the scenarios make and look at, in one program on a host: there, a task of Ansible's own costs seconds.
+"""Setup steps and checks of the scenarios. They are one program because each Ansible task takes seconds on a VM.
 
-    cluster_check.py deploy               an overlay, a service on it with six tasks, published on 8080
-    cluster_check.py without HOST         the cluster as it has to be when HOST has lost its power
-    cluster_check.py returned HOST        and when HOST is back
-    cluster_check.py mesh                 this host balances the published port and the service's address by IPVS
-    cluster_check.py whole N              N nodes, all ready, and the service answers on each
-    cluster_check.py remember             note when the service's containers were started
-    cluster_check.py same N               as `whole`, by the containers noted, none of them restarted
+    cluster_check.py deploy               create an overlay network and a service with six tasks, published on 8080
+    cluster_check.py without HOST         check the cluster after HOST has lost power
+    cluster_check.py returned HOST        check the cluster after HOST is back
+    cluster_check.py mesh                 check that this host balances the published port and the VIP with IPVS
+    cluster_check.py whole N              check that there are N nodes, all ready, and that the service answers on each
+    cluster_check.py remember             record when the service's containers were started
+    cluster_check.py same N               like `whole`, and check that the recorded containers did not restart
 
-Each check waits until it is so, and fails with what it saw last. Standard library and the docker command only.
+Each check retries until it passes. On timeout, it reports the last result. The program needs only the standard library
+and the docker command.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ SERVICE, REPLICAS, PORT = "web", 6, 8080
 LABEL = "com.docker.swarm.service.name"
 NOTES = Path("/root/containers.json")
 LIMITS = {"memory.max": str(128 << 20), "cpu.max": "80000 100000", "pids.max": "100"}
-"""What cgroup v2 has for a container of the service, whose limits are in `deploy`."""
-PATIENCE = 600  # seconds: an emulated host needs minutes to start, and that is not what is tested
+"""The expected cgroup v2 values of a container of the service. `deploy` sets these limits."""
+PATIENCE = 600  # seconds: an emulated host needs minutes to start, and these checks do not test speed
 
 
 def docker(*arguments: str) -> str:
@@ -42,7 +43,7 @@ def rows(*arguments: str) -> list[dict]:
 
 
 def eventually(what: str, question):
-    """Ask until the answer is true, and return it."""
+    """Call `question` until it returns a true value, and return that value."""
     deadline = time.monotonic() + PATIENCE
     while True:
         try:
@@ -69,13 +70,13 @@ def nodes() -> dict[str, dict]:
 
 
 def running() -> list[str]:
-    """The hosts of the service's tasks that run and shall run."""
+    """Return the hosts of the tasks whose observed and desired states are both running."""
     found = rows("service", "ps", SERVICE, "--filter", "desired-state=running")
     return sorted(row["Node"] for row in found if row["CurrentState"].startswith("Running"))
 
 
 def all_running() -> list[str]:
-    """The hosts on which the service's tasks run, once they all do."""
+    """Return the hosts of the service's tasks. Fails unless all tasks are running."""
     hosts = running()
     errors = {row["Error"] for row in rows("service", "ps", SERVICE, "--no-trunc") if row["Error"]}
     assert len(hosts) == REPLICAS, f"{len(hosts)} of {REPLICAS} run; errors: {'; '.join(sorted(errors)) or 'none'}"
@@ -88,12 +89,13 @@ def ask(address: str) -> dict:
 
 
 def answers(hosts: list[str]) -> dict[str, list[str]] | None:
-    """The containers that answer behind each host's published port; None until each has several."""
+    """Return the containers that answer on each host's published port, or None if any host has fewer than two."""
     addresses, seen = peers(), {}
     for host in hosts:
         told = [ask(addresses[host]) for _ in range(6)]
         seen[host] = sorted({one["container"][:12] for one in told})
-        # A host of the cluster is seen as itself, or as the host that it asked (docs/design/networking.md).
+        # If the client is a cluster host, the task sees its address or that of the entry host
+        # (docs/design/networking.md).
         own = {addresses[os.uname().nodename], addresses[host], "127.0.0.1"}
         wrong = {one["peer"]["address"] for one in told} - own
         assert not wrong, f"asked at {host}, a task saw the client as {wrong}, not as one of {own}"
@@ -101,8 +103,10 @@ def answers(hosts: list[str]) -> dict[str, list[str]] | None:
 
 
 def stranger_answers(hosts: list[str]) -> dict[str, list[str]] | None:
-    """The same for a client that is no host of the cluster: a network namespace here, with a MAC and an address of its
-    own on the hosts' network. Whichever host it asks and wherever the task runs, the task sees the client's address.
+    """Like `answers`, for a client outside the cluster.
+
+    The client is a network namespace on this host, with its own MAC and IP address on the hosts' network. The task must
+    see the client's address, for any entry host and wherever the task runs.
     """
     addresses, here = peers(), os.uname().nodename
     mine = addresses[here].rpartition(".")[0] + ".200"
@@ -126,7 +130,7 @@ def stranger_answers(hosts: list[str]) -> dict[str, list[str]] | None:
     seen = {}
     for host in hosts:
         if host == here:
-            continue  # a macvlan link does not reach the host that it hangs on
+            continue  # a macvlan link cannot reach its parent host
         command = ["ip", "netns", "exec", "stranger", "python3", "-c", program, f"http://{addresses[host]}:{PORT}/"]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
@@ -146,7 +150,7 @@ def containers() -> list[str]:
 
 
 def limited() -> list[str]:
-    """The service's containers on this host, once the kernel has the service's limits for each of them."""
+    """Return the service's containers on this host. Fails unless the kernel applies the service's limits to each."""
     found = containers()
     for container in found:
         pid = subprocess.run(
@@ -162,7 +166,7 @@ def limited() -> list[str]:
 
 
 def names() -> dict[str, list[str]] | None:
-    """What containers on the overlay are told about the service: its one address, and those of all its tasks."""
+    """Resolve the service's VIP and task addresses in a container. Returns None until both are as expected."""
     program = (
         "import socket, json; look = lambda name: sorted({a[4][0] for a in socket.getaddrinfo(name, 80)});"
         f"print(json.dumps([look('{SERVICE}'), look('tasks.{SERVICE}')]))"
@@ -177,7 +181,7 @@ def names() -> dict[str, list[str]] | None:
 
 
 def kernel_services() -> dict[int, int]:
-    """How many destinations each packet mark has in the kernel's table of IPVS."""
+    """Count the destinations of each packet mark in the kernel's IPVS table."""
     found: dict[int, int] = {}
     for line in Path("/proc/net/ip_vs").read_text().splitlines():
         words = line.split()
@@ -190,7 +194,7 @@ def kernel_services() -> dict[int, int]:
 
 
 def mesh() -> None:
-    """What the agent says it told the kernel, and what the kernel has."""
+    """Check that the kernel's IPVS table matches the agent's report."""
 
     def balanced() -> dict[str, str] | None:
         done = subprocess.run(["swarmctl", "mesh", "--json"], capture_output=True, text=True, check=False)
@@ -254,7 +258,7 @@ def whole(count: str) -> None:
 
 
 def started() -> dict[str, float]:
-    """When each container that answers was started, as it says itself."""
+    """Return the start time that each answering container reports."""
     seen: dict[str, float] = {}
     for address in peers().values():
         for _ in range(3 * REPLICAS):

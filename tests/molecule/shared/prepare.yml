@@ -1,5 +1,6 @@
 ---
-# The services' image comes to the hosts as a file, since they reach no registry. Their engines start with site.yml.
+# Copies the services' image to the hosts as a file, because they cannot reach a registry. site.yml starts their engines
+# later.
 - name: Make the image of the services
   hosts: localhost
   gather_facts: false

@@ -1,4 +1,4 @@
-"""The pages are true: every command has a test that runs it, every link leads somewhere, the reference is current."""
+"""Checks the docs: a test runs every command, every link resolves, and the reference is up to date."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def test_every_command_is_run_by_a_test(command: Command) -> None:
     assert any(found.text in text for text in texts), f"{found.test} has no {found.text!r}"
 
 
-def test_no_cover_without_a_command() -> None:
+def test_every_cover_matches_a_command() -> None:
     allowed = {r"ansible-playbook .*playbooks/netcheck\.yml.*"}
     idle = [item.pattern for item in COVERS if not any(re.fullmatch(item.pattern, found.text) for found in commands())]
     assert set(idle) <= allowed
@@ -45,25 +45,25 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
 
 
 def links(page: Path) -> list[tuple[Path, str]]:
-    """The files that a page links to, each with the heading's anchor or an empty text."""
+    """Return the files that a page links to, each with its anchor or an empty string."""
     found = re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text())
     return [((page.parent / target).resolve() if target else page, anchor) for target, anchor in found]
 
 
 def anchors(page: Path) -> set[str]:
-    """What GitHub makes of the headings."""
+    """Return the anchors that GitHub generates for the headings."""
     headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
-def test_links_lead_somewhere(page: Path) -> None:
+def test_links_resolve(page: Path) -> None:
     for target, anchor in links(page):
         assert target.exists(), target
         assert not anchor or anchor in anchors(target), f"{target.name} has no heading #{anchor}"
 
 
-def test_every_page_is_reached_from_the_readme() -> None:
+def test_the_readme_links_to_every_page() -> None:
     linked = {target for target, _ in links(ROOT / "README.md")}
     assert [page.name for page in PAGES if page not in {*linked, ROOT / "README.md"}] == []
 
@@ -80,7 +80,7 @@ def test_the_module_reference_is_current() -> None:
     assert done.returncode == 0, "write it anew: make reference"
 
 
-def test_the_table_of_clients_has_the_versions_that_are_tried() -> None:
+def test_the_table_of_clients_lists_the_tested_versions() -> None:
     text = (ROOT / "docs" / "guide" / "compatibility.md").read_text()
     table = text.partition("| Client | Version |\n| --- | --- |\n")[2].partition("\n\n")[0]
     assert table.splitlines() == [f"| {client.name} | {client.version} |" for client in CLIENTS]

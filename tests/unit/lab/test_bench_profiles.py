@@ -1,4 +1,4 @@
-"""What the profile counts: the innermost function of this project, whoever's code it asked to work."""
+"""The profile attributes each sample to the innermost function of this project, even if a library was running."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ select (selectors.py:468) 60
 """
 
 
-def test_samples_count_for_the_innermost_own_function():
+def test_samples_are_attributed_to_the_innermost_project_function():
     profile = Profile("at rest", seconds=2)
     profile.add(FOLDED)
     assert profile.functions == {

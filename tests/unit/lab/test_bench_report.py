@@ -10,7 +10,7 @@ from tests.bench.report import OURS, SWARM, Figures, by_hand, picture
 from tests.bench.web import read_report
 
 
-def test_what_people_wrote_at_the_end_is_kept_and_nothing_else(tmp_path: Path) -> None:
+def test_only_the_handwritten_last_section_is_kept(tmp_path: Path) -> None:
     document = tmp_path / "benchmarks.md"
     assert by_hand(document) == ""
     document.write_text("# Beside Docker Swarm\n\n| old | figures |\n")

@@ -1,4 +1,4 @@
-"""How the lines of the comparison with a real Swarm are read, typed and compared (tests/beside/story.py)."""
+"""How tests/beside/story.py parses, runs and compares the commands of the comparison with Docker Swarm."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def steps(*lines: str) -> list[Step]:
 
 
 def typed(monkeypatch: pytest.MonkeyPatch, line: str, *answers: Answer) -> tuple[Answer, int]:
-    """What is kept of a line that is answered so one time after the other, and how often it was typed."""
+    """Run a line against a sequence of answers. Returns the recorded answer and the number of attempts."""
     given = iter(answers)
     count = 0
 
@@ -32,25 +32,25 @@ def typed(monkeypatch: pytest.MonkeyPatch, line: str, *answers: Answer) -> tuple
     return kept, count
 
 
-def test_a_continued_line_waits_for_its_pattern_without_the_indentation() -> None:
+def test_the_pattern_of_a_continued_line_has_no_indentation() -> None:
     (step,) = steps("service ps web =>     ^web.1,Running")
     assert step.wanted == "^web.1,Running"
 
 
-def test_a_line_that_the_cluster_came_between_is_typed_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_command_is_retried_after_a_version_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
     assert typed(monkeypatch, "service update web", BETWEEN, BETWEEN, FINE) == (FINE, 3)
 
 
-def test_other_refusals_are_kept_as_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_errors_are_recorded_without_a_retry(monkeypatch: pytest.MonkeyPatch) -> None:
     refused = Answer(1, "", "Error: no such service: web\n")
     assert typed(monkeypatch, "service update web", refused) == (refused, 1)
 
 
-def test_a_line_with_a_pattern_is_typed_until_it_comes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_command_is_repeated_until_its_pattern_matches(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(story.time, "sleep", lambda _: None)
     assert typed(monkeypatch, "service ls => web", Answer(0, "", ""), FINE) == (FINE, 2)
 
 
-def test_short_ids_in_the_first_column_are_overwritten_even_of_letters_only() -> None:
+def test_short_ids_in_the_first_column_are_masked_even_without_digits() -> None:
     assert story.tidy("abcdefghijkl   web\nk3jx5yq0p2ab   db\n") == ["SHORTID web", "SHORTID db"]
     assert story.tidy("a word of twelve: abcdefghijkl\n") == ["a word of twelve: abcdefghijkl"]

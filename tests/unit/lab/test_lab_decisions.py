@@ -1,4 +1,4 @@
-"""What the lab decides without touching anything: names, addresses, what to make anew, which frames to drop."""
+"""The lab's decisions: names, addresses, which hosts to recreate, and which frames to drop."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NETWORK = ipaddress.IPv4Network
 
 
 def there(**machines: str) -> dict[str, hosts.Machine]:
-    """Machines by name, given as `state` or `state:config`; the configuration is `new` unless said."""
+    """Build machines by name from `state` or `state:config`. The default configuration is `new`."""
     found = {}
     for name, text in machines.items():
         state, _, config = text.partition(":")
@@ -33,7 +33,7 @@ def wanted(*names: str) -> dict[str, str]:
 # --- addresses -------------------------------------------------------------------------------------------------------
 
 
-def test_two_checkouts_have_labs_of_their_own(tmp_path: Path) -> None:
+def test_two_checkouts_have_separate_labs(tmp_path: Path) -> None:
     assert identity.lab_id(tmp_path / "a") != identity.lab_id(tmp_path / "b")
     assert identity.lab_id(tmp_path / "a") == identity.lab_id(tmp_path / "x" / ".." / "a")
 
@@ -44,12 +44,12 @@ def test_a_taken_subnet_is_skipped() -> None:
     assert identity.choose_subnet("0000a107", [NETWORK("10.71.0.0/16")]) == NETWORK("10.72.161.0/24")
 
 
-def test_the_walk_ends_with_an_error_when_all_is_taken() -> None:
+def test_choosing_a_subnet_fails_when_all_are_taken() -> None:
     with pytest.raises(LabError, match="--subnet"):
         identity.choose_subnet("0000a107", [NETWORK("10.64.0.0/10")])
 
 
-def test_hosts_count_from_eleven_and_never_meet_the_registry() -> None:
+def test_host_addresses_start_at_eleven_and_never_collide() -> None:
     network = NETWORK("10.77.0.0/24")
     addresses = [identity.host_address(network, name) for name in identity.host_names(identity.MAX_HOSTS)]
     assert addresses[0] == "10.77.0.11"
@@ -63,31 +63,31 @@ def test_a_count_out_of_range_is_refused(count: int) -> None:
         identity.host_names(count)
 
 
-# --- what to make ----------------------------------------------------------------------------------------------------
+# --- planning --------------------------------------------------------------------------------------------------------
 
 
-def test_a_lab_that_is_right_is_left_alone() -> None:
+def test_an_up_to_date_lab_is_not_changed() -> None:
     plan = hosts.decide(wanted("host1", "host2"), there(host1="running", host2="running"), new_network=False)
     assert plan.empty
 
 
-def test_hosts_that_are_off_or_frozen_are_started_not_remade() -> None:
+def test_stopped_or_frozen_hosts_are_started_not_recreated() -> None:
     plan = hosts.decide(wanted("host1", "host2"), there(host1="exited", host2="paused"), new_network=False)
     assert plan == hosts.Plan(create=(), start=("host1", "host2"), remove=(), network=False)
 
 
-def test_hosts_made_otherwise_or_dead_are_made_anew() -> None:
+def test_outdated_or_dead_hosts_are_recreated() -> None:
     plan = hosts.decide(wanted("host1", "host2"), there(host1="running:old", host2="dead"), new_network=False)
     assert plan == hosts.Plan(create=("host1", "host2"), start=(), remove=("host1", "host2"), network=False)
 
 
-def test_hosts_beyond_the_number_go_and_the_registry_stays() -> None:
+def test_surplus_hosts_are_removed_and_the_registry_is_kept() -> None:
     present = there(host1="running", host2="running", registry="running:other")
     plan = hosts.decide(wanted("host1"), present, new_network=False)
     assert plan == hosts.Plan(create=(), start=(), remove=("host2",), network=False)
 
 
-def test_a_new_network_takes_everything_with_it() -> None:
+def test_a_new_network_removes_all_containers() -> None:
     plan = hosts.decide(wanted("host1"), there(host1="running", registry="running"), new_network=True)
     assert plan == hosts.Plan(create=("host1",), start=(), remove=("host1", "registry"), network=True)
 
@@ -97,12 +97,12 @@ def test_a_new_network_takes_everything_with_it() -> None:
 MACS = {"host1": "02:00:00:00:00:01", "host2": "02:00:00:00:00:02"}
 
 
-def test_a_cut_is_both_ways_unless_said() -> None:
+def test_a_cut_blocks_both_directions_by_default() -> None:
     assert links.between("host1", "host2") == {("host1", "host2"), ("host2", "host1")}
     assert links.between("host1", "host2", one_way=True) == {("host1", "host2")}
 
 
-def test_a_cut_around_a_host_leaves_the_others_alone() -> None:
+def test_isolating_a_host_cuts_only_its_own_links() -> None:
     cut = links.around("host1", ["host1", "host2", "host3"])
     assert cut == links.between("host1", "host2") | links.between("host1", "host3")
     assert links.around("host1", ["host1"]) == frozenset()
@@ -114,13 +114,13 @@ def test_the_receiver_drops_the_senders_frames() -> None:
     assert "drop" not in links.ruleset("host1", links.between("host1", "host2", one_way=True), MACS)
 
 
-def test_a_healed_host_has_no_rules_and_one_that_is_off_needs_none() -> None:
+def test_there_are_no_rules_without_cuts_or_for_a_stopped_sender() -> None:
     healed = "add table netdev swarmlab\ndelete table netdev swarmlab\n"
     assert links.ruleset("host1", frozenset(), MACS) == healed
     assert links.ruleset("host1", links.between("host1", "host3"), MACS) == healed
 
 
-# --- what is remembered ----------------------------------------------------------------------------------------------
+# --- stored state ----------------------------------------------------------------------------------------------------
 
 
 def test_the_state_is_read_as_written(tmp_path: Path) -> None:
@@ -132,13 +132,13 @@ def test_the_state_is_read_as_written(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("left_behind", ["", "{", "[]", '{"subnet": "10.77.0.0/24"}'])
-def test_a_state_that_cannot_be_read_counts_as_none(tmp_path: Path, left_behind: str) -> None:
+def test_an_unreadable_state_counts_as_empty(tmp_path: Path, left_behind: str) -> None:
     (tmp_path / ".lab").mkdir()
     (tmp_path / ".lab" / "state.json").write_text(left_behind)
     assert Home(tmp_path).load() == State()
 
 
-def test_forgetting_leaves_nothing_but_what_is_to_be_kept(tmp_path: Path) -> None:
+def test_forget_removes_all_files_except_those_with_the_prefix(tmp_path: Path) -> None:
     home = Home(tmp_path)
     home.save(State("10.77.0.0/24"))
     home.socket("host1", "docker.sock").parent.mkdir()
@@ -169,7 +169,7 @@ print(subprocess.run(["iptables", "-S", "FORWARD"], check=True, capture_output=T
 
 
 @pytest.mark.parametrize("before", ["ACCEPT", "DROP"])
-def test_forwarding_is_as_before_when_the_labs_engine_has_stopped(tmp_path: Path, before: str) -> None:
+def test_the_forward_policy_is_restored_after_the_engine_stops(tmp_path: Path, before: str) -> None:
     if subprocess.run(["unshare", "--net", "iptables", "-S"], capture_output=True, check=False).returncode != 0:
         pytest.skip("needs root and iptables")
     script = f'iptables -P FORWARD {before} && exec "$0" -c "$1" "$2"'

@@ -1,4 +1,4 @@
-"""What the lab's driver for virtual machines decides: what to make anew, ports and addresses, whose process it is."""
+"""The decisions of the lab's VM driver: which VMs to recreate, ports and addresses, and which process is a VM's."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ def line(settings: vms.Settings = SETTINGS, name: str = "host1") -> str:
     return " ".join(vms.command_line(settings, name, Path("/fleet") / name, vm_image.EMULATION))
 
 
-def test_vms_that_are_right_and_run_are_left_alone() -> None:
+def test_up_to_date_running_vms_are_not_changed() -> None:
     assert vms.decide({"host1": "a"}, {"host1": "a"}, ["host1"]) == vms.Plan()
 
 
-def test_what_is_off_starts_what_changed_is_made_anew_what_is_too_many_goes() -> None:
+def test_the_plan_starts_stopped_recreates_changed_and_removes_surplus_vms() -> None:
     wanted = {"host1": "a", "host2": "b", "host4": "d"}
     present = {"host1": "a", "host2": "old", "host3": "c"}
     plan = vms.decide(wanted, present, ["host2", "host3"])
@@ -35,14 +35,14 @@ def test_what_is_off_starts_what_changed_is_made_anew_what_is_too_many_goes() ->
     ]  # fmt: skip
 
 
-def test_a_vm_hangs_when_it_says_nothing_new_however_long_it_boots() -> None:
+def test_a_vm_counts_as_hung_only_when_its_log_stops_growing() -> None:
     silence = vms.Silence(limit=400, since=0)
     assert not any(silence.too_long(length=now, now=now) for now in range(300, 3000, 300))
     assert not silence.too_long(length=2700, now=3100)
     assert silence.too_long(length=2700, now=3101)
 
 
-def test_guests_are_reached_by_ssh_alone_and_reach_nothing_but_each_other() -> None:
+def test_guests_expose_only_ssh_and_reach_only_each_other() -> None:
     door, wire = (word for word in line().split() if word.startswith(("user,", "socket,")))
     assert "restrict=on" in door and "hostfwd=tcp:127.0.0.1:16221-:22" in door
     assert wire == "socket,id=wire,mcast=230.63.92.1:16220,localaddr=127.0.0.1"
@@ -52,12 +52,12 @@ def test_guests_are_reached_by_ssh_alone_and_reach_nothing_but_each_other() -> N
     assert len(macs) == 2
 
 
-def test_the_kernel_is_told_who_it_is() -> None:
+def test_the_kernel_command_line_has_names_and_addresses() -> None:
     assert "lab.name=host2 lab.address=10.77.0.12/24" in line(name="host2")
     assert "lab.hosts=host1:10.77.0.11,host2:10.77.0.12" in line()
 
 
-def test_a_vm_is_made_anew_for_other_settings_but_not_for_another_accelerator() -> None:
+def test_a_vm_is_recreated_when_its_settings_change() -> None:
     def mark(settings: vms.Settings) -> str:
         return vms.mark(settings, "host1", Path("/fleet/host1"))
 
@@ -77,13 +77,13 @@ def test_a_pid_file_counts_only_for_a_qemu_of_that_folder(tmp_path: Path) -> Non
     process = subprocess.Popen([str(program), "60"])
     try:
         (tmp_path / "pid").write_text(str(process.pid))
-        assert vms.pid_of(tmp_path) is None  # a QEMU, but of another folder
+        assert vms.pid_of(tmp_path) is None  # a QEMU process, but not started for this folder
     finally:
         process.kill()
         process.wait()
 
 
-def test_a_fleet_keeps_its_ports_and_moves_when_others_have_them(tmp_path: Path) -> None:
+def test_a_fleet_keeps_its_ports_unless_another_program_uses_them(tmp_path: Path) -> None:
     fleet, image = vms.Fleet(tmp_path / "fleet"), vm_image.VmImage(tmp_path / "vm-1")
     fleet.directory.mkdir()
     first = vms.settle(fleet, image, 3, 1024, "")
@@ -108,14 +108,14 @@ def test_a_count_out_of_range_is_refused(tmp_path: Path, count: int) -> None:
         vms.settle(vms.Fleet(tmp_path), vm_image.VmImage(tmp_path), count, 1024, "")
 
 
-def test_power_is_refused_for_a_vm_that_is_not_there(tmp_path: Path) -> None:
+def test_power_is_refused_for_an_unknown_vm(tmp_path: Path) -> None:
     fleet = vms.Fleet(tmp_path)
     fleet.save(SETTINGS)
     with pytest.raises(LabError, match=r"no VM 'host9'.*host1, host2"):
         vms.power(fleet, ["host9"], on=False)
 
 
-def test_the_container_lab_forgets_its_own_files_only(tmp_path: Path) -> None:
+def test_removing_the_container_lab_keeps_the_vm_files(tmp_path: Path) -> None:
     home = Home(tmp_path)
     home.directory.mkdir()
     (home.directory / "state.json").write_text("{}")
@@ -126,7 +126,7 @@ def test_the_container_lab_forgets_its_own_files_only(tmp_path: Path) -> None:
     assert fleet.load() == SETTINGS and not (home.directory / "state.json").exists()
 
 
-def test_an_image_is_known_by_the_packages_and_files_of_both_folders(tmp_path: Path) -> None:
+def test_a_recipe_includes_the_packages_and_files_of_both_folders(tmp_path: Path) -> None:
     base, source = tmp_path / "base", tmp_path / "source"
     for folder, package in ((base, "python3"), (source, "linux-image-cloud-amd64")):
         folder.mkdir()
@@ -138,7 +138,7 @@ def test_an_image_is_known_by_the_packages_and_files_of_both_folders(tmp_path: P
     assert recipe.fingerprint != before
 
 
-def test_a_trial_boot_that_says_nothing_ends_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_trial_boot_without_output_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     silent = tmp_path / "silent"
     silent.write_text("#!/bin/sh\nexec sleep 600\n")
     silent.chmod(0o755)

@@ -1,4 +1,5 @@
-# For `promtool test rules`: what each alert in monitoring/alerts.yml needs to fire, and that a healthy cluster has none.
+# Input for `promtool test rules`. Each alert in monitoring/alerts.yml must fire on a fault, and none on a healthy
+# cluster.
 rule_files: [../../../monitoring/alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -1,6 +1,6 @@
 """The alerts fire when they should, and Prometheus understands all queries of the dashboard.
 
-`tests/lab/test_failures.py` checks that the hosts serve the metrics in them.
+`tests/lab/test_failures.py` checks that the hosts serve the metrics that these queries use.
 """
 
 from __future__ import annotations

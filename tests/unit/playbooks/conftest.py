@@ -1,4 +1,4 @@
-"""Playbooks on simulated hosts: Ansible itself runs, only the collection's modules are played by simulated.py."""
+"""Runs playbooks on simulated hosts. Ansible is real, and simulated.py replaces the collection's modules."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[3]
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """How a playbook ended. `text` is in one line, since Ansible breaks long ones where it likes."""
+    """The result of a playbook. `text` is the output joined into one line, because Ansible wraps long lines."""
 
     code: int
     text: str
@@ -32,7 +32,7 @@ class Fleet:
     groups: dict[str, dict[str, Any]] = field(default_factory=lambda: {"managers": {}, "workers": {}})
 
     def add(self, name: str, group: str = "managers", *, member: bool = False, **about: Any) -> None:
-        """Add a host to the inventory; `member` says that it is in the cluster already, `inventory` has variables."""
+        """Add a host to the inventory. `member` means that it is already a node. `inventory` holds its variables."""
         self.groups[group][name] = about.pop("inventory", {})
         host = {
             "hostname": name, "dead": False, "node": f"id-{name}" if member else "", "role": group.removesuffix("s"),
@@ -41,17 +41,17 @@ class Fleet:
         (self.folder / f"{name}.json").write_text(json.dumps({**host, **about}))
 
     def host(self, name: str) -> dict[str, Any]:
-        """The host as it is now."""
+        """Return the host's current state."""
         found: dict[str, Any] = json.loads((self.folder / f"{name}.json").read_text())
         return found
 
     def calls(self, module: str) -> list[dict[str, Any]]:
-        """Calls of a module, in their order."""
+        """Return the calls of a module, in order."""
         lines = (self.folder / "calls").read_text().splitlines() if (self.folder / "calls").exists() else []
         return [call for call in map(json.loads, lines) if call["module"] == module]
 
     def play(self, playbook: str, *options: str, inventory: str | None = None) -> Run:
-        """Run a playbook of this project, with the inventory of these hosts or another one; "" gives no -i."""
+        """Run a playbook with the inventory of these hosts, or with `inventory`. An empty string omits -i."""
         variables = {
             "ansible_connection": "local", "ansible_python_interpreter": sys.executable, "ansible_become": False,
             "swarm_agent_archive": "swarm-agent-0.tar.gz",
@@ -71,7 +71,7 @@ class Fleet:
 
 
 def simulate(folder: Path) -> Fleet:
-    """No hosts yet, and a copy of the project in which no module can do anything to this machine."""
+    """Return an empty fleet, with a copy of the project in which the collection's modules are simulated."""
     project = folder / "project"
     for name in ("playbooks", "roles", "inventories"):
         shutil.copytree(ROOT / name, project / name, symlinks=True)

@@ -1,7 +1,7 @@
-"""An action plugin that stands in for the collection's modules, so that playbooks run without hosts.
+"""An action plugin that replaces the collection's modules, so that playbooks run without hosts.
 
-Each host is a JSON file in the folder $SIMULATED_HOSTS: whether it is dead, its addresses, and its node if it is in the
-cluster. A call changes these files as the module would change the host, and is noted in `calls`.
+Each host is a JSON file in the folder $SIMULATED_HOSTS. The file says whether the host is dead, and holds its addresses
+and its node, if any. A call changes these files as the module would change the host. The file `calls` logs every call.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ FACTS: dict[str, Any] = {
 
 
 def load(name: str) -> dict[str, Any]:
-    """A host as it is now."""
+    """Return a host's current state."""
     return json.loads((FOLDER / f"{name}.json").read_text())
 
 
 def save(name: str, host: dict[str, Any]) -> None:
-    """Replace what the host is, in one step, since other hosts are looked at meanwhile."""
+    """Write a host's state atomically, because tasks for other hosts read it concurrently."""
     new = FOLDER / f"{name}.{os.getpid()}"
     new.write_text(json.dumps(host))
     new.replace(FOLDER / f"{name}.json")
 
 
 def nodes() -> list[dict[str, Any]]:
-    """The cluster's nodes, in the words of swarm_info."""
+    """The cluster's nodes, in the format of swarm_info."""
     hosts = [json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))]
     return [
         {
@@ -66,7 +66,7 @@ def swarm_host_facts(name: str, host: dict[str, Any], arguments: dict[str, Any])
 
 
 def swarm_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
-    """Where the host belongs."""
+    """Report the host's cluster membership."""
     manager = bool(host["node"]) and host["role"] == "manager"
     found = nodes() if manager else []
     return {
@@ -77,7 +77,7 @@ def swarm_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> di
 
 
 def swarm_cluster(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
-    """Found the cluster or join it."""
+    """Create the cluster or join it."""
     inside = bool(host["node"])
     if not inside:
         founds = arguments.get("state", "present") == "present"
@@ -87,12 +87,12 @@ def swarm_cluster(name: str, host: dict[str, Any], arguments: dict[str, Any]) ->
 
 
 def swarm_join_token_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
-    """Tokens by which swarm_cluster knows the role."""
+    """Return tokens from which swarm_cluster derives the role."""
     return {"manager": "manager-token", "worker": "worker-token", "remote_addrs": ["manager:2377"]}
 
 
 def swarm_node_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
-    """Nodes as the API has them, each with its summary."""
+    """Return nodes in the API's format, each with its summary."""
     wanted = arguments.get("name")
     return {
         "nodes": [
@@ -107,7 +107,7 @@ def swarm_node_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) 
 
 
 def swarm_agent(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
-    """A host has the answers of its file, one a call."""
+    """Return the next of the host's `agent_answers`."""
     answer, *later = host["agent_answers"] or [{}]
     save(name, {**host, "agent_answers": later})
     return {"actions": [], **answer}
@@ -119,14 +119,14 @@ ANSWERS = {
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
     )
 }  # fmt: skip
-"""Modules that do more than to be called."""
+"""Modules with simulated behaviour. Calls of other modules are only logged."""
 
 
 class ActionModule(ActionBase):
-    """What Ansible looks for."""
+    """The entry point that Ansible loads."""
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Answer for the host, or be unreachable as a dead one is."""
+        """Simulate the module on the host. A dead host raises a connection failure."""
         assert task_vars is not None
         module = self._task.action.rsplit(".", 1)[-1]
         name = self._task.delegate_to or task_vars["inventory_hostname"]

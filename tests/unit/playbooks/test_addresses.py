@@ -7,7 +7,7 @@ from tests.unit.playbooks.conftest import Fleet
 TWO = {"eth0": "10.0.0.7", "eth1": "10.1.0.7"}
 
 
-def test_a_run_on_one_host_chooses_as_one_on_all_does(fleet: Fleet) -> None:
+def test_limit_does_not_change_the_choice_of_address(fleet: Fleet) -> None:
     """A single host may take any of its addresses, but only when the inventory has no other."""
     fleet.add("node1", member=True)
     fleet.add("node2", addresses=TWO)
@@ -32,7 +32,7 @@ def test_a_private_address_is_preferred_to_the_public_one_that_ansible_uses(flee
     assert founded["arguments"]["advertise_addr"] == "10.1.0.7" and "public address" not in done.text, done.text
 
 
-def test_traffic_on_a_public_network_is_a_warning_and_can_go_elsewhere(fleet: Fleet) -> None:
+def test_a_public_address_causes_a_warning_unless_the_data_path_is_private(fleet: Fleet) -> None:
     path = {"swarm_cluster_data_path_address": "10.1.0.7"}
     fleet.add("node1", addresses=PUBLIC, inventory={"swarm_cluster_address": "8.8.4.4"})
     fleet.add("node2", "workers", addresses=PUBLIC, inventory={"swarm_cluster_address": "8.8.4.4", **path})

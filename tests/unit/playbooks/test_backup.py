@@ -1,4 +1,4 @@
-"""backup.yml and restore.yml with a swarmctl that notes how it was called. All else really runs, on this machine."""
+"""Tests backup.yml and restore.yml with a fake swarmctl that records its call. Built-in modules really run here."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def hosts(fleet: Fleet) -> Fleet:
 
 
 def swarmctl(fleet: Fleet, *, broken: bool = False) -> None:
-    """Install the swarmctl that takes notes."""
+    """Install the fake swarmctl."""
     program = fleet.folder / "agent" / "current" / "bin" / "swarmctl"
     program.parent.mkdir(parents=True)
     saved = str(fleet.folder / "run" / "saved.snapshot")
@@ -50,7 +50,7 @@ def swarmctl(fleet: Fleet, *, broken: bool = False) -> None:
 
 
 def options(fleet: Fleet) -> list[str]:
-    """What both playbooks are called with; the files are named from where Ansible is started."""
+    """Return the options for both playbooks. File names are relative to Ansible's working directory."""
     given = {
         "swarm_agent_home": fleet.folder / "agent", "swarm_backup_key_file": "cluster.key",
         "swarm_backup_file": "../saved", "swarm_snapshot_folder": fleet.folder / "run",
@@ -59,14 +59,14 @@ def options(fleet: Fleet) -> list[str]:
 
 
 def check_secrecy(fleet: Fleet) -> None:
-    """The program had the secret from a private file, and nothing of it is left."""
+    """Check that swarmctl got the secret from a private file, not from arguments, and that no file remains."""
     noted = json.loads((fleet.folder / "noted").read_text())
     assert SECRET not in str(noted["seen"])
     assert (noted["key"], noted["mode"]) == (SECRET, "0o600")
     assert list((fleet.folder / "run").iterdir()) == []
 
 
-def test_a_backup_shows_its_passphrase_to_nobody(hosts: Fleet) -> None:
+def test_a_backup_does_not_expose_its_passphrase(hosts: Fleet) -> None:
     hosts.add("node1", member=True)
     hosts.add("node0", member=True, dead=True)
     swarmctl(hosts)
@@ -77,7 +77,7 @@ def test_a_backup_shows_its_passphrase_to_nobody(hosts: Fleet) -> None:
 
 
 @pytest.mark.parametrize("broken", [False, True])
-def test_a_restore_shows_its_passphrase_to_nobody(hosts: Fleet, broken: bool) -> None:
+def test_a_restore_does_not_expose_its_passphrase(hosts: Fleet, broken: bool) -> None:
     swarmctl(hosts, broken=broken)
     (hosts.folder / "saved").write_text("the cluster")
     done = hosts.play("playbooks/restore.yml", "--diff", *options(hosts))

@@ -1,4 +1,4 @@
-"""What ansible.cfg says to ssh."""
+"""The ssh options in ansible.cfg."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.unit.playbooks.conftest import ROOT
 
 @pytest.mark.skipif(not shutil.which("ssh"), reason="no ssh here")
 def test_ssh_gives_up_on_a_host_that_dies_during_a_task() -> None:
-    """Without, a task on such a host waits until TCP gives up, minutes later."""
+    """Without keepalives, the task waits for minutes until TCP times out."""
     config = configparser.ConfigParser()
     config.read(ROOT / "ansible.cfg")
     command = ["ssh", "-G", *shlex.split(config["ssh_connection"]["ssh_args"]), "host"]

@@ -1,4 +1,4 @@
-"""For whom `docker --context swarm` works."""
+"""Which users can run `docker --context swarm`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.unit.playbooks.conftest import Fleet
 
 @pytest.fixture
 def homes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Homes of root and of the user nobody, who connected and used sudo."""
+    """Home directories of root and of the user `nobody`, who connected and used sudo."""
     folder = Path(tempfile.mkdtemp())
     folder.chmod(0o755)
     nobody = pwd.getpwnam("nobody")
@@ -37,7 +37,7 @@ def homes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 def test_root_and_the_user_who_connects_have_the_context(homes: Path) -> None:
-    """Each owns the file in his home, and a second run changes nothing."""
+    """Each user owns the file in their home directory, and a second run changes nothing."""
     assert len(contexts.keep("swarm", present=True, check=True)) == 2
     assert list(homes.rglob("meta.json")) == []
     done = contexts.keep("swarm", present=True, check=False)
@@ -49,7 +49,7 @@ def test_root_and_the_user_who_connects_have_the_context(homes: Path) -> None:
     assert list(homes.rglob("meta.json")) == []
 
 
-def test_the_agent_comes_with_its_context(fleet: Fleet) -> None:
+def test_the_agent_role_passes_the_context_name(fleet: Fleet) -> None:
     fleet.add("node1")
     done = fleet.play("site.yml", "--tags", "agent", "-e", "swarm_engine_context=mine")
     assert done.code == 0, done.text

@@ -1,4 +1,4 @@
-"""A host that cannot be reached stops nobody else, and is never taken for one that is in no cluster."""
+"""An unreachable host does not block other hosts, and is never assumed to be outside the cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def test_a_replacement_joins_while_a_manager_is_dead(fleet: Fleet, playbook: str
     assert "4 nodes" in done.text
 
 
-def test_nobody_founds_while_a_manager_is_unknown(fleet: Fleet) -> None:
+def test_no_cluster_is_created_while_a_manager_is_unreachable(fleet: Fleet) -> None:
     fleet.add("node1", member=True, dead=True)
     fleet.add("node2")
     done = fleet.play("site.yml")

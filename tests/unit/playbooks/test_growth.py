@@ -1,4 +1,4 @@
-"""What Ansible does on the controller for each further host: a few tasks, and nothing that reads all other hosts."""
+"""Each additional host costs the controller only a few tasks, and none of them reads all other hosts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ FilterModule = Counted
 
 
 def tasks(text: str) -> dict[str, int]:
-    """How many tasks Ansible ran or skipped on each host. It starts a process for either."""
+    """Count the tasks that Ansible ran or skipped on each host. It starts a process in both cases."""
     counts = re.findall(r"(\S+) : ok=(\d+) .*? skipped=(\d+)", text)
     return {host: int(done) + int(skipped) for host, done, skipped in counts}
 
@@ -45,7 +45,7 @@ def hosts(fleet: Fleet) -> Fleet:
 
 
 def test_a_host_that_needs_no_change_costs_four_tasks(hosts: Fleet) -> None:
-    """Tasks that run once count for the first hosts; the last ones have only their own."""
+    """Ansible counts run_once tasks on the first hosts, so the test checks the last hosts."""
     done = hosts.play("site.yml")
     assert done.code == 0, done.text
     assert [tasks(done.text)[f"node{number}"] for number in (3, 4, 5)] == [4, 4, 4]

@@ -7,13 +7,13 @@ import pytest
 from tests.unit.playbooks.conftest import ROOT, Fleet
 
 
-def test_without_an_inventory_it_says_that_this_machine_is_changed(fleet: Fleet) -> None:
+def test_a_run_without_an_inventory_warns_that_it_changes_this_machine(fleet: Fleet) -> None:
     fleet.add("localhost", facts={"agent": False})
     done = fleet.play("site.yml", "--tags", "preflight", inventory="")
     assert done.code == 0 and "has only this machine, which becomes a cluster of one host" in done.text, done.text
 
 
-def test_hosts_of_an_inventory_are_not_called_this_machine(fleet: Fleet) -> None:
+def test_a_run_with_an_inventory_does_not_warn_about_this_machine(fleet: Fleet) -> None:
     fleet.add("node1", facts={"agent": False})
     assert "cluster of one" not in fleet.play("site.yml", "--tags", "preflight").text
 

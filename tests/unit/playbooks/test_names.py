@@ -1,4 +1,4 @@
-"""Playbooks about one node take its name in the inventory, its hostname or its id, and refuse any other."""
+"""Playbooks that act on one node accept its inventory name, hostname or id, and reject any other name."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from tests.unit.playbooks.conftest import Fleet
 
 @pytest.fixture
 def hosts(fleet: Fleet) -> Fleet:
-    """web1 is the inventory's name of a host that calls itself vm-17; web2 is one that is dead."""
+    """web1 is the inventory name of a host with the hostname vm-17. web2 is dead."""
     fleet.add("manager1", member=True)
     fleet.add("web1", "workers", member=True, hostname="vm-17")
     fleet.add("web2", "workers", member=True, hostname="vm-18", dead=True, inventory={"ansible_host": "vm-18"})
@@ -31,7 +31,7 @@ def test_draining(hosts: Fleet, name: str) -> None:
 
 @pytest.mark.parametrize(("name", "host"), [("web1", "web1"), ("vm-17", "web1"), ("web2", "web2")])
 def test_removing(hosts: Fleet, name: str, host: str) -> None:
-    """The host itself leaves, whatever it was called by; one that is dead is known by its address."""
+    """The playbook asks the host to leave, whichever name was given. It identifies a dead host by its address."""
     done = hosts.play("playbooks/remove_node.yml", "-e", f"swarm_node={name}")
     assert done.code == 0, done.text
     assert ("id-" + host, "absent") in changed(hosts)

@@ -1,4 +1,4 @@
-"""Agents of a cluster's nodes restart one by one, and a failure stops the next."""
+"""The agents of a cluster restart one at a time, and a failure stops the remaining restarts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_settings_that_break_the_first_agent_leave_the_others_alone(fleet: Fleet
     assert restarts(fleet) == ["node1"]
 
 
-def test_without_a_restart_there_is_one_round(fleet: Fleet) -> None:
+def test_the_agent_role_does_not_run_again_without_a_restart(fleet: Fleet) -> None:
     fleet.add("node1", member=True)
     done = fleet.play("site.yml")
     assert done.code == 0 and "Could not match" not in done.text, done.text

@@ -1,4 +1,4 @@
-"""In which order upgrade.yml takes hosts."""
+"""The order in which upgrade.yml upgrades hosts."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.unit.playbooks.conftest import Fleet
 
 
 @pytest.mark.parametrize(("options", "rounds"), [([], 5), (["-e", "swarm_upgrade_serial=50%"], 3)])
-def test_workers_may_go_together_but_managers_go_one_by_one(fleet: Fleet, options: list[str], rounds: int) -> None:
+def test_workers_can_upgrade_in_batches_but_managers_one_by_one(fleet: Fleet, options: list[str], rounds: int) -> None:
     for name in ("manager1", "manager2"):
         fleet.add(name, member=True)
     for name in ("worker1", "worker2", "worker3"):
@@ -20,6 +20,6 @@ def test_workers_may_go_together_but_managers_go_one_by_one(fleet: Fleet, option
     assert done.code == 0, done.text
     assert done.text.count("TASK [Read the node]") == rounds
     upgraded = [call["host"] for call in fleet.calls("swarm_agent")]
-    # Neither leads here, so either may be the first.
+    # Neither manager is the leader here, so either may come first.
     assert upgraded[-4] == upgraded[-3] != upgraded[-2] == upgraded[-1]
     assert set(upgraded[-4:]) == {"manager1", "manager2"}

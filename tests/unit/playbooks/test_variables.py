@@ -1,4 +1,4 @@
-"""The variables of roles/swarm: checked before anything happens."""
+"""The playbooks validate the variables of roles/swarm before they change anything."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def test_a_value_of_a_wrong_type_ends_the_run_before_any_change(fleet: Fleet) ->
     assert not [call for call in fleet.calls("swarm_node") if "availability" in call["arguments"]]
 
 
-def test_old_names_have_no_effect_and_bring_a_warning(fleet: Fleet) -> None:
+def test_old_names_have_no_effect_and_cause_a_warning(fleet: Fleet) -> None:
     fleet.add("node1", member=True, inventory={"drain_timeout": 7})
     done = fleet.play("playbooks/drain.yml", "-e", "swarm_node=node1", "-e", "availability=pause")
     assert done.code == 0, done.text
@@ -29,7 +29,7 @@ def test_old_names_have_no_effect_and_bring_a_warning(fleet: Fleet) -> None:
     assert told and set(told[1].split(", ")) == {"availability", "drain_timeout"}, done.text
 
 
-def test_new_names_bring_no_warning(fleet: Fleet) -> None:
+def test_new_names_cause_no_warning(fleet: Fleet) -> None:
     fleet.add("node1", member=True)
     done = fleet.play("playbooks/drain.yml", "-e", "swarm_node=node1")
     assert done.code == 0 and "in front of their names" not in done.text, done.text

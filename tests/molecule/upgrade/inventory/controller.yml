@@ -1,5 +1,5 @@
 ---
-# This machine, which makes the VMs; they are in vms.yml beside this file, which `create` writes.
+# This machine creates the VMs. The `create` step lists them in vms.yml, next to this file.
 ungrouped:
   hosts:
     localhost:
@@ -8,8 +8,8 @@ ungrouped:
 all:
   vars:
     molecule_managers: 1
-    # An emulated processor that others use as well takes seconds for what takes milliseconds elsewhere; who is dead is
-    # decided accordingly later.
+    # An emulated CPU on a busy machine needs seconds for work that normally takes milliseconds, so failure detection
+    # needs longer timeouts.
     swarm_cluster_settings:
       election_tick: 100
       heartbeat_tick: 10

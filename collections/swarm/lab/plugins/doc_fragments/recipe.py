@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Options that tell what an image is made of."""
+"""Options that define the contents of an image."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ options:
     type: path
     required: true
   engine:
-    description: Version of the Docker engine. The Debian release of the hosts follows from it.
+    description: Version of the Docker engine. It determines the Debian release of the hosts.
     type: str
     choices: ["20.10", "26.1", "28.5"]
     required: true

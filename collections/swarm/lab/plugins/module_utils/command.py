@@ -1,4 +1,4 @@
-"""Running programs and saying clearly what went wrong."""
+"""Runs programs and reports their failures clearly."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from pathlib import Path
 
 
 class LabError(Exception):
-    """Something the person at the keyboard can act on: what was tried, what was found, what to do."""
+    """An error that the user can act on. The message says what was tried, what happened and what to do."""
 
 
 def environment(**extra: str) -> dict[str, str]:
-    """This process's environment, with `extra`, without docker's own settings, which would lead the CLI elsewhere."""
+    """Return this process's environment plus `extra`. Drops DOCKER_* variables, which could redirect the CLI."""
     return {name: value for name, value in os.environ.items() if not name.startswith("DOCKER_")} | extra
 
 
@@ -26,7 +26,7 @@ def run(
 ) -> str:
     """Run a program and return its standard output.
 
-    Raises LabError with the program's own words when it is missing, fails, or takes longer than `timeout` seconds.
+    Raises LabError if the program fails (with its output), is missing, or takes longer than `timeout` seconds.
     """
     done = attempt(argv, stdin=stdin, env=env, timeout=timeout)
     if done.returncode != 0:
@@ -42,7 +42,7 @@ def attempt(
     env: Mapping[str, str] | None = None,
     timeout: float = 60,
 ) -> subprocess.CompletedProcess[str]:
-    """Run a program whose failure is an answer. Raises LabError only when it is missing or hangs."""
+    """Run a program that is allowed to fail. Raises LabError only if it is missing or times out."""
     try:
         return subprocess.run(
             list(argv),
@@ -61,7 +61,7 @@ def attempt(
 
 
 def run_to_file(argv: Sequence[str], path: Path, *, timeout: float = 60) -> None:
-    """Run a program and keep its standard output, any bytes, in a file. Raises LabError as `run` does."""
+    """Run a program and write its binary standard output to a file. Raises LabError if the program fails."""
     with path.open("wb") as output:
         done = subprocess.run(
             list(argv),

@@ -1,13 +1,14 @@
-"""The machine's own container engine: find it, start it when there is none, ask it things.
+"""Finds, starts, stops and queries the machine's own container engine.
 
-Where systemd is PID 1 the engine is its service. Elsewhere the lab starts a plain dockerd in a session of its own, with
-pid and log in `.lab/`, so that it outlives the command that started it. Only an engine that a lab started is ever
-stopped by one, and only when nothing runs on it.
+If systemd is PID 1, the engine runs as a systemd service. Otherwise the lab starts a plain dockerd in a new session, so
+that it outlives the command that started it. Its pid file and log are in `.lab/`. A lab stops an engine only if a lab
+started it and no container runs on it.
 
-Traps, all met on machines where an earlier run was killed hard. A pid file that names a process which is gone, is a
-zombie, or is now something else makes dockerd refuse to start, or wait for a containerd that is not there: so process
-names are checked, and stale files removed, before each start. And `.lab` may be deleted while its engine runs: so whose
-an engine is, is read from its command line.
+A killed run can leave a pid file whose process is gone, is a zombie, or is now another program. Then dockerd refuses to
+start, or waits for a containerd that does not exist. So each start first checks process names and removes stale pid
+files.
+
+`.lab` may be deleted while its engine runs. So the lab finds an engine's owner from the engine's command line.
 """
 
 from __future__ import annotations
@@ -30,9 +31,9 @@ _FIREWALLS = ("iptables", "ip6tables")
 
 
 def cli(*arguments: str) -> list[str]:
-    """The command line of a docker call to the machine's engine.
+    """Return the command line for a docker call to the machine's engine.
 
-    The address is spelled out: a DOCKER_HOST meant for a lab host must not lead here.
+    The address is explicit, so that a DOCKER_HOST that points to a lab host cannot redirect the call.
     """
     return ["docker", "--host", f"unix://{SOCKET}", *arguments]
 
@@ -48,7 +49,7 @@ def docker(*arguments: str, stdin: str | None = None, timeout: float = 120) -> s
 
 
 def docker_attempt(*arguments: str, timeout: float = 120) -> subprocess.CompletedProcess[str]:
-    """Like `docker`, for calls whose failure is an answer."""
+    """Like `docker`, for calls that are allowed to fail."""
     return attempt(cli(*arguments), timeout=timeout)
 
 
@@ -61,11 +62,15 @@ def answers() -> bool:
 
 
 def start(home: Home) -> bool:
-    """Make sure the machine's engine answers; whether it had to be started. An error has the engine's last words."""
+    """Start the machine's engine unless it is running. Returns whether this call started it.
+
+    If a plain dockerd fails to start, the error includes the end of its log.
+    """
     if answers():
         return False
     if _engine_starts():
-        # Installing its package may have started one, which takes a moment. A second one would fight it for its files.
+        # Installing the package may have started an engine that is not ready yet. A second engine would conflict with
+        # it over the same files.
         _wait_until(answers, "the engine that runs on this machine to answer")
         return False
     home.directory.mkdir(parents=True, exist_ok=True)
@@ -79,7 +84,7 @@ def start(home: Home) -> bool:
 
 
 def stop(home: Home) -> bool:
-    """Stop the engine if a lab started it, it is this lab's or nobody's, and nothing runs on it; whether it stopped."""
+    """Stop the engine if it is idle and this lab or a deleted lab started it. Returns whether it was stopped."""
     if not owned(home) or (answers() and docker("ps", "--quiet").strip()):
         return False
     if _unit_mark(home).exists():
@@ -93,18 +98,18 @@ def stop(home: Home) -> bool:
 
 
 def owned(home: Home) -> bool:
-    """Whether this lab, or one that is gone, started the machine's engine and it runs."""
+    """Whether this lab, or a deleted lab, started the running engine."""
     return _unit_mark(home).exists() or _plain_engine(home) is not None
 
 
 def _remember_forwarding(home: Home) -> None:
-    """Note which tools (iptables, ip6tables) accept forwarded packets: a starting engine may change that to DROP."""
+    """Record which of iptables and ip6tables have the FORWARD policy ACCEPT. A starting engine may set it to DROP."""
     accepting = [tool for tool in _FIREWALLS if attempt([tool, "-S", "FORWARD"]).stdout.startswith("-P FORWARD ACCEPT")]
     _forwarding(home).write_text("\n".join(accepting))
 
 
 def _restore_forwarding(home: Home) -> None:
-    """Accept forwarded packets again where the machine did before the engine started."""
+    """Reset the FORWARD policy to ACCEPT where it was ACCEPT before the engine started."""
     with contextlib.suppress(FileNotFoundError):
         for tool in _forwarding(home).read_text().split():
             run([tool, "-P", "FORWARD", "ACCEPT"])
@@ -138,9 +143,10 @@ def _start_plain(home: Home) -> None:
 
 
 def _engine_starts() -> bool:
-    """Whether a dockerd runs on this machine itself, with the usual files.
+    """Whether a dockerd with the default data directory runs directly on this machine.
 
-    Those in containers are seen from here, but live elsewhere; those of tests have files of their own.
+    This ignores engines in containers, which are visible here but have another PID namespace. It also ignores the
+    engines of tests, which have their own data directory.
     """
     here = os.readlink("/proc/self/ns/pid")
     for entry in Path("/proc").glob("[0-9]*"):
@@ -149,12 +155,12 @@ def _engine_starts() -> bool:
             if _program(int(entry.name)) == "dockerd" and not own_files and os.readlink(entry / "ns" / "pid") == here:
                 return True
         except OSError:
-            continue  # it ended while we looked
+            continue  # the process exited during the scan
     return False
 
 
 def _plain_engine(home: Home) -> int | None:
-    """The pid of the dockerd that this lab started, or one whose `.lab` is gone."""
+    """Return the pid of the dockerd that this lab started, or of one whose `.lab` was deleted."""
     own = _pid_file(home)
     for entry in Path("/proc").glob("[0-9]*"):
         if _program(int(entry.name)) == "dockerd":
@@ -166,7 +172,7 @@ def _plain_engine(home: Home) -> int | None:
 
 
 def _stale(pid_file: Path, program: str) -> bool:
-    """Whether a pid file names no living process of that program."""
+    """Whether a pid file is missing or does not refer to a running process of that program."""
     try:
         return _program(int(pid_file.read_text())) != program
     except (OSError, ValueError):

@@ -1,15 +1,18 @@
-"""Driver `container`: lab hosts as systemd containers of the machine's engine.
+"""Driver `container`: runs lab hosts as systemd containers on the machine's engine.
 
-A host is a container of the lab's Debian image whose first process, `lab-init`, becomes systemd; its /var/lib/docker
-and /var/lib/containerd are volumes, so a nested engine has overlay2. It gets every capability but SYS_RESOURCE instead
-of `--privileged`: some machines lack that one themselves and then refuse a privileged container; with the rest it runs
-systemd, a nested engine, iptables and VXLAN alike, under cgroup v1 and v2. Its network is internal: no route out.
+A host is a container of the lab's Debian image. Its first process, `lab-init`, executes systemd. /var/lib/docker and
+/var/lib/containerd are volumes, so that the nested engine can use overlay2. The network is internal and has no route to
+the outside.
 
-The sockets in `.lab/HOST/` are links into the host's own /run, by way of /proc/PID/root. They are rewritten at each
-start and removed at each stop, so a socket that is there leads to the host that is there now.
+A host gets every capability except SYS_RESOURCE instead of `--privileged`. Some machines do not have that capability
+themselves and refuse privileged containers. The other capabilities are enough for systemd, a nested engine, iptables
+and VXLAN, under cgroup v1 and v2.
 
-Everything made carries the labels `swarmlab.id` and `swarmlab.root` (the checkout). They are the truth about what
-exists; `.lab` may be gone, stale, or left by a run that was killed.
+The sockets in `.lab/HOST/` are symlinks into the host's /run, through /proc/PID/root. Each start rewrites them and each
+stop removes them, so an existing link always points to the running host.
+
+Every object that the lab creates has the labels `swarmlab.id` and `swarmlab.root` (the checkout). These labels are the
+source of truth, because `.lab` may be missing, stale, or left over from a killed run.
 """
 
 from __future__ import annotations
@@ -42,16 +45,16 @@ from .state import Home, Link, State
 
 SOCKETS = {"engine.sock": "run/docker.sock", "docker.sock": "run/swarm-agent/docker.sock"}
 _READY_SECONDS = 90
-# Kernel objects for which all hosts share one budget. A host with an engine takes about 10; the default is 128 in all.
+# All hosts share one limit on inotify instances, 128 by default. A host with an engine uses about 10.
 _WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
 _WATCHERS_PER_HOST = 16
-# So that any host can name any other, also one added later.
+# Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A container of the lab as the engine sees it. `state` is the engine's word: running, paused, exited, dead …"""
+    """A lab container as the engine reports it. `state` is the engine's status: running, paused, exited, dead …"""
 
     name: str
     state: str
@@ -62,7 +65,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What `ensure` would do: hosts to create, to start again, to remove; `network` when that has to be made."""
+    """The hosts that `ensure` would create, start and remove, and whether it would create the network."""
 
     create: tuple[str, ...]
     start: tuple[str, ...]
@@ -78,7 +81,7 @@ class Plan:
 
 
 def machines(home: Home) -> dict[str, Machine]:
-    """All containers of this lab by their lab name (`host1`, `registry`), in whatever state."""
+    """Return all containers of this lab, in any state, by their lab name (`host1`, `registry`)."""
     found = docker("ps", "--all", "--quiet", "--filter", f"label=swarmlab.id={home.identity}").split()
     if not found:
         return {}
@@ -94,7 +97,7 @@ def machines(home: Home) -> dict[str, Machine]:
 
 
 def machine(home: Home, name: str) -> Machine:
-    """One container of this lab. Raises LabError, naming those that exist, when there is none of that name."""
+    """Return one container of this lab. For an unknown name, raises LabError with the existing names."""
     known = machines(home)
     if name not in known:
         there = ", ".join(sorted(known)) or "nothing yet, run `tests/lab/lab up`"
@@ -103,7 +106,7 @@ def machine(home: Home, name: str) -> Machine:
 
 
 def plan(home: Home, count: int, subnet: str, image: str, key: str) -> Plan:
-    """Compare what is asked for with what the engine has. `subnet` may be empty: any."""
+    """Compare the requested hosts with the engine's containers. An empty `subnet` accepts any subnet."""
     network = _existing_subnet(home)
     if not network or subnet not in ("", network):
         return decide(dict.fromkeys(host_names(count), ""), machines(home), new_network=True)
@@ -113,9 +116,9 @@ def plan(home: Home, count: int, subnet: str, image: str, key: str) -> Plan:
 
 
 def decide(wanted: Mapping[str, str], present: Mapping[str, Machine], *, new_network: bool) -> Plan:
-    """What to do to get from the machines there are to the hosts that are wanted, given as name and configuration.
+    """Plan the steps from the existing containers to the wanted hosts, given as {name: configuration fingerprint}.
 
-    A new network takes everything with it, the registry too: containers of the old one have addresses of the old one.
+    A new network removes all containers, including the registry, because their addresses belong to the old network.
     """
     if new_network:
         return Plan(create=tuple(wanted), start=(), remove=tuple(sorted(present)), network=True)
@@ -134,10 +137,10 @@ def decide(wanted: Mapping[str, str], present: Mapping[str, Machine], *, new_net
 
 
 def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
-    """Bring up `count` hosts and wait until systemd and sshd of each are ready. Returns what had to be done.
+    """Bring up `count` hosts and wait until systemd and sshd are ready on each. Returns the executed plan.
 
-    A lab of the same checkout that is there already is adopted: running hosts stay, stopped ones start with their disk,
-    hosts made from another image or with other settings are made anew.
+    An existing lab of the same checkout is reused. Running hosts keep running, and stopped hosts start with their
+    disks. Hosts with another image or other settings are recreated.
     """
     with home.locked():
         _forget_dead_checkouts(home)
@@ -163,7 +166,7 @@ def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:
 
 
 def remove_all(home: Home) -> bool:
-    """Remove every container, volume and network of this lab; whether there was any."""
+    """Remove every container, volume and network of this lab. Returns whether anything was removed."""
     with home.locked():
         names = sorted(machines(home))
         for name in names:
@@ -179,10 +182,11 @@ def remove_all(home: Home) -> bool:
 
 
 def kill(home: Home, name: str) -> None:
-    """Power the host off at once: every process on it gets SIGKILL, nothing is flushed or said goodbye to."""
+    """Power the host off at once. Every process gets SIGKILL, so nothing is flushed and no peer is notified."""
     with home.locked():
         present = machine(home, name)
-        # A host without power says nothing. Dying processes would: their kernel here lives on and closes connections.
+        # Take the link down first. A host without power sends nothing, but here the kernel keeps running and would
+        # close the connections of the killed processes.
         if present.state in ("running", "paused"):
             run(["nsenter", "--target", str(present.pid), "--net", "ip", "link", "set", "dev", "eth0", "down"])
         if present.state == "paused":
@@ -193,32 +197,32 @@ def kill(home: Home, name: str) -> None:
 
 
 def start(home: Home, name: str) -> None:
-    """Power the host on again, with the disk it had, and wait until it is ready. Cut links stay cut."""
+    """Power the host on with its existing disk, and wait until it is ready. Cut links stay cut."""
     with home.locked():
         if machine(home, name).state != "running":
             _resume(home, name)
-        # First of all: a host that comes back must not talk across a cut, not even while it boots.
+        # Apply the cuts first: a restarted host must not send across a cut link, even while it boots.
         _apply_cuts(home)
         refresh_sockets(home)
         _wait_ready(home, name, home.load().hosts[name])
 
 
 def freeze(home: Home, name: str) -> None:
-    """Stop every process of the host in its tracks: it holds its connections and says nothing, as in a long pause."""
+    """Suspend every process of the host, as in a long pause. Its connections stay open but get no answers."""
     with home.locked():
         if machine(home, name).state != "paused":
             docker("pause", container_name(home.identity, name))
 
 
 def thaw(home: Home, name: str) -> None:
-    """Let a frozen host go on."""
+    """Resume a frozen host."""
     with home.locked():
         if machine(home, name).state == "paused":
             docker("unpause", container_name(home.identity, name))
 
 
 def set_cuts(home: Home, change: Callable[[State], frozenset[Link]]) -> State:
-    """Change which links are cut and make the hosts follow."""
+    """Change which links are cut, and apply the rules on the hosts."""
     with home.locked():
         state = home.update(cuts=change(home.load()))
         _apply_cuts(home)
@@ -226,7 +230,7 @@ def set_cuts(home: Home, change: Callable[[State], frozenset[Link]]) -> State:
 
 
 def refresh_sockets(home: Home) -> None:
-    """Point `.lab/HOST/*.sock` at the hosts as they run now, and drop the links of hosts that do not."""
+    """Point `.lab/HOST/*.sock` at the running hosts, and remove the symlinks of stopped hosts."""
     pids = _pids(home)
     for name in home.load().hosts:
         for kind, inside in SOCKETS.items():
@@ -238,9 +242,9 @@ def refresh_sockets(home: Home) -> None:
 
 
 def socket_target(home: Home, name: str, kind: str) -> Path:
-    """Where a socket's link leads now. It is short, while the link's own path may exceed a socket's 107 bytes.
+    """Return the target of a socket's symlink. It is short; the link's own path may exceed the limit of 107 bytes.
 
-    Raises LabError when the host does not run.
+    Raises LabError if the host is not running.
     """
     try:
         return home.socket(name, kind).readlink()
@@ -300,12 +304,12 @@ def _arguments(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str,
 
 
 def fingerprint(arguments: Iterable[str]) -> str:
-    """A mark of how a machine was made, to know one that has to be made anew."""
+    """Hash a container's arguments, to detect when it must be recreated."""
     return hashlib.sha256("\0".join(arguments).encode()).hexdigest()[:16]
 
 
 def labels_of(home: Home, name: str = "") -> list[str]:
-    """The flags that mark a thing as this lab's, and as belonging to one of its machines."""
+    """Return the label flags that assign an object to this lab and, if `name` is given, to one of its containers."""
     labels = ["--label", f"swarmlab.id={home.identity}", "--label", f"swarmlab.root={home.root.resolve()}"]
     return [*labels, "--label", f"swarmlab.name={name}"] if name else labels
 
@@ -347,7 +351,7 @@ def _wait_ready(home: Home, name: str, address: str) -> None:
 
 
 def _greets(address: str, port: int) -> bool:
-    """Whether an ssh server answers there."""
+    """Whether an SSH server answers at this address."""
     try:
         with socket.create_connection((address, port), timeout=2) as connection:
             return connection.recv(4) == b"SSH-"
@@ -417,7 +421,7 @@ def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
 
 
 def _make_room(count: int) -> None:
-    """Raise the machine's limit on inotify instances to what this many hosts need, if it is lower."""
+    """Raise the machine's limit on inotify instances if it is too low for `count` hosts."""
     needed = 128 + _WATCHERS_PER_HOST * count
     if int(_WATCHERS.read_text()) < needed:
         _WATCHERS.write_text(str(needed))

@@ -1,7 +1,7 @@
-"""Names and addresses of a lab, derived from its checkout's path, so that several checkouts share one machine.
+"""Derives a lab's names and addresses from its checkout's path, so that several checkouts can share a machine.
 
-A lab is one /24: the machine itself is .1, hostN is .(10+N), the registry is .250. The subnet is 10.A.B.0/24 with
-A in 64..127 and B from a hash of the path; a taken one is skipped, and the choice is kept in `.lab/state.json`.
+A lab has one /24: the machine is .1, hostN is .(10+N), and the registry is .250. The subnet is 10.A.B.0/24. A (64..127)
+and B come from a hash of the path. Subnets in use are skipped, and `.lab/state.json` stores the choice.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def lab_id(root: Path) -> str:
 
 
 def choose_subnet(identity: str, taken: Iterable[ipaddress.IPv4Network]) -> ipaddress.IPv4Network:
-    """The first free /24 on this lab's own walk through 10.64.0.0/10. Raises LabError when all are taken."""
+    """Return a free /24 in 10.64.0.0/10, searching from a lab-specific start. Raises LabError if it finds none."""
     seed = int(identity, 16)
     blocked = list(taken)
     for step in range(64):
@@ -57,7 +57,7 @@ def registry_address(subnet: ipaddress.IPv4Network) -> str:
 
 
 def container_name(identity: str, name: str) -> str:
-    """The outer engine's name of a lab machine."""
+    """The name of a lab container in the machine's engine."""
     return f"lab-{identity}-{name}"
 
 
@@ -67,5 +67,5 @@ def volume_name(identity: str, name: str) -> str:
 
 
 def network_name(identity: str) -> str:
-    """The outer engine's name of the lab's network."""
+    """The name of the lab's network in the machine's engine."""
     return f"lab-{identity}"

@@ -1,9 +1,9 @@
-"""The image that lab hosts are started from: a small Debian, built once, found again by a hash of what it is made of.
+"""Builds the image for lab hosts: a small Debian system, cached by a hash of its inputs.
 
-mmdebstrap makes a root file system from Debian packages, `files/host-image/customize` finishes it, and the machine's
-engine imports it. The tag has the version of the hosts' engine and a hash over the package list, the Debian release,
-the mirrors and the scripts: a change of any builds a new image, no change costs one look-up. The tarball stays in
-`.cache/lab/`, for an engine that lost its images.
+mmdebstrap builds a root file system from Debian packages, `files/host-image/customize` finishes it, and the machine's
+engine imports it. The tag contains the version of the hosts' engine and a hash of the package list, the Debian release,
+the mirrors and the scripts. If any of them changes, a new image is built. Otherwise the cost is one lookup. The tarball
+stays in `.cache/lab/` in case the engine loses its images.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from .state import Home
 
 REPOSITORY = "swarmlab/host"
 BUILD_SECONDS = 1200
-# Scripts of packages such as libc6 signal process 1 to restart it. That would end a machine whose process 1 is not an
-# init system, so they get a process tree of their own. The shell stays its process 1: it ignores those signals.
+# The install scripts of packages such as libc6 signal PID 1 to restart it. That would shut down a machine whose PID 1
+# is not an init system, so the build gets its own PID namespace. There, PID 1 is a shell, which ignores the signals.
 _OWN_PROCESSES = (
     *("unshare", "--pid", "--fork", "--mount-proc", "--kill-child"),
     *("sh", "-c", '"$@"; exit "$?"', "sh"),
 )
-# Documentation and translations are half the files of a Debian and no use here; licences stay.
+# Documentation and translations are half of Debian's files and are not needed here. Licences are kept.
 _LEAVE_OUT = (
     "path-exclude=/usr/share/man/*",
     "path-exclude=/usr/share/info/*",
@@ -39,10 +39,10 @@ _LEAVE_OUT = (
 
 @dataclass(frozen=True, slots=True)
 class Recipe:
-    """What the image is made of.
+    """The inputs of an image.
 
-    `source` is the folder with `packages`, `customize`, perhaps `setup`, and the files they install; `base` one whose
-    packages, and perhaps files, are used as well. `engine` is a key of ENGINES.
+    `source` is the folder with `packages`, `customize`, an optional `setup`, and the files that they install. `base` is
+    an optional second folder whose packages and files are also used. `engine` is a key of ENGINES.
     """
 
     source: Path
@@ -74,7 +74,7 @@ class Recipe:
         return f"{REPOSITORY}:{self.fingerprint}"
 
 
-# Parameters of the modules that make images; their documentation is the fragment `recipe`.
+# Parameters of the modules that build images. The doc fragment `recipe` describes them.
 RECIPE_SPEC: dict[str, dict[str, object]] = {
     "source": {"type": "path", "required": True},
     "engine": {"type": "str", "choices": [*ENGINES], "required": True},
@@ -83,12 +83,12 @@ RECIPE_SPEC: dict[str, dict[str, object]] = {
 
 
 def recipe_of(params: Mapping[str, Any], base: Path | None = None) -> Recipe:
-    """The recipe that a module's parameters tell."""
+    """Build a recipe from a module's parameters."""
     return Recipe(Path(params["source"]), params["engine"], tuple(params["mirrors"]), base)
 
 
 def engine_of(tag: str) -> str:
-    """The engine of the hosts that were started from an image; "" when the tag does not tell."""
+    """Return the engine version in an image tag, or "" if the tag has no known version."""
     version = tag.partition(":")[2].partition("-")[0]
     return version if version in ENGINES else ""
 
@@ -99,7 +99,7 @@ def present(recipe: Recipe) -> bool:
 
 
 def ensure(home: Home, recipe: Recipe) -> bool:
-    """Make sure the machine's engine has the image; whether that took anything. A first build takes about a minute."""
+    """Build and import the image if it is missing. Returns whether it was. A first build takes about a minute."""
     if present(recipe):
         return False
     tarball = home.cache / f"host-{recipe.fingerprint}.tar"
@@ -119,7 +119,7 @@ def _build(recipe: Recipe, tarball: Path) -> None:
 
 
 def mmdebstrap(recipe: Recipe, form: str, target: Path) -> Sequence[str]:
-    """The command line that makes the recipe's root file system, as a `tar` or a `directory`."""
+    """The command line that builds the recipe's root file system, as a `tar` or a `directory`."""
     setup, release = recipe.source / "setup", recipe.release
     scripts = recipe.folders[0]
     newer, offer = [], []

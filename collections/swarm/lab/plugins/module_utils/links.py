@@ -1,10 +1,11 @@
-"""Cutting the links between hosts.
+"""Cuts the links between hosts.
 
-A cut is a direction between two hosts, and is made where the frame arrives: a rule in the receiver's network
-namespace, at the ingress hook of its interface, drops every frame from the sender's MAC. That is below ARP, VXLAN and
-all the rules that the engine and the agent make, and out of the way of anything that rewrites those. The rules of a
-host are one table, replaced in one transaction, so applying them again is harmless; they are lost with the host's
-namespace and applied anew at its start.
+A cut blocks one direction between two hosts. A rule in the receiver's network namespace drops every frame from the
+sender's MAC address, at the ingress hook of the interface. That hook runs before ARP, VXLAN and all rules of the engine
+and the agent, and changes to those rules do not affect it.
+
+A host's rules form one table that is replaced in one transaction, so applying them is idempotent. They disappear with
+the host's namespace, and the lab applies them again when the host starts.
 """
 
 from __future__ import annotations
@@ -23,18 +24,18 @@ def between(left: str, right: str, *, one_way: bool = False) -> frozenset[Link]:
 
 
 def around(name: str, everyone: Iterable[str], *, one_way: bool = False) -> frozenset[Link]:
-    """The directions of a cut between one host and all others: both, or only what it sends."""
+    """The directions of a cut between one host and all others: both, or only outgoing."""
     others = [other for other in everyone if other != name]
     return frozenset().union(*(between(name, other, one_way=one_way) for other in others))
 
 
 def ruleset(receiver: str, cuts: Iterable[Link], macs: Mapping[str, str]) -> str:
-    """The nft script that makes a receiver drop exactly the frames of the cuts towards it.
+    """Return the nft script that makes `receiver` drop frames from exactly the senders that are cut off from it.
 
-    `macs` has the hosts that run; one that does not sends nothing, and gets its rules when it starts.
+    `macs` lists the running hosts. A stopped host sends nothing, and the rules for it are added when it starts.
     """
     senders = sorted(macs[sender] for sender, target in cuts if target == receiver and sender in macs)
-    # Adding a table that exists is no error, so this removes one whether or not it is there.
+    # Adding an existing table is not an error, so these two commands remove the table whether or not it exists.
     script = [f"add table {_TABLE}", f"delete table {_TABLE}"]
     if senders:
         script += [

@@ -1,7 +1,7 @@
-"""The engines that lab hosts can have, and which Debian brings each of them.
+"""The engine versions for lab hosts, and the Debian release that provides each.
 
-A host runs the Debian release that its engine belongs to. Debian packages the newest engine only for a release that is
-not out yet: there the engine's own packages come from that one, and everything else from the stable release.
+A host runs the Debian release that packages its engine. The newest engine is packaged only for a future release. In
+that case the engine's packages come from the future release, and everything else comes from the stable release.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ from dataclasses import dataclass
 class Release:
     """Where an engine comes from.
 
-    suite: the hosts' Debian release. packages: what the engine needs beyond the common list of packages.
-    newer: a later Debian release whose engine apt can see, and nothing else of it; installed: whether hosts have that
-    engine from the start. If not, its packages lie on the hosts in OFFERED, ready for an upgrade without a network.
+    suite: the hosts' Debian release.
+    packages: the packages that the engine needs in addition to the common list.
+    newer: a later Debian release, from which apt can install only the engine's packages.
+    installed: whether that newer engine is preinstalled. If not, its packages are in OFFERED for an offline upgrade.
     """
 
     suite: str
@@ -31,4 +32,4 @@ ENGINES = {
 }
 OLDEST, *_, NEWEST = ENGINES
 OFFERED = "/usr/share/lab/packages"
-"""Folder on the hosts of an old engine: an apt repository with the packages of the newest one."""
+"""Folder on hosts with an old engine. It holds an apt repository with the packages of the newest engine."""

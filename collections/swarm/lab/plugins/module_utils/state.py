@@ -1,16 +1,16 @@
-"""The `.lab` directory: what the lab remembers between two commands, and the files that its users need.
+"""The `.lab` directory: the state that the lab keeps between commands, and the files that its users need.
 
     .lab/state.json        subnet, hosts, cut links
     .lab/id_ed25519        key for ssh to the hosts          .lab/known_hosts   their keys
     .lab/HOST/docker.sock  the agent's socket on HOST        .lab/HOST/engine.sock   its plain engine
     .lab/engine.pid, .lab/engine.log                         the machine's engine, when the lab started it
-    .lab/vms/              what the driver `qemu` keeps
+    .lab/vms/              files of the driver `qemu`
 
-Nothing in it is precious: the hosts carry labels in the machine's engine, so a lab whose directory was deleted is
-found again by `up` and removed by `down`.
+The directory can be lost safely. The hosts have labels in the machine's engine, so `up` still finds the lab and `down`
+still removes it.
 
-A checkout can have more than one lab: with LAB_NAME=x in the environment all of this is about the lab x, whose
-directory is `.lab-x` and whose inventory is `inventories/lab-x.yml`.
+A checkout can have several labs. LAB_NAME=x in the environment selects the lab x, with the directory `.lab-x` and the
+inventory `inventories/lab-x.yml`.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ Link = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What the lab has decided or been told.
+    """The lab's stored settings.
 
-    `image` is what hosts were started from, `hosts` maps a name to its address, `cuts` are directions that drop.
+    `image` is the hosts' image, `hosts` maps names to addresses, and `cuts` holds the directions that drop frames.
     """
 
     subnet: str = ""
@@ -87,7 +87,7 @@ class Home:
         return self.directory / host / kind
 
     def load(self) -> State:
-        """The remembered state; an empty one when there is none or it cannot be read (a killed run may leave that)."""
+        """Read the stored state. Returns an empty state if the file is missing or unreadable, as after a killed run."""
         try:
             raw = json.loads((self.directory / "state.json").read_text())
             return State(raw["subnet"], raw["image"], dict(raw["hosts"]), frozenset((a, b) for a, b in raw["cuts"]))
@@ -95,7 +95,7 @@ class Home:
             return State()
 
     def save(self, state: State) -> None:
-        """Write the state so that a reader sees the old or the new one, never a half."""
+        """Write the state atomically."""
         self.directory.mkdir(parents=True, exist_ok=True)
         text = json.dumps(asdict(state) | {"cuts": sorted(state.cuts)}, indent=1)
         temporary = self.directory / "state.json.new"
@@ -103,15 +103,15 @@ class Home:
         temporary.replace(self.directory / "state.json")
 
     def update(self, **changes: object) -> State:
-        """Change some fields of the remembered state and return the result."""
+        """Change fields of the stored state and return the result."""
         state = replace(self.load(), **changes)  # type: ignore[arg-type]
         self.save(state)
         return state
 
     def forget(self, keep: str) -> None:
-        """Remove `.lab` and the inventory, but not the files of `.lab` whose names start with `keep`, if given.
+        """Remove `.lab` and the inventory. If `keep` is given, files in `.lab` with that name prefix are kept.
 
-        The folder of the driver `qemu` stays, too: its VMs have their own end.
+        The folder of the driver `qemu` is also kept, because its VMs are removed separately.
         """
         self.inventory.unlink(missing_ok=True)
         for path in [*self.directory.glob("*")]:
@@ -126,7 +126,7 @@ class Home:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """One change of the lab at a time, across processes. The kernel drops the lock when its holder dies."""
+        """Lock the lab, so that one process changes it at a time. The kernel releases the lock if its holder dies."""
         self.directory.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(self.directory / "lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:

@@ -1,12 +1,12 @@
-"""The disk and kernel that lab VMs are started from: the packages of a lab host, and a Debian cloud kernel.
+"""Builds the disk and kernel for lab VMs: the packages of a lab host, plus a Debian cloud kernel.
 
-mmdebstrap makes a root file system, mke2fs puts it on a disk image without mounting anything, and kernel and initial
-RAM disk are taken out, so that QEMU starts them itself: no boot loader, no firmware menu. Each VM's disk is an overlay
-of the one image. All is kept in a folder named by a hash of what went in, as for the image of container hosts.
+mmdebstrap builds a root file system, and mke2fs writes it to a disk image without mounting anything. The kernel and the
+initial RAM disk are separate files, so that QEMU boots them directly, without a boot loader or firmware menu. Each VM's
+disk is an overlay of the shared image. As for container hosts, a hash of the inputs names the cache folder.
 
-How the guests' processor is made is decided here, too, since it takes this kernel to know: hardware virtualisation when
-a trial boot under it prints its first line within seconds, else emulation. That /dev/kvm is there says too little. On
-machines that are virtual themselves it may open, and then hold every guest still before its first instruction.
+This module also chooses the accelerator, because the check needs this kernel. It uses hardware virtualisation if a
+trial boot prints its first line within seconds, and emulation otherwise. Checking for /dev/kvm is not enough. On a
+machine that is itself virtual, the device may open while every guest hangs before its first instruction.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _KVM = Path("/dev/kvm")
 
 @dataclass(frozen=True, slots=True)
 class Accelerator:
-    """How a guest's processor is made: QEMU's flags, and how many times slower than hardware to expect it."""
+    """How QEMU runs a guest's CPU: the flags, and the expected slowdown relative to hardware (`patience`)."""
 
     name: str
     flags: tuple[str, ...]
@@ -44,7 +44,7 @@ EMULATION = Accelerator("tcg", ("-accel", "tcg,thread=multi,tb-size=256", "-cpu"
 
 @dataclass(frozen=True, slots=True)
 class VmImage:
-    """The files of a recipe in the cache."""
+    """The cached files that were built from a recipe."""
 
     directory: Path
 
@@ -66,14 +66,15 @@ class VmImage:
 
 
 def image_of(cache: Path, recipe: Recipe) -> VmImage:
-    """Where the image of this recipe is, or would be."""
+    """Return the location of this recipe's image, which may not exist yet."""
     return VmImage(cache / f"vm-{recipe.fingerprint}")
 
 
 def ensure(cache: Path, recipe: Recipe) -> bool:
-    """Have the image; whether it had to be built, which takes a minute or two and replaces an older one.
+    """Build the image if it is missing. Returns whether it was built.
 
-    Raises LabError for a machine that cannot build it.
+    A build takes a minute or two and replaces older images with the same engine. Raises LabError if this machine cannot
+    build it.
     """
     wanted = image_of(cache, recipe)
     if wanted.present:
@@ -102,7 +103,7 @@ def ensure(cache: Path, recipe: Recipe) -> bool:
 
 
 def accelerator(image: VmImage) -> Accelerator:
-    """The better of the two that works here. Found once per boot of this machine and image, then remembered."""
+    """Return KVM if it works here, otherwise emulation. The result is cached per image until the machine reboots."""
     note = image.directory / "accelerator"
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     known = note.read_text().split() if note.exists() else []
@@ -114,7 +115,7 @@ def accelerator(image: VmImage) -> Accelerator:
 
 
 def boots(image: VmImage, accelerator: Accelerator, seconds: float) -> bool:
-    """Whether a guest without disk or network prints its kernel's first line within that time. It is ended then."""
+    """Whether a guest without disk or network prints the first kernel line in time. The guest is killed afterwards."""
     guest = subprocess.Popen(
         [
             *(QEMU, "-nodefaults", "-display", "none", "-no-reboot", "-m", "256", *accelerator.flags),

@@ -1,13 +1,14 @@
-"""Driver `qemu`: lab hosts as virtual machines, with a kernel and a clock of their own.
+"""Driver `qemu`: runs lab hosts as virtual machines, each with its own kernel and clock.
 
-A fleet is a folder. In it, `fleet.json` says what was decided (addresses, ports), and each VM has a folder with its
-disk (an overlay of the image), QEMU's pid file and the log of its serial line. A VM runs when the process that its pid
-file names is a QEMU of that folder.
+A fleet is a set of VMs in one folder. `fleet.json` stores the settings (addresses, ports). Each VM has a subfolder with
+its disk (an overlay of the image), QEMU's pid file and the serial console log. A VM is running if its pid file refers
+to a QEMU process that was started for that folder.
 
-Each has two network cards. `eth0` is QEMU's user-mode network: the machine reaches the VM's sshd by a port on
-127.0.0.1, and nothing leads out (`restrict=on`). `eth1` is a multicast socket on the loopback that all VMs of the fleet
-share: what one sends, all others hear, as on one wire. Neither needs root, bridges or taps. Ports and the multicast
-group are derived from the folder's path, and moved when another program has them.
+Each VM has two network cards. `eth0` ("door") uses QEMU's user-mode network. The machine reaches the VM's sshd through
+a port on 127.0.0.1, and outgoing traffic is blocked (`restrict=on`). `eth1` ("wire") is a multicast socket on the
+loopback interface. All VMs of the fleet share it, so each VM receives what any other sends. Neither card needs root,
+bridges or taps. The ports and the multicast group are derived from the folder's path. If another program uses the
+ports, the fleet chooses others.
 """
 
 from __future__ import annotations
@@ -31,27 +32,27 @@ from .command import LabError, run
 from .identity import choose_subnet, host_address, host_names, lab_id
 from .vm_image import QEMU, Accelerator, VmImage, accelerator
 
-# The door's network is the same in all VMs, and no pool of overlay networks has it (Swarm's is 10.0.0.0/8).
+# The network of eth0 is the same in all VMs. It is outside the pool for overlay networks (10.0.0.0/8 in Swarm).
 _DOOR_NETWORK, _DOOR_ADDRESS = "192.168.200.0/24", "192.168.200.15/24"
-# Below what kernels give to outgoing connections and what a cluster gives to published ports.
+# These ports are below the kernel's ephemeral ports and the cluster's range for published ports.
 _FIRST_PORT, _PORT_BLOCKS, _PORTS_PER_BLOCK = 16000, 600, 20
-# All their names and addresses go on the kernel's command line, which holds 2 KiB.
+# The names and addresses of all VMs must fit on the kernel command line, which holds 2 KiB.
 _MAX_VMS = 16
-# A VM hangs when its serial line says nothing new for so long, times the accelerator's patience. A limit for the whole
-# start would end VMs that boot slowly on a busy machine.
+# A VM counts as hung if its serial log does not grow for this long, multiplied by `Accelerator.patience`. A timeout for
+# the whole boot would fail VMs that boot slowly on a busy machine.
 _SILENT_SECONDS = 40
 _HOST_KEY = "lab-host-key "
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What all VMs of a fleet have in common."""
+    """The settings that all VMs of a fleet share."""
 
     subnet: str
     port: int
-    """The multicast group's; hostN is reached by ssh at this one plus N."""
+    """The port of the multicast group. The SSH port of hostN is this port plus N."""
     memory: int
-    """MiB of each."""
+    """Memory per VM, in MiB."""
     image: str
     """The image's folder."""
     key: str
@@ -67,18 +68,18 @@ class Settings:
         return host_address(self.network, name)
 
     def ssh_port(self, name: str) -> int:
-        """The port on 127.0.0.1 that leads to the host's sshd."""
+        """The port on 127.0.0.1 that is forwarded to the host's sshd."""
         return self.port + int(name.removeprefix("host"))
 
     @property
     def group(self) -> str:
-        """The multicast group that is the wire between the hosts."""
+        """The multicast group that connects the hosts."""
         return f"230.{self.port >> 8}.{self.port & 255}.1:{self.port}"
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to do: VMs to create, to start again with their disk, and to remove."""
+    """The VMs to create, to start with their existing disks, and to remove."""
 
     create: tuple[str, ...] = ()
     start: tuple[str, ...] = ()
@@ -114,7 +115,7 @@ class Fleet:
         return lab_id(self.directory)
 
     def load(self) -> Settings | None:
-        """What was decided; None for a fleet that is not there or whose notes cannot be read."""
+        """Read the stored settings. Returns None if `fleet.json` is missing or unreadable."""
         try:
             raw = json.loads((self.directory / "fleet.json").read_text())
             return Settings(**raw | {"names": tuple(raw["names"])})
@@ -127,12 +128,12 @@ class Fleet:
         temporary.replace(self.directory / "fleet.json")
 
     def pid(self, name: str) -> int | None:
-        """The process of a VM that runs. A pid file that names another process, or none, is as good as no pid file."""
+        """Return the pid of a running VM. Returns None if the pid file is missing or stale."""
         return pid_of(self.of(name))
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """One change of the fleet at a time, across processes."""
+        """Lock the fleet, so that one process changes it at a time."""
         self.directory.mkdir(parents=True, exist_ok=True)
         descriptor = os.open(self.directory / self._lock, os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
@@ -147,7 +148,7 @@ class Fleet:
 
 @dataclass(slots=True)
 class Silence:
-    """Tells a VM that hangs from one that is slow, by the length of its serial log."""
+    """Distinguishes a hung VM from a slow one by whether its serial log grows."""
 
     limit: float
     since: float
@@ -161,7 +162,7 @@ class Silence:
 
 
 def decide(wanted: Mapping[str, str], present: Mapping[str, str], running: Sequence[str]) -> Plan:
-    """Compare the VMs wanted with those that have a disk, both given as name and mark of their configuration."""
+    """Compare the wanted VMs with those that have a disk. Both are given as {name: configuration fingerprint}."""
     remove = [name for name, mark in present.items() if wanted.get(name) != mark]
     kept = [name for name in wanted if name in present and name not in remove]
     return Plan(
@@ -177,7 +178,7 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
     prefix = settings.network.prefixlen
     words = [
         *("root=/dev/vda", "rw", "console=ttyS0", "net.ifnames=0", "panic=-1", "loglevel=4", "mitigations=off"),
-        # An emulated machine on a busy one can need minutes for what systemd gives 90 seconds.
+        # An emulated VM on a busy machine can need minutes to start a unit. systemd's default timeout is 90 seconds.
         "systemd.default_timeout_start_sec=900",
         *("systemd.show_status=auto", f"systemd.hostname={name}"),
         *(f"lab.name={name}", f"lab.address={settings.address(name)}/{prefix}", f"lab.manage={_DOOR_ADDRESS}"),
@@ -191,7 +192,7 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
         *("-pidfile", str(folder / "pid"), "-serial", f"file:{folder / 'serial.log'}"),
         *(*chosen.flags, "-smp", "1", "-m", str(settings.memory)),
         *("-kernel", str(image.kernel), "-initrd", str(image.initrd), "-append", " ".join(words)),
-        # What the guest flushed is in this machine's cache, which outlives the guest.
+        # cache=unsafe is enough: flushed data is in this machine's page cache, which survives when the guest is killed.
         *("-drive", f"file={folder / 'disk.qcow2'},if=virtio,format=qcow2,cache=unsafe,discard=unmap"),
         *("-netdev", door, "-device", "virtio-net-pci,netdev=door,romfile="),
         *("-netdev", f"socket,id=wire,mcast={settings.group},localaddr=127.0.0.1"),
@@ -201,7 +202,7 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
 
 
 def mark(settings: Settings, name: str, folder: Path) -> str:
-    """A mark of how a VM was made, to know one that has to be made anew. How its processor is made does not count."""
+    """Hash a VM's arguments, to detect when it must be recreated. The accelerator is not part of the hash."""
     arguments = command_line(settings, name, folder, Accelerator("any", (), 1))
     return hashlib.sha256("\0".join(arguments).encode()).hexdigest()[:16]
 
@@ -210,14 +211,14 @@ def mark(settings: Settings, name: str, folder: Path) -> str:
 
 
 def plan(fleet: Fleet, settings: Settings) -> Plan:
-    """What it takes to bring the fleet to these settings."""
+    """Plan the steps that bring the fleet to these settings."""
     present = {path.parent.name: path.read_text() for path in fleet.directory.glob("host*/mark")}
     running = [name for name in present if fleet.pid(name)]
     return decide({name: mark(settings, name, fleet.of(name)) for name in settings.names}, present, running)
 
 
 def settle(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -> Settings:
-    """The settings of a fleet: those it has where they still fit what is asked for, else new ones."""
+    """Choose the fleet's settings. The stored subnet and ports are kept if they still fit the request and are free."""
     if not 1 <= count <= _MAX_VMS:
         raise LabError(f"a lab has 1 to {_MAX_VMS} VMs, not {count}")
     known = fleet.load()
@@ -228,7 +229,7 @@ def settle(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -
 
 
 def ensure(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -> Plan:
-    """Have `count` VMs running and ready for ssh. Those that are right stay as they are, those off start again."""
+    """Bring up `count` VMs and wait for SSH. Matching VMs keep running, and stopped VMs are started."""
     with fleet.locked():
         _end_orphans()
         if not fleet.key.exists():
@@ -245,7 +246,7 @@ def ensure(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -
 
 
 def remove_all(fleet: Fleet) -> bool:
-    """End all VMs and forget the folder; whether there was any."""
+    """Kill all VMs and delete the fleet's folder. Returns whether the folder existed."""
     if not fleet.directory.is_dir():
         return False
     with fleet.locked():
@@ -256,9 +257,9 @@ def remove_all(fleet: Fleet) -> bool:
 
 
 def power(fleet: Fleet, names: Sequence[str], *, on: bool) -> list[str]:
-    """Power VMs off at once, without a goodbye, or on again with their disk; the names of those it changed.
+    """Power VMs off without a shutdown, or on with their existing disks. Returns the names of the changed VMs.
 
-    Raises LabError for a name that the fleet does not have.
+    Raises LabError if a name is not in the fleet.
     """
     with fleet.locked():
         settings = fleet.load()
@@ -322,7 +323,7 @@ def _wait_ready(fleet: Fleet, settings: Settings, name: str, chosen: Accelerator
 
 
 def _host_key(fleet: Fleet, name: str) -> str:
-    """The ssh key that a VM told on its serial line, which nobody but the VM writes to."""
+    """Return the SSH host key from a VM's serial log. Only the VM writes to that log."""
     try:
         lines = (fleet.of(name) / "serial.log").read_text(errors="replace").split("\n")[:-1]
     except OSError:
@@ -351,7 +352,7 @@ def _remove(fleet: Fleet, name: str) -> None:
 
 
 def _end(folder: Path) -> None:
-    """Pull the plug."""
+    """Kill the VM without a shutdown."""
     pid = pid_of(folder)
     if pid is not None:
         os.kill(pid, signal.SIGKILL)
@@ -360,7 +361,7 @@ def _end(folder: Path) -> None:
 
 
 def _end_orphans() -> None:
-    """End VMs whose folder is gone, such as those of a checkout that was deleted while they ran."""
+    """Kill VMs whose folder no longer exists, for example because their checkout was deleted."""
     for entry in Path("/proc").glob("[0-9]*"):
         arguments = _arguments(int(entry.name))
         if arguments and Path(arguments[0]).name == QEMU and "-pidfile" in arguments[:-1]:
@@ -382,7 +383,7 @@ def _mine_or_free(fleet: Fleet, port: int) -> bool:
 
 
 def _free_port(fleet: Fleet) -> int:
-    """The first port of a block that nobody listens in, on this fleet's own walk through the blocks."""
+    """Return the first port of a free block. The search starts at a block derived from the fleet's identity."""
     seed = int(fleet.identity, 16)
     for step in range(_PORT_BLOCKS):
         port = _FIRST_PORT + (seed + step) % _PORT_BLOCKS * _PORTS_PER_BLOCK
@@ -392,7 +393,7 @@ def _free_port(fleet: Fleet) -> int:
 
 
 def _is_free(port: int) -> bool:
-    """Whether no other fleet has this block: its wire, and the first doors."""
+    """Whether the multicast port and the SSH ports of this block are all free."""
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as wire:
             wire.bind(("", port))

@@ -4,16 +4,16 @@
 
 DOCUMENTATION = r"""
 module: lab_engine
-short_description: Have a container engine running on this machine
+short_description: Run a container engine on this machine
 description:
-  - Starts the machine's engine when it does not answer. As a service under systemd, else as a process of its own.
+  - Starts the machine's engine if it does not answer. Uses the systemd service, or a plain process without systemd.
 options:
   root:
-    description: The checkout whose lab this is.
+    description: The checkout that the lab belongs to.
     type: path
     required: true
   state:
-    description: With V(absent), stop the engine if this lab started it and nothing runs on it, and forget the lab.
+    description: V(absent) stops the engine if this lab started it and it is idle, and deletes the lab's files.
     type: str
     choices: [present, absent]
     default: present

@@ -4,20 +4,20 @@
 
 DOCUMENTATION = r"""
 module: lab_hosts
-short_description: Have the hosts of a lab up and ready
+short_description: Create and start the hosts of a lab
 description:
-  - Makes the lab's network and its hosts, starts hosts that are down, makes anew those whose settings changed, removes
-    those beyond the number asked for, and waits until systemd and sshd of each are ready.
+  - Creates the lab's network and hosts, starts stopped hosts, recreates hosts whose settings changed, and removes
+    surplus hosts. Then waits until systemd and sshd are ready on each host.
 options:
   root:
-    description: The checkout whose lab this is.
+    description: The checkout that the lab belongs to.
     type: path
     required: true
   image:
     description: Image to start hosts from. Needed with O(state=present).
     type: str
   count:
-    description: How many hosts, named C(host1) and on.
+    description: Number of hosts. They are named C(host1), C(host2) and so on.
     type: int
     default: 3
   subnet:
@@ -46,7 +46,7 @@ hosts:
   type: dict
   sample: {host1: 10.77.0.11}
 actions:
-  description: What was done, or would be, a sentence each.
+  description: The actions that were taken, or would be taken in check mode.
   returned: always
   type: list
   elements: str
@@ -62,14 +62,14 @@ from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 
 
 def actions_of(plan):
-    """The plan in words."""
+    """Describe each action of the plan."""
     words = [f"removed {name}" for name in plan.remove]
     words += ["made the network"] if plan.network else []
     return words + [f"created {name}" for name in plan.create] + [f"started {name}" for name in plan.start]
 
 
 def apply(home, params, check_mode):
-    """Carry out what was asked and return the module's result."""
+    """Apply the requested state and return the module's result."""
     if params["state"] == "absent":
         there = engine.answers() and bool(hosts.machines(home))
         changed = there if check_mode else engine.answers() and hosts.remove_all(home)

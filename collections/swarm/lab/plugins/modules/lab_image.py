@@ -4,13 +4,13 @@
 
 DOCUMENTATION = r"""
 module: lab_image
-short_description: Have the image that lab hosts are started from
+short_description: Build the image for lab hosts
 description:
-  - Builds it with mmdebstrap and imports it into the machine's engine, when the engine does not have it.
+  - Builds the image with mmdebstrap and imports it into the machine's engine, unless the engine already has it.
 extends_documentation_fragment: swarm.lab.recipe
 options:
   root:
-    description: The checkout whose lab this is; its cache keeps the tarball.
+    description: The checkout that the lab belongs to. The tarball is stored in its cache.
     type: path
     required: true
 author: swarm.cluster contributors (@swarm-cluster)

@@ -4,12 +4,12 @@
 
 DOCUMENTATION = r"""
 module: lab_info
-short_description: Tell which packages the machine lacks to run a lab
+short_description: List the missing packages that a lab needs
 description:
   - Looks for the programs that the lab calls and names the Debian packages of those that are missing.
 options:
   programs:
-    description: Program names, each with the package that brings it.
+    description: Program names, each with the package that provides it.
     type: dict
     required: true
 author: swarm.cluster contributors (@swarm-cluster)
@@ -23,7 +23,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 missing:
-  description: Packages to install, sorted, each once.
+  description: Packages to install, sorted and without duplicates.
   returned: always
   type: list
   elements: str

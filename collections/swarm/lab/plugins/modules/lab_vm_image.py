@@ -4,17 +4,17 @@
 
 DOCUMENTATION = r"""
 module: lab_vm_image
-short_description: Have the disk and kernel that lab VMs are started from
+short_description: Build the disk and kernel for lab VMs
 description:
-  - Builds them from Debian packages, as root, when they are not in the cache.
+  - Builds the disk and kernel from Debian packages, unless they are cached. The build needs root.
 extends_documentation_fragment: swarm.lab.recipe
 options:
   cache:
-    description: Folder to keep them in.
+    description: Folder that stores the built images.
     type: path
     required: true
   base:
-    description: Folder of another image, whose packages this one has as well.
+    description: Source folder of another image, whose packages are also installed.
     type: path
     required: true
 author: swarm.cluster contributors (@swarm-cluster)

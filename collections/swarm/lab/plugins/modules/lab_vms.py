@@ -4,10 +4,10 @@
 
 DOCUMENTATION = r"""
 module: lab_vms
-short_description: Have virtual machines as hosts of a lab
+short_description: Run virtual machines as the hosts of a lab
 description:
-  - Makes the VMs, starts those that are off, makes anew those whose settings changed, removes those beyond the number
-    asked for, and waits until sshd of each answers.
+  - Creates the VMs, starts stopped VMs, recreates VMs whose settings changed, and removes surplus VMs. Then waits until
+    sshd answers on each VM that it started.
 options:
   directory:
     description: Folder of these VMs, with their disks, keys and logs.
@@ -17,11 +17,11 @@ options:
     description: Folder of the image, from M(swarm.lab.lab_vm_image). Needed with O(state=present).
     type: path
   count:
-    description: How many VMs, named C(host1) and on.
+    description: Number of VMs. They are named C(host1), C(host2) and so on.
     type: int
     default: 3
   memory:
-    description: MiB of each.
+    description: Memory per VM, in MiB.
     type: int
     default: 1024
   subnet:
@@ -35,8 +35,8 @@ options:
     default: []
   state:
     description:
-      - V(present) has all of them running, V(absent) removes them with their disks.
-      - V(off) pulls the plug of O(names), V(on) starts them again with the disk they had.
+      - V(present) runs all VMs. V(absent) removes them with their disks.
+      - V(off) cuts the power of the VMs in O(names). V(on) starts them with their existing disks.
     type: str
     choices: [present, absent, "on", "off"]
     default: present
@@ -63,12 +63,12 @@ hosts:
   type: dict
   sample: {host1: {ansible_host: 127.0.0.1, ansible_port: 16001, swarm_cluster_address: 10.77.0.11}}
 accelerator:
-  description: How the guests' processor is made, C(kvm) or C(tcg) (emulation).
-  returned: when the VMs are there
+  description: The QEMU accelerator in use, C(kvm) or C(tcg) (emulation).
+  returned: when O(state=present), except in check mode
   type: str
   sample: tcg
 actions:
-  description: What was done, or would be, a sentence each.
+  description: The actions that were taken, or would be taken in check mode.
   returned: always
   type: list
   elements: str
@@ -83,7 +83,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 
 
 def reach(settings):
-    """The inventory's variables of each VM."""
+    """Return the inventory variables of each VM."""
     if settings is None:
         return {}
     return {
@@ -97,7 +97,7 @@ def reach(settings):
 
 
 def apply(params, check_mode):
-    """Carry out what was asked and return the module's result."""
+    """Apply the requested state and return the module's result."""
     fleet, state = vms.Fleet(Path(params["directory"]).resolve()), params["state"]
     if state == "absent":
         changed = fleet.directory.is_dir() if check_mode else vms.remove_all(fleet)

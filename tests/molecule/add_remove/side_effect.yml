@@ -5,7 +5,7 @@
 - name: Take a host out
   ansible.builtin.import_playbook: ../shared/playbooks/remove_node.yml
   vars:
-    node: host3
+    swarm_node: host3
 
 - name: Verify that the others do its work
   hosts: managers[0]

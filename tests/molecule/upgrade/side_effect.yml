@@ -17,6 +17,12 @@
       ansible.builtin.debug:
         msg: "{{ upgrade_before.stdout_lines }}"
 
+    - name: Read the hosts' Python version
+      ansible.builtin.command:
+        argv: [/usr/bin/python3, -c, 'import sys; print("%d.%d" % sys.version_info[:2])']
+      changed_when: false
+      register: upgrade_python
+
 - name: Build another version of the agent
   hosts: localhost
   gather_facts: false
@@ -38,7 +44,11 @@
 
     - name: Build the archive
       ansible.builtin.command:
-        argv: ["{{ ansible_playbook_python }}", "{{ upgrade_copy }}/package.py", --cache, "{{ upgrade_root }}/.cache"]
+        argv:
+          - "{{ ansible_playbook_python }}"
+          - "{{ upgrade_copy }}/package.py"
+          - --cache={{ upgrade_root }}/.cache
+          - --python={{ hostvars[groups['managers'][0]].upgrade_python.stdout }}
       changed_when: true
       register: upgrade_built
 
@@ -51,6 +61,17 @@
 
 - name: Upgrade the hosts
   ansible.builtin.import_playbook: ../shared/playbooks/upgrade.yml
+
+- name: Verify that every host has the new agent
+  hosts: managers:workers
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Look for the file that only the new version has
+      ansible.builtin.command: find -L /opt/swarm-agent/current -name next_version.py
+      register: upgrade_found
+      failed_when: upgrade_found.stdout == ''
+      changed_when: false
 
 - name: Verify that all is there and no container was restarted
   hosts: managers[0]

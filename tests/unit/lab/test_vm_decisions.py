@@ -98,8 +98,8 @@ def test_a_fleet_keeps_its_ports_unless_another_program_uses_them(tmp_path: Path
 
 def test_fleets_of_two_folders_differ(tmp_path: Path) -> None:
     image = vm_image.VmImage(tmp_path / "vm-1")
-    one, other = (vms.settle(vms.Fleet(tmp_path / name), image, 3, 1024, "") for name in "ab")
-    assert one.subnet != other.subnet
+    subnets = {vms.settle(vms.Fleet(tmp_path / name), image, 3, 1024, "").subnet for name in "abcd"}
+    assert len(subnets) > 1  # a subnet is a hash of the path, so two can be equal by chance
 
 
 @pytest.mark.parametrize("count", [0, 17])

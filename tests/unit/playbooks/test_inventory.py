@@ -15,7 +15,8 @@ def test_a_run_without_an_inventory_warns_that_it_changes_this_machine(fleet: Fl
 
 def test_a_run_with_an_inventory_does_not_warn_about_this_machine(fleet: Fleet) -> None:
     fleet.add("node1", facts={"agent": False})
-    assert "cluster of one" not in fleet.play("site.yml", "--tags", "preflight").text
+    done = fleet.play("site.yml", "--tags", "preflight")
+    assert done.code == 0 and "cluster of one" not in done.text, done.text
 
 
 @pytest.mark.parametrize("playbook", ["site.yml", "playbooks/status.yml"])

@@ -1,12 +1,12 @@
-"""The asyncio driver under a seed: real `RaftNode`s on an event loop whose time and threads are simulated.
+"""Seeded simulation of the asyncio driver: real `RaftNode`s on an event loop with simulated time and threads.
 
-What raft_world.py is for the core, this is for raft/driver.py and raft/snapshotting.py: the order of writing, sending,
-applying and answering; tasks that are cancelled; failing and hanging disks; keys that turn; orderly stops. A call
-given to a thread runs, whole, at a later moment of virtual time, those of one thread in order. Hosts lose power before
-any effect: a message, a write, a sync.
+raft_world.py tests the core. This module tests raft/driver.py and raft/snapshotting.py: the order of writing, sending,
+applying and answering, cancelled tasks, failing and hanging disks, key rotation and clean shutdowns. A call submitted
+to a thread runs atomically at a later virtual time. The calls of one thread run in order. A host can lose power before
+any message, write or sync.
 
-Checked: one leader per term; every member applies the same at each index; nobody speaks after its disk failed; a caller
-is never left waiting; no read is stale; and what was acknowledged is there after *all* hosts lost power at once.
+The invariants: each term has at most one leader. All members apply the same entry at each index. No member sends after
+its disk failed. Every call returns. No read is stale. Acknowledged writes survive when *all* hosts lose power at once.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ T = TypeVar("T")
 
 SETTINGS = RaftSettings(segment_size=16 * 1024, snapshot_interval=25, keep_entries=5, stall=3.0)
 PATIENCE = 60.0
-"""Virtual seconds within which every call must have ended, whatever happens."""
+"""Virtual seconds within which every call must return, regardless of faults."""
 
 
 class SimLoop(VirtualLoop):
-    """Nothing runs in real threads: what is given to one runs in the loop, here at once."""
+    """An event loop without real threads. Executor calls run in the loop itself, without delay."""
 
     def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
         future = self.create_future()
@@ -54,7 +54,7 @@ def _settle(future: asyncio.Future[Any], func: Callable[..., Any], args: tuple[A
 
 
 class SimWorker:
-    """A worker of one life of a host: each call takes time, and is carried out, whole, at its end."""
+    """The disk thread of one boot of a host. Each call takes some time and runs atomically at the end of it."""
 
     def __init__(self, host: Host, name: str) -> None:
         self._host = host
@@ -94,7 +94,7 @@ class SimWorker:
 
 
 class DriverMachine(Machine):
-    """The machine of the core's simulation, as the driver wants it; tells the world of what it applies."""
+    """Adapts the core simulation's state machine to the driver and reports applied entries to the world."""
 
     def __init__(self, world: DriverWorld) -> None:
         super().__init__()
@@ -109,7 +109,7 @@ class DriverMachine(Machine):
 
 
 class Link:
-    """The transport of one life of a host."""
+    """The transport of one boot of a host."""
 
     def __init__(self, host: Host, incarnation: int) -> None:
         self._host = host
@@ -124,7 +124,7 @@ class Link:
         try:
             host.effect()
         except Crashed:
-            # In the middle of the driver's work: nothing that it does from here on leaves the machine.
+            # The driver's call is still running. Nothing that it does from now on may leave the machine.
             host.off = True
             host.world.loop.call_soon(host.crash, "before a message")
             return
@@ -192,7 +192,7 @@ class Host:
         self.world.note(f"{self.id} dies: {error}")
 
     def crash(self, why: str) -> None:
-        """Power off: the process is no more, and the disk has what it has."""
+        """Cut the power: the process ends and the disk may lose unsynced writes."""
         self.world.note(f"{self.id} loses power {why}")
         self.off = True
         self.incarnation += 1
@@ -205,7 +205,7 @@ class Host:
         self.files.crash()
 
     async def stop(self) -> None:
-        """Stop in order, as the agent does."""
+        """Shut down cleanly, as the agent does."""
         node = self.node
         if node is None:
             return
@@ -236,7 +236,7 @@ class Host:
 
 
 class DriverWorld:
-    """A cluster of three under one seed. `play` runs faults, `end` heals and checks."""
+    """A seeded cluster of three. `play` injects faults; `end` removes them and checks the result."""
 
     FAULTS = ("crash", "crash soon", "cut", "cut one way", "slow disk", "hanging disk", "failing disk", "lossy")
     DEEDS = ("transfer", "stop", "turn keys")
@@ -264,7 +264,7 @@ class DriverWorld:
     def note(self, text: str) -> None:
         self.story.append(f"{self.loop.time():8.3f} {text}")
 
-    # --- what is checked all the time ---------------------------------------------------------------------------------
+    # --- invariants ---------------------------------------------------------------------------------------------------
 
     def applied(self, index: int, chain: bytes) -> None:
         if self.chains.setdefault(index, chain) != chain:
@@ -309,7 +309,7 @@ class DriverWorld:
             await asyncio.sleep(rng.uniform(0.005, 0.1))
 
     async def ends(self, call: Awaitable[T]) -> T:
-        """A call that must come to an end."""
+        """Await a call. Raises Violation if it does not return within PATIENCE."""
         try:
             async with asyncio.timeout(PATIENCE):
                 return await call
@@ -348,7 +348,7 @@ class DriverWorld:
     # --- a run --------------------------------------------------------------------------------------------------------
 
     async def found(self) -> None:
-        """Three members, as they come to be in production."""
+        """Form a cluster of three with the same steps as in production."""
         first = self.hosts[1]
         await first.boot("host1")
         for id_ in (2, 3):
@@ -424,7 +424,7 @@ class DriverWorld:
             pass
 
     async def end(self) -> None:
-        """No more faults; all hosts lose power at once and come back; then everything is there, and work goes on."""
+        """End all faults and power-cycle all hosts at once. Then check that no write is lost and new writes succeed."""
         self.check()
         await asyncio.gather(*self._deeds, return_exceptions=True)
         self.cuts.clear()
@@ -448,7 +448,7 @@ class DriverWorld:
 
 
 def simulate(seed: int, seconds: float = 25.0) -> DriverWorld:
-    """One run. Raises Violation, with the story as a note."""
+    """Run one simulation. Raises Violation, with the event log as a note."""
 
     async def run() -> DriverWorld:
         loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Words put into the mouths of members that need not exist: for scenarios in which one message decides."""
+"""Forges messages from members that need not exist, for scenarios that depend on a single message."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .gossip_world import KEY, Node, World
 
 
 class Forger:
-    """Somebody with the key who says what we want to have said."""
+    """A sender that has the key and sends any message that a test needs."""
 
     def __init__(self, world: World, id: str = "forger") -> None:
         self.world = world
@@ -24,7 +24,7 @@ class Forger:
 
 
 def lone(world: World, *members: tuple[str, int]) -> Node:
-    """A node that believes in these members, none of which answers."""
+    """Start a node that knows these members. None of them answers."""
     node = world.start("n0")
     for number, (id, incarnation) in enumerate(members):
         world.true_incarnation[id] = 10**9

@@ -1,10 +1,12 @@
-"""What must hold in a gossip world, whatever happens: looked at after each event of the node concerned.
+"""Invariants of a gossip world, checked on a node after each of its events.
 
-Only a member itself raises its incarnation; what a node stores of it only grows; nobody dies unaccused or leaves
-without a farewell; queues and scores stay in bounds; a stored row is one that its owner wrote.
+Only a member itself raises its incarnation, and a stored incarnation never decreases. No member is declared dead
+without a suspicion, or marked as left without a leave message. Queues and health scores stay within their limits. Every
+stored row was written by its owner.
 
-A node with few members is looked at whole. In a large world that would cost more than the protocol: there, the members
-that the event touched are looked at, and all that this node ever touched every FULL_EACH events.
+A node with few members is checked completely. In a large world that would cost more than the protocol itself. There,
+each check covers the members that the event touched. Every FULL_EACH events, it covers all members that the node ever
+touched.
 """
 
 from __future__ import annotations
@@ -26,13 +28,13 @@ FULL_EACH = 512
 
 
 def own_records(node: Node) -> Iterable[Peer]:
-    """What the node knows of others, apart from what is still as it was given to all at the start."""
+    """The node's member records, except those that it still shares with all other nodes."""
     members = node.core.context.members
     return members.changed() if isinstance(members, SharedMembers) else members
 
 
 class Touched:
-    """Which members a core has looked up since the last check: all that an event can change."""
+    """Records the members that a core looked up since the last check. An event can change only those."""
 
     def __init__(self, core: GossipCore) -> None:
         self.ids: set[str] = set()
@@ -48,7 +50,7 @@ class Touched:
 
 
 def witness(world: World, node: Node, subject: str, old: State | None, new: State) -> None:
-    """That node's observer was told of this change."""
+    """Record and check a change of a member's state that the node reported."""
     peer = node.core.context.members.get(subject)
     if new is State.SUSPECT and peer is not None:
         world.accused[subject] = max(world.accused.get(subject, 0), peer.incarnation)
@@ -63,7 +65,7 @@ def witness(world: World, node: Node, subject: str, old: State | None, new: Stat
 
 
 def check(world: World, node: Node) -> None:
-    """After an event of that node."""
+    """Check the invariants after an event of this node."""
     context = node.core.context
     world.true_incarnation[node.id] = max(world.true_incarnation.get(node.id, 0), context.me.incarnation)
     assert max(context.queue.lengths()) <= world.config.queue_limit
@@ -95,7 +97,7 @@ def _check_peer(world: World, node: Node, peer: Peer) -> None:
 
 
 def check_complete(world: World, node: Node) -> None:
-    """What a watermark promises: every row is there as of that change, or newer."""
+    """Check the watermark's guarantee: every change up to it is stored, or replaced by a newer one."""
     for log in node.core.rows.logs():
         told = world.history.get(log.owner, {})
         for (epoch, sequence), (table, key, _) in told.items():

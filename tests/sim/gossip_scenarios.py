@@ -1,5 +1,7 @@
-"""What is asked of a cluster of any size, in virtual time: how long a row and a death take to be known, what quiet
-costs, how long agreement takes after restarts and splits. The tests run these small, tests/bench/gossip_sizes.py large.
+"""Scenarios for a cluster of any size, in virtual time.
+
+They measure how fast rows and deaths spread, how much an idle cluster sends, and how fast it converges after restarts
+and partitions. The tests run them on small clusters, tests/bench/gossip_sizes.py on large ones.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ def row_times(world: World, rows: int, gap: float = 1.5) -> list[float]:
 
 
 def kill_times(world: World, victim: str) -> tuple[float, float]:
-    """Power off: seconds until the first and until the last of the others holds it for dead."""
+    """Power off a node. Returns the seconds until the first and the last other node declare it dead."""
     world.run(world._net.uniform(0, 1))
     start = world.now
     world.kill(victim)
@@ -60,13 +62,13 @@ def kill_times(world: World, victim: str) -> tuple[float, float]:
 
 
 def restart(world: World, id: str) -> None:
-    """The host comes back as another process."""
+    """Start a new process on the host and join it to the cluster."""
     world.start(id)
     world.join(id, next(other.id for other in world.nodes.values() if other.up and other.id != id))
 
 
 def mass_restart(world: World, share: float, down: float = 0.5) -> float:
-    """That share of the nodes loses power at once and is back after `down`; seconds until all agree."""
+    """Power off a share of the nodes at once and restart them after `down`. Returns the seconds until all agree."""
     nodes = list(world.nodes)[1:]
     gone = nodes[: max(1, int(len(nodes) * share))]
     for id in gone:
@@ -78,7 +80,10 @@ def mass_restart(world: World, share: float, down: float = 0.5) -> float:
 
 
 def rolling_restart(world: World, count: int, gap: float) -> tuple[float, int]:
-    """One node after another restarts with a farewell; seconds until agreement after the last, deaths declared."""
+    """Make nodes leave and restart one by one.
+
+    Returns the seconds until all agree after the last restart, and the number of declared deaths.
+    """
     before = len(world.deaths)
     for id in list(world.nodes)[1 : 1 + count]:
         world.leave(id)
@@ -92,7 +97,7 @@ def rolling_restart(world: World, count: int, gap: float) -> tuple[float, int]:
 
 
 def split(world: World, seconds: float, share: float = 0.5) -> float:
-    """That share of the nodes and the others do not hear each other for that long; seconds until all agree after it."""
+    """Cut off a share of the nodes for `seconds`. Returns the seconds until all agree after the partition ends."""
     ids = list(world.nodes)
     part = max(1, int(len(ids) * share))
     world.partition(ids[:part], ids[part:])
@@ -104,7 +109,7 @@ def split(world: World, seconds: float, share: float = 0.5) -> float:
 
 
 def false_deaths_under_loss(world: World, loss: float, seconds: float) -> int:
-    """Living nodes declared dead by anybody while packets are lost."""
+    """Count the live nodes that any node declares dead during packet loss."""
     world.loss = loss
     before = len(world.deaths)
     world.run(seconds)
@@ -113,8 +118,9 @@ def false_deaths_under_loss(world: World, loss: float, seconds: float) -> int:
 
 
 def hiccups(world: World, id: str, stop: float, go: float, frozen: bool = False) -> None:
-    """That node stops for `stop` / 2 to `stop` seconds after running for up to `go`, again and again. `frozen`: its
-    kernel too.
+    """Pause the node repeatedly for `stop` / 2 to `stop` seconds.
+
+    It runs for up to `go` seconds between pauses. With `frozen`, its kernel pauses too.
     """
 
     def next_pause() -> None:
@@ -127,8 +133,9 @@ def hiccups(world: World, id: str, stop: float, go: float, frozen: bool = False)
 
 
 def false_deaths_of_starved(world: World, count: int, seconds: float) -> int:
-    """So many nodes read up to 1 s late, and as many stop for up to 2 s again and again: living nodes, these or others,
-    that anybody declared dead.
+    """Count the live nodes that any node declares dead while some nodes are starved.
+
+    `count` nodes read up to 1 s late. Another `count` nodes pause repeatedly for up to 2 s.
     """
     ids = list(world.nodes)[1:]
     before = len(world.deaths)
@@ -141,7 +148,7 @@ def false_deaths_of_starved(world: World, count: int, seconds: float) -> int:
 
 
 def formed(count: int, seed: object = 0, *, check: bool = True, config: GossipConfig | None = None) -> World:
-    """A world of that many nodes that know each other, after their first probes."""
+    """A world of `count` nodes that know each other and have sent their first probes."""
     world = World(f"{count}/{seed}", check=check, config=config)
     world.formed(count)
     world.run(1.0)

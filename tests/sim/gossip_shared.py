@@ -1,9 +1,9 @@
-"""A large gossip world fits into memory: what all nodes know from the first moment exists once.
+"""Shares the initial member records between all nodes, so that a large gossip world fits into memory.
 
-A cluster of N nodes holds N² member records. Nearly all of them stay as they were at the start, the same for all nodes.
-Here a core's member list begins as a view of one shared list; a record becomes the node's own when the core looks it up
-to work on it. Only passes that read (`iter`, `live`) are given the shared record itself. The protocol's code is the
-same: it sees a `MemberList` and a `Digest`.
+A cluster of N nodes holds N² member records. Nearly all of them never change and are equal on all nodes. Here each
+core's member list starts as a view of one shared list. A record is copied when the core looks it up. Only read-only
+passes (`iter`, `live`) get the shared record itself. The protocol code is unchanged: it sees a `MemberList` and a
+`Digest`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from swarm_agent.gossip.types import Address
 
 
 class Common:
-    """What everybody knows of everybody at the start."""
+    """The member records that all nodes share at the start."""
 
     def __init__(self, cores: list[GossipCore], now: float) -> None:
         digest = Digest()
@@ -36,14 +36,14 @@ class Common:
         self._image = self._state()
 
     def give(self, core: GossipCore) -> None:
-        """That core knows all of it."""
+        """Give the core a view of the shared records."""
         context = core.context
         context.members = SharedMembers(context.rng, self, context.me.id)
         context.digest._parts = _Parts(self.parts)
         context.digest.value = self.value
 
     def check(self) -> None:
-        """No core has written into what is shared."""
+        """Assert that no core has modified the shared records."""
         assert self._state() == self._image
 
     def _state(self) -> list[tuple[Any, ...]]:
@@ -51,7 +51,7 @@ class Common:
 
 
 class _Parts(dict[str, int]):
-    """A dictionary over a shared one. What was taken away is kept as 0, which is no hash that occurs."""
+    """An overlay on a shared dictionary. A removed key is stored as 0, which is never a real hash."""
 
     __slots__ = ("_base",)
 
@@ -72,7 +72,7 @@ class _Parts(dict[str, int]):
 
 
 class _Peers(dict[str, Peer]):
-    """This node's own records over the shared ones."""
+    """A node's own records, as an overlay on the shared ones."""
 
     __slots__ = ("base", "last", "own", "own_index", "removed")
 
@@ -115,7 +115,7 @@ class _Peers(dict[str, Peer]):
         return super().__iter__()
 
     def read(self) -> Iterator[Peer]:
-        """All, for reading only."""
+        """Iterate over all records. The caller must not modify them."""
         own = super().get
         for id, shared in self.base.items():
             if id != self.own and id not in self.removed:
@@ -126,7 +126,7 @@ class _Peers(dict[str, Peer]):
 
 
 class SharedMembers(MemberList):
-    """Members of a node of a large world, all of which live at the start."""
+    """The member list of a node in a large world. All members are alive at the start."""
 
     def __init__(self, rng: random.Random, common: Common, own: str) -> None:
         super().__init__(rng)

@@ -1,4 +1,4 @@
-"""Each change of a member at a real node, for tests and benchmarks. The agent only needs to know that there was one."""
+"""Reports each member change of a real node to tests and benchmarks. The agent only needs to know that one occurred."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A seeded world of real gossip cores: one heap of events, a network with faults, processes that pause, starve, die
-and return.
+"""A seeded simulation of real gossip cores.
 
-Every packet is the sealed bytes that a socket would carry. The world checks the protocol's invariants after each
-event of the node concerned; `settle()` demands the rest: after the faults end, all nodes agree.
+It has one event heap, a faulty network, and processes that pause, starve, die and restart. Every packet consists of the
+sealed bytes that a socket would carry. The world checks the protocol's invariants on a node after each of its events.
+`settle()` checks convergence: after the faults end, all nodes agree.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from .gossip_shared import Common
 
 KEY = bytes(range(32))
 EPOCH_MS = 1_000_000
-EPOCH_BEHIND = 1000  # of a host whose clock is a day late
+EPOCH_BEHIND = 1000  # the epoch of a host whose clock is a day behind
 CONNECT_TIMEOUT = 3.0
 MANY = 250
 
 
 class Node:
-    """One host: its present process, and what its observer saw."""
+    """One host, with its current process and the member changes that it reported."""
 
     def __init__(self, id: str, address: Address) -> None:
         self.id = id
@@ -48,12 +48,12 @@ class Node:
         self.ring = Keyring([KEY])
         self.epoch = 0
         self.up = False
-        self.powered = False  # a host without its process refuses connections, one without power says nothing
+        self.powered = False  # without its process, a host refuses connections; without power, it is silent
         self.generation = 0
         self.paused = False
-        self.frozen = False  # paused with all of its host: nobody takes a connection there
+        self.frozen = False  # the whole host is paused and accepts no connections
         self.inbox: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-        self.lag = 0.0  # starved: everything received is read up to this much later, while timers run on time
+        self.lag = 0.0  # starvation: packets are read up to this many seconds late, but timers run on time
         self.tick_at: float | None = None
         self.auto_apply = True
         self.dirty = False
@@ -73,7 +73,7 @@ class Node:
         return {self.id, *(peer.id for peer in self.peers())}
 
     def sequence_of(self, owner: str) -> int:
-        """Up to which change of that owner's rows nothing is missing here."""
+        """The sequence number up to which this node has all changes of the owner's rows."""
         log = self.core.rows.log(owner)
         return 0 if log is None else log.watermark
 
@@ -82,7 +82,7 @@ class Node:
 
 
 class _Stream(NamedTuple):
-    """One TCP exchange between two processes, both ends' sealers."""
+    """One TCP exchange between two processes, with the sealers of both ends."""
 
     source: Node
     source_generation: int
@@ -143,7 +143,7 @@ class World:
         self._heap: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
         self._order = 0
         self.events = 0
-        # What truly happened, for the invariants.
+        # The ground truth for the invariants.
         self.true_incarnation: dict[str, int] = {}
         self.accused: dict[str, int] = {}
         self.said_farewell: set[str] = set()
@@ -156,7 +156,7 @@ class World:
     def start(
         self, id: str, *, incarnation: int | None = None, address: Address | None = None, meta: bytes = b""
     ) -> Node:
-        """A process for that node: the first, or another after kill()."""
+        """Start a process for the node, for the first time or after kill()."""
         node = self.nodes.get(id)
         if node is None:
             number = len(self.nodes) + 1
@@ -189,7 +189,7 @@ class World:
         return node
 
     def cluster(self, count: int, settle: bool = True) -> list[Node]:
-        """Nodes n0 ... joined to n0, in agreement."""
+        """Start nodes n0, n1, ... and join them to n0. With `settle`, run until they agree."""
         nodes = [self.start(f"n{i}") for i in range(count)]
         for node in nodes[1:]:
             self.join(node.id, nodes[0].id)
@@ -198,8 +198,10 @@ class World:
         return nodes
 
     def formed(self, count: int) -> list[Node]:
-        """Nodes n0 ... that know each other from the first moment. What a large cluster does is cheap to simulate, how
-        it came about is not: joining costs N² facts."""
+        """Start nodes n0, n1, ... that already know each other.
+
+        A running large cluster is cheap to simulate. Forming it is not, because the joins cost N² facts.
+        """
         nodes = [self.start(f"n{i}") for i in range(count)]
         self.common = Common([node.core for node in nodes], self.now)
         for node in nodes:
@@ -234,12 +236,12 @@ class World:
     # -- faults
 
     def kill(self, id: str) -> None:
-        """Power off: no packet, no farewell."""
+        """Power off the host. It sends nothing more, not even a leave message."""
         self.end(id)
         self.nodes[id].powered = False
 
     def end(self, id: str) -> None:
-        """The process ends without a farewell; its host has power."""
+        """End the process without a leave message. Its host stays on."""
         node = self.nodes[id]
         node.up = False
         node.generation += 1
@@ -250,7 +252,7 @@ class World:
         self.do(id, lambda core: core.leave(self.now))
 
     def pause(self, id: str, seconds: float, frozen: bool = False) -> None:
-        """The process does not run; what arrives waits in its socket. `frozen`: nor does its kernel."""
+        """Pause the process. Incoming packets wait in its socket. With `frozen`, its kernel pauses too."""
         node = self.nodes[id]
         node.paused, node.frozen = True, frozen
         self.at(seconds, self._resume, node, node.generation)
@@ -260,7 +262,7 @@ class World:
             return
         node.paused = node.frozen = False
         waiting, node.inbox = node.inbox, []
-        for call, args in waiting:  # the driver reads the socket dry before it runs timers
+        for call, args in waiting:  # the driver drains the socket before it runs timers
             call(*args)
         node.core.tick(self.now)
         self._after(node)
@@ -292,7 +294,7 @@ class World:
         self.run_until(lambda: False, seconds)
 
     def run_until(self, fact: Callable[[], bool], limit: float, step: float = 0.0) -> bool:
-        """Run until the fact holds (looked at after each event, or each `step`) or the time is over."""
+        """Run until `fact` holds or `limit` seconds pass. Checks it after each event, or once per `step`."""
         end = self.now + limit
         look = self.now
         if fact():
@@ -399,7 +401,7 @@ class World:
         target.core.receive(self.now, source, data)
         self._after(target)
 
-    # -- streams: request, answer, final; TCP repeats what is lost, so loss is delay
+    # -- streams: request, answer, final message. TCP retransmits, so loss becomes delay.
 
     def _hop(self) -> float:
         delay = self._net.uniform(*self.delay)
@@ -501,8 +503,10 @@ class World:
     # -- agreement
 
     def agreed(self) -> bool:
-        """All running nodes see exactly each other and the same rows. Of more than MANY nodes, all must have the same
-        digest and number of members and no suspects; who these members are is compared for MANY of them.
+        """Whether all running nodes see exactly each other and the same rows.
+
+        All nodes must have the same digest, the same member count and no suspects. The member lists and rows are
+        compared on a sample of at most MANY nodes.
         """
         up = [node for node in self.nodes.values() if node.up and not node.core.context.leaving]
         if len({(node.core.context.digest.value, node.core.context.members.live_count) for node in up}) > 1:
@@ -518,7 +522,7 @@ class World:
         return truth == own and all(node.rows() == truth for node in sample)
 
     def settle(self, limit: float = 60.0) -> float:
-        """Run until all agree; returns how long that took. Fails with the differences when it does not happen."""
+        """Run until all nodes agree and return the time taken. On timeout, the error lists each node's view."""
         start = self.now
         if not self.run_until(self.agreed, limit, step=0.05):
             views = {

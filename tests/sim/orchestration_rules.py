@@ -1,4 +1,4 @@
-"""What must hold after every single write, whatever happens to a cluster (see test_orchestration_sim.py)."""
+"""Invariants that must hold after every write, regardless of faults (see test_orchestration_sim.py)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from .orchestration_world import World
 
 
 def check_states(changes: list[Change]) -> None:
-    """Observed and desired states only rise, and a task stays what it is and where it is."""
+    """Observed and desired states never go back, and a task keeps its slot, spec and node."""
     for change in changes:
         if change.kind is Task and change.old is not None and change.new is not None:
             old, new = change.old, change.new
@@ -28,18 +28,20 @@ def check_states(changes: list[Change]) -> None:
 
 
 class Rules:
-    """Rules that need the state around a change. `calm`: nothing fails and no node is lost, so tasks may be counted
-    strictly."""
+    """Rules that need the state before and after a change.
+
+    Set `calm` if no task fails and no node is lost. The rules then count tasks strictly.
+    """
 
     def __init__(self, world: World, *, calm: bool = False, counting: bool = False) -> None:
-        """`counting`: replicas per node are counted too (where the real scheduler places)."""
+        """With `counting`, also check the replicas per node if the real scheduler places the tasks."""
         self._world = world
         self._counting = counting
         self._calm = calm
         self._full: dict[str, int] = {}
 
     def check(self, changes: list[Change]) -> None:
-        """To be called with each applied entry."""
+        """Check one applied entry. Call this for every entry."""
         check_states(changes)
         self._check_forgotten(changes)
         self._check_overlap(changes)
@@ -60,16 +62,20 @@ class Rules:
                 self._check_health(service, tasks)
 
     def _check_forgotten(self, changes: list[Change]) -> None:
-        """A task leaves the store only when its node is known to run it no more. (Its end may be in the same entry,
-        unseen.)"""
+        """A task is deleted from the store only after its container has stopped.
+
+        The task may end and be deleted in the same entry, so its last state can be invisible here.
+        """
         for change in changes:
             if change.kind is Task and change.new is None and not has_ended(change.old):
                 runs = any(change.id in host.containers for host in self._world.hosts.values())
                 assert not runs, f"task {change.id} was forgotten while it runs"
 
     def _check_overlap(self, changes: list[Change]) -> None:
-        """A job's schedule starts no run beside the one before, unless it may replace that. (Runs that an update left
-        behind are none of its business.)"""
+        """A job's schedule starts no run while the previous one is active, unless it may replace that run.
+
+        The rule ignores runs that an update left behind.
+        """
         before = {change.old.id: change.old for change in changes if change.kind is Task and change.old is not None}
         for change in changes:
             if change.kind is not Service or change.old is None or change.new is None:
@@ -118,7 +124,7 @@ class Rules:
             )
 
     def _check_pace(self, service: Service, tasks: list[Task]) -> None:
-        """A slot's task is replaced only when it had its turn: the delays of restarts add up."""
+        """A restarted task is not replaced before its restart delay is over, so the delays add up."""
         last: dict[int | str, Task] = {}
         for task in sorted(tasks, key=lambda task: task.created_at):
             if task.desired_state is S.REMOVE:
@@ -129,13 +135,13 @@ class Rules:
             if before is None or (before.cause, task.cause) != ("restart", "restart"):
                 continue
             if before.updated_at < task.created_at:
-                continue  # it takes the place of another one, that ended only now
+                continue  # it replaces a different task, which has just ended
             early = parse_rfc3339(before.restart_after) - parse_rfc3339(task.created_at)
-            # A transaction is stamped when it begins, and what it plans looks at the clock after that.
+            # A transaction gets its timestamp when it begins. The planning code reads the clock slightly later.
             assert early <= SECOND // 1000, f"restart {early / SECOND} s too early in slot {slot} of {service.id[:4]}"
 
     def _check_max_replicas(self, service: Service, tasks: list[Task]) -> None:
-        """No node has more tasks of the service that are to run than it may (the simple placement does not know)."""
+        """No node has more live tasks of the service than max_replicas. The simple placement ignores this limit."""
         placement = service.spec.task_template.placement
         if not self._counting or not self._world.placing or placement is None or not placement.max_replicas:
             return
@@ -162,8 +168,10 @@ class Rules:
         )
 
     def _check_health(self, service: Service, tasks: list[Task]) -> None:
-        """From the moment it was complete, a service that is only updated never has fewer tasks running than its order
-        allows, and a slot never more containers."""
+        """Updates never leave fewer running tasks, or more containers in a slot, than the update order allows.
+
+        The rule applies after all replicas have run at the same time.
+        """
         if mode_of(service.spec) is not Mode.REPLICATED or service.spec.mode.replicated is None:
             return
         replicas = service.spec.mode.replicated.replicas or 0
@@ -181,7 +189,7 @@ class Rules:
             task.slot
             for task in tasks
             for host in self._world.hosts.values()
-            # start-first: one that is being stopped may still be there when the next update begins
+            # start-first: a stopping container may still exist when the next update begins
             if task.id in host.containers and (is_live(task) or not start_first)
         )
         most = 2 if start_first else 1
@@ -189,7 +197,7 @@ class Rules:
 
 
 def check_converged(world: World) -> str:
-    """Empty when everything is as declared on the nodes that are up; otherwise what is not."""
+    """Describe the first difference from the declared state on the nodes that are up. Empty if there is none."""
     view = world.store.view()
     up = {node.id for node in view.all(Node) if node.status.state != "down"}
     for service in view.all(Service):
@@ -201,7 +209,7 @@ def check_converged(world: World) -> str:
             return f"{service.id[:4]} is still {status.state}"
         if mode is Mode.REPLICATED_JOB and service.spec.mode.replicated_job is not None:
             if schedule(service.spec.labels) is not None and service.released != iteration_of(service):
-                continue  # it waits for its first time
+                continue  # it waits for its first scheduled run
             total = service.spec.mode.replicated_job.total_completions or 1
             if sorted(task.slot for task in tasks if task.status.state is S.COMPLETE) != list(range(total)):
                 return f"job {service.id[:4]} has not completed"

@@ -1,18 +1,17 @@
-"""A cluster in which the leader's decisions are real: store, control loops, and leaders that come and go.
+"""A simulated cluster with the real store and control loops, and with changing leaders.
 
-Nodes are simulated: they take tasks through their states as agents do, in virtual time. What a task does is said by its
-image:
+Simulated nodes move tasks through their states as agents do, in virtual time. A task's image selects its behaviour:
 
     good            runs until it is stopped
     dies:SECONDS    runs, and fails after this time
-    exits:SECONDS   runs, and ends well after this time
+    exits:SECONDS   runs, and succeeds after this time
     crash           fails as it starts
     missing         is rejected while it is prepared
-    slow:SECONDS    needs this long to come up, then runs
+    slow:SECONDS    takes this long to start, then runs
 
-Allocation and placement are the simplest that could work (least tasks, constraints, active nodes), or with `placing`
-the real ones. A node that is cut
-off is found down after `DETECT` seconds; its containers run on, and it reports everything when it is back.
+By default, a simple placement picks the active node that meets the constraints and has the fewest tasks. With
+`placing`, the real allocator and scheduler run instead. A node that is cut off is marked down after `DETECT` seconds.
+Its containers keep running, and it reports their states when it reconnects.
 """
 
 from __future__ import annotations
@@ -83,7 +82,7 @@ class World:
         self._tasks: set[asyncio.Task[None]] = set()
         self._placing = asyncio.Event()
 
-    # --- life --------------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------------
 
     async def begin(self) -> None:
         self.store.subscribe(self._changed)
@@ -122,7 +121,7 @@ class World:
             await part.start()
 
     async def depose(self) -> None:
-        """The leader is lost, with all it had in memory."""
+        """Stop the leader and discard its in-memory state."""
         while self.leader:
             await self.leader.pop().stop()
 
@@ -135,10 +134,10 @@ class World:
             await asyncio.sleep(0.02)
         assert not self.errors, self.errors
 
-    # --- what users do -----------------------------------------------------------------------------------------------
+    # --- user actions ------------------------------------------------------------------------------------------------
 
     async def create(self, image: str = "good", replicas: int = 1, **fields: Any) -> str:
-        """Create a service; `fields` of ServiceSpec, `template` for those of TaskSpec."""
+        """Create a service. `fields` are ServiceSpec fields; the one named `template` holds TaskSpec fields."""
         service_id = new_id(self.rng)
         template = TaskSpec(container_spec=ContainerSpec(image=image), **fields.pop("template", {}))
         mode = fields.pop("mode", ServiceMode(replicated=Replicated(replicas=replicas)))
@@ -160,7 +159,7 @@ class World:
         return service_id
 
     async def change(self, service_id: str, change: Callable[[ServiceSpec], ServiceSpec], **fields: Any) -> None:
-        """What POST /services/ID/update does; `fields` of the service beside its spec."""
+        """Update a service like POST /services/ID/update. `fields` are Service fields other than the spec."""
 
         def run(tx: Tx) -> None:
             old = tx.get(Service, service_id)
@@ -198,7 +197,7 @@ class World:
         )
 
     async def roll_back(self, service_id: str) -> None:
-        """What `docker service rollback` does."""
+        """Roll back a service like `docker service rollback`."""
 
         def run(tx: Tx) -> None:
             old = tx.get(Service, service_id)
@@ -219,7 +218,7 @@ class World:
         await self.store.update(run)
 
     async def rebalance(self, service_id: str) -> None:
-        """What `swarmctl rebalance SERVICE` does."""
+        """Request a rebalance like `swarmctl rebalance SERVICE`."""
 
         def run(tx: Tx) -> None:
             old = tx.get(Service, service_id)
@@ -261,7 +260,7 @@ class World:
         self.hosts[node.id] = Host(self, node.id)
         return node.id
 
-    # --- what is there -----------------------------------------------------------------------------------------------
+    # --- queries -----------------------------------------------------------------------------------------------------
 
     @property
     def node_ids(self) -> list[str]:
@@ -276,7 +275,7 @@ class World:
         return sorted(self.store.view().find(Task, service_id=service_id), key=lambda task: task.created_at)
 
     def running(self, service_id: str, image: str | None = None) -> list[Task]:
-        """Tasks that run and are meant to, on nodes that are up."""
+        """Tasks whose desired and observed states are both running, on nodes that are up."""
         view = self.store.view()
         found = []
         for task in self.tasks(service_id):
@@ -330,7 +329,7 @@ class World:
             try:
                 check(changes)
             except AssertionError as error:
-                if not self.errors:  # what follows the first is its consequence
+                if not self.errors:  # later errors are consequences of the first
                     self.errors.append(f"{error} {self.describe()}")
 
     async def _place_forever(self) -> None:
@@ -376,13 +375,13 @@ class World:
 
 
 class Host:
-    """A node's agent: takes the tasks it is given through their states."""
+    """A simulated agent that moves its assigned tasks through their states."""
 
     def __init__(self, world: World, node_id: str) -> None:
         self.world = world
         self.node_id = node_id
         self.connected = True
-        self.containers: set[str] = set()  # tasks whose process runs, whatever the managers know
+        self.containers: set[str] = set()  # tasks with a running process, whether or not the managers know it
         self._known: dict[str, TaskStatus] = {}
         self._unreported: dict[str, None] = {}
         self._reporting = False
@@ -395,20 +394,20 @@ class Host:
         self._event.set()
 
     async def cut(self) -> None:
-        """The node is cut off; the leader finds out after a while."""
+        """Cut the node off. The leader marks it down after DETECT seconds."""
         self.connected = False
         await asyncio.sleep(DETECT)
         if not self.connected:
             await self._set_state("down")
 
     async def heal(self) -> None:
-        """The node is back."""
+        """Reconnect the node."""
         self.connected = True
         await self._set_state("ready")
         self.wake()
 
     async def power_off(self) -> None:
-        """The node is cut off and everything on it has ended."""
+        """End all containers on the node and cut it off."""
         self.containers.clear()
         for task_id, status in list(self._known.items()):
             if not status.state.is_terminal:
@@ -452,7 +451,7 @@ class Host:
             self._busy.discard(task_id)
 
     async def _step(self, task: Task) -> bool:
-        """One step of a task's life. False when there is nothing to do but wait for the managers."""
+        """Advance the task by one step. Returns False if it can only wait for the managers."""
         rng = self.world.rng
         known = self._known.setdefault(task.id, TaskStatus(state=S.ASSIGNED))
         kind, _, number = (task.spec.container_spec or ContainerSpec()).image.partition(":")
@@ -497,7 +496,7 @@ class Host:
         return False
 
     async def kill(self, task_id: str) -> None:
-        """The task's process dies."""
+        """Kill the task's process."""
         if task_id in self.containers:
             await self._fail(task_id)
 
@@ -515,7 +514,7 @@ class Host:
             await self._report()
 
     async def _report(self) -> None:
-        """Tell the managers what is new; while one report is written, others gather."""
+        """Report new states to the managers. States that change during a write go into the next batch."""
         if self._reporting:
             return
         self._reporting = True
@@ -536,13 +535,13 @@ def _write(tx: Tx, batch: dict[str, TaskStatus]) -> None:
 
 
 def update_config(**fields: Any) -> UpdateConfig:
-    """An UpdateConfig as the CLI sends it: parallelism 1 unless said otherwise."""
+    """An UpdateConfig as the CLI sends it, with parallelism 1 by default."""
     return UpdateConfig(**{"parallelism": 1, **fields})
 
 
 @asynccontextmanager
 async def world(nodes: int = 3, seed: int = 0, *, placing: bool = False) -> AsyncIterator[World]:
-    """A world that has begun, and is ended afterwards."""
+    """Start a world and stop it on exit."""
     it = World(nodes, seed, placing=placing)
     await it.begin()
     try:

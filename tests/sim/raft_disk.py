@@ -1,8 +1,8 @@
-"""A disk as a machine sees it: what is written is not there after a crash unless it was synced.
+"""A simulated disk on which only synced writes are sure to survive a crash.
 
-Implements `swarm_agent.raft.files.Files`. A crash keeps, of each unsynced write, a random set of 512-byte sectors
-(so writes tear and reorder), and of unsynced changes to the directory a random number of the first (journals keep
-their order). Syncs can be made to fail, and every operation is a point at which the world may crash the host.
+Implements `swarm_agent.raft.files.Files`. A crash keeps a random set of the 512-byte sectors of each unsynced write, so
+writes can be torn and reordered. It keeps a random prefix of the unsynced directory changes, because journals preserve
+their order. Syncs can be made to fail, and the world can crash the host at every operation.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ SECTOR = 512
 
 
 class _Content:
-    """A file's content: as the process sees it, as it is on disk, and the writes in between."""
+    """A file's content as the process sees it, its content on disk, and the unsynced writes."""
 
     def __init__(self) -> None:
         self.seen = bytearray()
@@ -69,7 +69,7 @@ class SimFiles:
         return "simulated"
 
     def crash(self) -> None:
-        """Power off: only what the disk has remains."""
+        """Cut the power. Only a random part of the unsynced changes survives."""
         names = dict(self._synced)
         for change in self._changes[: self._rng.randint(0, len(self._changes))]:
             change(names)
@@ -112,7 +112,7 @@ class SimFiles:
         pass
 
     def check(self) -> None:
-        """A sync is asked for: it may crash the host, or fail."""
+        """Run before each sync. May crash the host or raise DiskFailed."""
         self.effect()
         if self.failing:
             raise DiskFailed("simulated sync failure")

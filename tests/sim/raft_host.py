@@ -1,6 +1,6 @@
 """One simulated machine: the real core, codec, log and snapshots, on a simulated disk and network.
 
-It does what raft/driver.py does, in simulated time, and with a point before every effect at which it may crash.
+It does the work of raft/driver.py in simulated time. It can crash before every side effect.
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ class Host:
         self.skew = world.rng.uniform(0.8, 1.25)
         self.core: RaftCore = None  # type: ignore[assignment]
 
-    # --- life --------------------------------------------------------------------------------------------------------
+    # --- lifecycle ---------------------------------------------------------------------------------------------------
 
     def install(self, membership: RaftMembership) -> None:
         """Give the machine the first entry of a new cluster, before it is started for the first time."""
@@ -102,7 +102,7 @@ class Host:
         self.shadow.synced([WriteBatch(HardState(1, NOBODY, 1), None, [entry])])
 
     def start(self) -> None:
-        """Boot: everything but the disk is new."""
+        """Boot the machine. Only the disk keeps its state."""
         self.files.effect = lambda: None
         self.incarnation += 1
         self.alive = True
@@ -151,7 +151,7 @@ class Host:
                 raise Crashed
 
     def guarded(self, call: Callable[..., Any], *arguments: Any) -> None:
-        """Run something on this machine: it may crash or die of its disk; afterwards everything is checked."""
+        """Run a call on this machine, then check the invariants. A power loss or disk failure crashes the machine."""
         if not self.alive:
             return
         try:
@@ -216,7 +216,7 @@ class Host:
         self.pump()
 
     def change(self, edit: Callable[[RaftMembership], RaftMembership]) -> None:
-        """An administrator's change of the members."""
+        """Propose a membership change, as an administrator would."""
         try:
             self.core.leading().propose_membership(edit(self.core.log.membership))
         except RaftError:
@@ -224,7 +224,7 @@ class Host:
         self.pump()
 
     def transfer(self, to: int) -> None:
-        """An administrator moves leadership."""
+        """Transfer leadership, as an administrator would."""
         try:
             self.core.leading().transfer(to)
         except RaftError:
@@ -309,7 +309,7 @@ class Host:
     def _answer_reads(self, confirmed: list[tuple[int, int]]) -> None:
         for id_, index in confirmed:
             at_least = self.reads.pop(id_, None)
-            if at_least is not None:  # else answered before: messages may come twice
+            if at_least is not None:  # otherwise already answered: messages can be duplicated
                 self.waiting_reads.append((at_least, index))
         for at_least, index in self.waiting_reads:
             if self.core.log.applied >= index:

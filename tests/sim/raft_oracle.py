@@ -1,7 +1,7 @@
-"""What must hold in a raft cluster, checked from outside while it runs. It knows everything and changes nothing.
+"""Checks the invariants of a running raft cluster from outside. The oracle sees all state and changes none.
 
-Names follow the Raft paper, figure 3. Log matching is checked as its inductive step: an entry is identified by
-(index, term), so wherever it appears its data and the term of the entry before it are the same.
+Names follow figure 3 of the Raft paper. Log matching is checked by its inductive step: (index, term) identifies an
+entry, so all copies of it have the same data and the same term in the preceding entry.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def _require(fact: bool, text: str) -> None:
 
 
 class DiskShadow:
-    """What one member's disk must hold, as far as syncs were reported: independent of core and log code."""
+    """The state that a member's disk must hold after its completed syncs. Independent of the core and log code."""
 
     def __init__(self) -> None:
         self.hard_state = HardState()
@@ -59,7 +59,7 @@ class DiskShadow:
 
 
 class Oracle:
-    """The facts of one simulated cluster."""
+    """The ground truth of one simulated cluster."""
 
     def __init__(self) -> None:
         self.leaders: dict[int, int] = {}
@@ -78,7 +78,7 @@ class Oracle:
     # --- logs --------------------------------------------------------------------------------------------------------
 
     def wrote(self, log: RaftLog, entries: Sequence[LogEntry]) -> None:
-        """Log matching: a member hands these entries to its disk."""
+        """Check log matching for entries that a member writes to its disk."""
         for entry in entries:
             before = log.term(entry.index - 1)
             if before is None:
@@ -88,7 +88,7 @@ class Oracle:
             _require(known == (entry.data, before), f"log matching: entry {key} is {known} and {(entry.data, before)}")
 
     def observe(self, member: int, core: RaftCore, checked: int) -> int:
-        """After any event on a member. `checked`: its commit index when last seen; the new one is returned."""
+        """Check a member after an event. `checked` is its previous commit index. Returns the current one."""
         if core.leadership is not None:
             self._leads(member, core)
         log = core.log
@@ -130,7 +130,7 @@ class Oracle:
     # --- promises ----------------------------------------------------------------------------------------------------
 
     def sends(self, core: RaftCore, message: Message, disk: DiskShadow) -> None:
-        """What a message promises is on the sender's disk, and no promise contradicts an earlier one."""
+        """Check that a message's promise is on the sender's disk and contradicts no earlier promise."""
         durable = disk.hard_state
         who = f"member {core.id} sends {message} with {durable} on disk"
         if isinstance(message, VoteRequest) and not message.pre:
@@ -153,7 +153,7 @@ class Oracle:
     # --- the state machine and clients -------------------------------------------------------------------------------
 
     def applies(self, member: int, entry: LogEntry, disk: DiskShadow) -> None:
-        """A member applies only what it would still know after a crash."""
+        """A member applies only entries that would survive its crash."""
         _require(disk.holds(entry.index, entry.term), f"member {member} applies entry {entry.index}, not on its disk")
 
     def applied(self, member: int, index: int, chain: bytes) -> None:
@@ -162,16 +162,16 @@ class Oracle:
         _require(known == chain, f"member {member} is in another state than others after entry {index}")
 
     def acknowledge(self, index: int, value: str) -> None:
-        """A client was told that its write is done."""
+        """Record that a write was acknowledged to a client."""
         self.acknowledged[index] = value
         self.highest_acknowledged = max(self.highest_acknowledged, index)
 
     def read_begins(self) -> int:
-        """A client asks to read; what it is given must be at least so new."""
+        """Return the lowest index that a read may see if it begins now."""
         return max(self.highest_acknowledged, self.highest_read)
 
     def read_ends(self, member: int, at_least: int, index: int) -> None:
-        """A client is given the state as of `index`."""
+        """Check a read that returned the state at `index`."""
         self.reads += 1
         _require(index >= at_least, f"stale read on member {member}: state {index}, while {at_least} was known before")
         self.highest_read = max(self.highest_read, index)

@@ -1,8 +1,8 @@
-"""A whole cluster under one seed: hosts, links, disks, clocks, clients, administrators and faults.
+"""A seeded simulation of a raft cluster: hosts, links, disks, clocks, clients, administrators and faults.
 
-One heap of events, ordered by (time, number). All chance comes from generators derived from the seed, one for each
-subject, so that a draw more in one place does not change the others. A run has two parts: faults with all checks
-on, then everything healed and the demand that the cluster works again in bounded time.
+One heap holds all events, ordered by (time, number). Each subject has its own random generator, derived from the seed,
+so an extra draw in one place does not affect the others. A run has two phases. The first injects faults and checks the
+invariants. The second ends all faults and requires the cluster to recover within a time limit.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ FAULTS = (
 
 
 class World:
-    """One simulated cluster. `faults`: which kinds; a random half of all if not said."""
+    """One simulated cluster. `faults` lists the kinds of fault; the default is a random half of all kinds."""
 
     def __init__(
         self,
@@ -77,7 +77,7 @@ class World:
     # --- running -----------------------------------------------------------------------------------------------------
 
     def run(self, until: float) -> None:
-        """Carry out events up to a time."""
+        """Process events until the given time."""
         while self.events and self.events[0][0] <= until:
             self.now, _, call, host, incarnation, arguments = heapq.heappop(self.events)
             if host is None:
@@ -94,14 +94,14 @@ class World:
         elections = self.oracle.elections
         host.guarded(call, *arguments)
         if self.oracle.elections != elections and self.churn_until > self.now:
-            # A leader has a few ms to replicate something, then it is gone (Raft, figure 8).
+            # The new leader gets a few ms to replicate entries, then it crashes (Raft, figure 8).
             for _ in range(3):
                 self.writes += 1
                 host.guarded(host.write, f"w{self.writes}")
             self.after(self.fault_rng.uniform(0, 4 * self.delay), self._crash, None, host)
 
     def after(self, delay: float, call: Callable[..., Any], host: Host | None = None, *arguments: Any) -> None:
-        """Do something later; on a host only if it has not been restarted in between, and not while it is paused."""
+        """Schedule a call. A call on a host waits while the host is paused, and is dropped if the host restarts."""
         self._push(self.now + delay, call, host, host.incarnation if host is not None else 0, arguments)
 
     def _push(
@@ -111,13 +111,13 @@ class World:
         heapq.heappush(self.events, (time, self.sequence, call, host, incarnation, arguments))
 
     def note(self, text: str) -> None:
-        """A line of the story that a failing seed tells."""
+        """Add a line to the event log that a failing seed prints."""
         self.story.append(f"{self.now:9.1f} {text}")
 
     # --- network -----------------------------------------------------------------------------------------------------
 
     def send(self, sender: int, to: int, data: bytes) -> None:
-        """Bytes on a link: lost, delayed, repeated, overtaken."""
+        """Send bytes over a link that can lose, delay, duplicate and reorder them."""
         if self.cuts.get((sender, to), 0.0) > self.now or to not in self.hosts:
             return
         loss = 0.3 if self.lossy_until > self.now else (0.0 if self.healed else self.loss)
@@ -127,7 +127,7 @@ class World:
                 continue
             delay = self.net_rng.expovariate(1 / self.delay)
             if not self.healed and self.net_rng.random() < 0.01:
-                delay += self.net_rng.uniform(0, 2000)  # a straggler, older than any term now
+                delay += self.net_rng.uniform(0, 2000)  # a very late message that may belong to an old term
             self._push(self.now + delay, self._arrive, None, 0, (to, data))
 
     def _arrive(self, to: int, data: bytes) -> None:
@@ -140,7 +140,7 @@ class World:
     # --- clients and faults ------------------------------------------------------------------------------------------
 
     def play(self, until: float) -> None:
-        """Clients and faults up to a time."""
+        """Run clients and inject faults until the given time."""
         self._client()
         if self.faults:
             self._fault()
@@ -267,7 +267,7 @@ class World:
                 host.start()
 
     def demand_progress(self, election: float, convergence: float) -> None:
-        """A leader within `election`, and a write on all members within `convergence` after that."""
+        """Require a leader within `election` ms, then a write on all members within another `convergence` ms."""
         deadline = self.now + election
         while not self._agreed_leader():
             if self.now >= deadline:
@@ -280,7 +280,7 @@ class World:
                 raise Violation(f"the members do not agree within {convergence} ms after all faults ended")
             leader = self._agreed_leader()
             if leader and value not in leader.machine.values.values():
-                leader.guarded(leader.write, value)  # again, if it was dropped by a change of leader
+                leader.guarded(leader.write, value)  # retry, in case a change of leader dropped it
             self.run(self.now + 500)
         self._check_acknowledged()
 

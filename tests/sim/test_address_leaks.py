@@ -1,5 +1,7 @@
-"""Stacks that come and go, with their networks, while tasks are still stopping: no address is lost (moby #37338: in
-Swarm the ingress network fills up, and tasks stay in state new)."""
+"""No address leaks when stacks and their networks are removed and deployed while tasks are still stopping.
+
+In Swarm, the ingress network fills up and tasks stay in state new (moby #37338).
+"""
 
 from __future__ import annotations
 
@@ -41,7 +43,7 @@ def published(port: int) -> PortConfig:
 
 
 async def deploy(w: World, number: int) -> tuple[str, list[str]]:
-    """A stack of a network, two services that publish and one without a VIP; needs most of the addresses."""
+    """Deploy one network, two services with published ports and one without a VIP. This uses most addresses."""
     own = network(w, f"stack{number}_default", "10.99.1.0/28", subnet6="fd00:99::/64" if number % 2 else "")
     await w.store.update(lambda tx: tx.create(own))
     services = [
@@ -67,12 +69,12 @@ def all_run(w: World, services: list[str]) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_stacks_that_come_and_go_leak_no_address(seed: int) -> None:
+def test_repeatedly_deployed_and_removed_stacks_leak_no_address(seed: int) -> None:
     rng = random.Random(seed)
 
     async def main() -> None:
         async with world(nodes=2, seed=seed, placing=True) as w:
-            # 13 usable addresses on ingress: two of hosts, two VIPs, six tasks.
+            # Ingress has 13 usable addresses. It needs two for hosts, two for VIPs and five for tasks.
             await w.store.update(lambda tx: tx.create(network(w, "ingress", "10.99.0.0/28", ingress=True)))
             for number in range(CYCLES):
                 own, services = await deploy(w, number)
@@ -80,7 +82,7 @@ def test_stacks_that_come_and_go_leak_no_address(seed: int) -> None:
                     await w.until(lambda services=services: all_run(w, services), 60)  # type: ignore[misc]
                 else:
                     await asyncio.sleep(rng.random())
-                # `docker stack rm`: services, then at once the network, while the tasks still stop.
+                # Like `docker stack rm`: remove the services, then the network, while the tasks still stop.
                 for service in services:
                     await w.remove(service)
                 await w.store.update(lambda tx, own=own: tx.delete(Network, own))  # type: ignore[misc]
@@ -97,8 +99,8 @@ def test_stacks_that_come_and_go_leak_no_address(seed: int) -> None:
     run(main())
 
 
-def test_a_shortage_is_told_once_and_then_the_allocator_rests() -> None:
-    """It must not write the reason again and again, whatever the service publishes."""
+def test_an_address_shortage_is_reported_once_and_the_allocator_goes_idle() -> None:
+    """The allocator must not rewrite the error in a loop, whichever ports the service publishes."""
 
     async def main() -> None:
         async with world(nodes=1, placing=True) as w:

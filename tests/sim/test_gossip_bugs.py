@@ -1,5 +1,7 @@
-"""Bugs that other implementations of gossip had, one scenario each, real core and packets. The docstrings say what went
-wrong there."""
+"""One scenario for each bug that another gossip implementation had, with the real core and real packets.
+
+Each docstring describes the original bug.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from tests.sim.gossip_world import EPOCH_BEHIND, KEY, Node, World
 
 
 def test_rows_are_kept_though_their_owner_is_not_known_yet() -> None:
-    """Table entries were rejected because the owner's attachment broadcast never arrived, permanently."""
+    """Table entries were rejected permanently because the owner's attachment broadcast never arrived."""
     world = World(1)
     world.cluster(3)
     late = world.start("late")
@@ -33,7 +35,7 @@ def test_rows_are_kept_though_their_owner_is_not_known_yet() -> None:
 
 
 def test_rows_of_a_failed_node_are_hidden_and_return_with_it() -> None:
-    """On node failure entries were deleted; after the rejoin names stayed lost until the service was restarted."""
+    """A node failure deleted its entries. After the rejoin, names stayed lost until the service was restarted."""
     world = World(2)
     world.cluster(4)
     world.publish("n3", "k", b"v")
@@ -51,7 +53,7 @@ def test_rows_of_a_failed_node_are_hidden_and_return_with_it() -> None:
 
 
 def test_two_full_queues_share_one_packet() -> None:
-    """Two queues each filled the whole packet budget; the tail was cut after it had been charged."""
+    """Two queues each filled the whole packet budget. The tail was cut off but still counted as sent."""
     world = World(3)  # the world refuses packets above the budget
     nodes = world.cluster(6, settle=False)
     for node in nodes:
@@ -73,8 +75,8 @@ def test_a_three_node_cluster_never_picks_too_few_peers() -> None:
     assert all([p.id for p in members.pick(3, {"n1"})] == ["n2"] for _ in range(500))
 
 
-def test_repairs_that_run_at_the_same_time_do_not_mix() -> None:
-    """Concurrent bulk-sync acks overwrote each other: waits of 30 s."""
+def test_concurrent_repairs_do_not_interfere() -> None:
+    """Concurrent bulk-sync acks overwrote each other, which caused waits of 30 s."""
     world = World(5)
     world.cluster(2)
     for number in range(200):
@@ -115,9 +117,10 @@ def test_rapid_leaving_and_rejoining_leaves_neither_duplicates_nor_old_rows(seed
 
 
 @pytest.mark.parametrize("clocks", ["right", "behind"])
-def test_a_mass_restart_is_over_in_seconds(clocks: str) -> None:
-    """After a mass restart nodes stayed dead for long: stale alive ignored, unknown accusations dropped, no
-    refutation.
+def test_a_mass_restart_converges_in_seconds(clocks: str) -> None:
+    """Nodes stayed dead for a long time after a mass restart.
+
+    Their stale alive messages were ignored and accusations of unknown nodes were dropped, so they never refuted.
     """
     world = World(7)
     nodes = world.cluster(20)
@@ -128,7 +131,7 @@ def test_a_mass_restart_is_over_in_seconds(clocks: str) -> None:
         world.kill(node.id)
     world.run(0.3)
     for node in nodes[1:]:
-        # "behind": the restarted machines' clocks are a day late, so their first word loses against what n0 remembers.
+        # "behind": the restarted clocks are a day late, so the first incarnation is lower than the one that n0 stores.
         world.start(node.id, incarnation=EPOCH_BEHIND if clocks == "behind" else None)
         world.join(node.id, "n0")
     world.publish("n5", "after", b"y")
@@ -137,7 +140,7 @@ def test_a_mass_restart_is_over_in_seconds(clocks: str) -> None:
     assert world.nodes["n0"].rows() == {("n0", "before"): b"x", ("n5", "after"): b"y"}
 
 
-def test_an_old_alive_cannot_raise_the_dead() -> None:
+def test_an_old_alive_message_does_not_revive_a_dead_member() -> None:
     """dead@10 after dead@1 did not raise the stored incarnation, so a late alive@2 resurrected."""
     world = World(8)
     node = lone(world, ("x", 1))
@@ -171,8 +174,8 @@ def test_a_suspicion_at_a_higher_incarnation_has_its_own_deadline() -> None:
 
 
 def test_a_lost_refutation_is_repeated() -> None:
-    """Member answers pings but its refutation was lost: the stale suspicion still kills."""
-    world = World(10, config=GossipConfig(sync_patience=1e6, sync_interval=1e6))  # anti-entropy would bring it
+    """A member answered pings, but its refutation was lost, so the stale suspicion declared it dead."""
+    world = World(10, config=GossipConfig(sync_patience=1e6, sync_interval=1e6))  # anti-entropy would deliver it
     world.cluster(3)
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
     Forger(world).say(n1, m.Suspect("n2", n2.core.context.me.incarnation, "n0"))
@@ -190,8 +193,8 @@ def test_a_lost_refutation_is_repeated() -> None:
     world.settle(5)
 
 
-def test_whoever_passes_a_suspicion_on_does_not_confirm_it() -> None:
-    """Push/pull merge counted the merger as an independent confirmer."""
+def test_relaying_a_suspicion_does_not_confirm_it() -> None:
+    """A push/pull merge counted the merging node as an independent confirmation."""
     world = World(11)
     node = lone(world, *((f"p{i}", 1) for i in range(8)))
     node.core.context.leaving = True
@@ -208,10 +211,8 @@ def test_whoever_passes_a_suspicion_on_does_not_confirm_it() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_scale_down_is_not_taken_for_deaths(seed: int) -> None:
-    """Leave rumours were spent on nodes that had already left, so a scale-down was reported as deaths (44 of 200
-    seeds).
-    """
+def test_a_scale_down_is_not_reported_as_deaths(seed: int) -> None:
+    """A scale-down was reported as deaths (44 of 200 seeds): leave messages were sent to nodes that had left."""
     world = World(seed, loss=0.02)
     nodes = world.cluster(24, settle=False)
     world.run(5)
@@ -243,7 +244,7 @@ def test_a_paused_node_accuses_nobody_when_it_wakes(seconds: float) -> None:
 
 
 def test_hosts_that_freeze_together_accuse_nobody_when_they_wake() -> None:
-    """One hypervisor under all of them: no answer waits in any socket, so only not counting the pause helps."""
+    """All hosts share a hypervisor. No reply waits in any socket, so the timers must ignore the pause."""
     world = World(14)
     world.cluster(5)
     for _ in range(10):
@@ -253,17 +254,17 @@ def test_hosts_that_freeze_together_accuse_nobody_when_they_wake() -> None:
     assert [event for node in world.nodes.values() for event in node.events if event[3] is State.SUSPECT] == []
 
 
-def test_whoever_speaks_while_held_for_dead_is_told_at_once() -> None:
+def test_a_member_declared_dead_is_notified_as_soon_as_it_sends_a_packet() -> None:
     slow = GossipConfig(reconnect_interval=1e6, sync_patience=1e6, contradiction=0.0)
     world = World(15, config=slow)
     world.cluster(3)
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
     world.accused["n2"] = 1
-    world.partition(["n1"], ["n0", "n2"])  # the rumour and its refutation stay out
+    world.partition(["n1"], ["n0", "n2"])  # keeps the death and its refutation from spreading
     Forger(world).say(n1, m.Dead("n2", n2.core.context.me.incarnation, "n0"))
     world.run(0.01)
     assert n1.state("n2") is State.DEAD
-    n1.core.context.queue.cancel_group("n2")  # nor does n1 spread it
+    n1.core.context.queue.cancel_group("n2")  # n1 does not gossip it either
     world.heal()
     assert world.run_until(lambda: n1.state("n2") is State.ALIVE, 2.0), (
         "n2's next probe of n1 is answered with its death"
@@ -271,7 +272,7 @@ def test_whoever_speaks_while_held_for_dead_is_told_at_once() -> None:
 
 
 def accused_until_asked(world: World) -> tuple[Node, Node]:
-    """n1 hears nothing of n2, which is accused, until it asks the last question; then all but the refutation passes."""
+    """Accuse n2 and block its packets to n1 until n1's last direct check. Then drop only the refutation."""
     world.cluster(3)
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
 
@@ -290,7 +291,7 @@ def accused_until_asked(world: World) -> tuple[Node, Node]:
     return n1, n2
 
 
-def test_an_answer_to_the_last_question_saves() -> None:
+def test_a_reply_to_the_last_direct_check_prevents_the_death() -> None:
     world = World(16, config=GossipConfig(sync_patience=1e6, sync_interval=1e6, suspicion_unresponsive=0.0))
     n1, _ = accused_until_asked(world)
     assert world.run_until(lambda: n1.core.context.counters["deaths_averted"] > 0, 2)

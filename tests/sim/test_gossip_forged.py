@@ -1,4 +1,4 @@
-"""A holder of the key forges rows in another's name. When it stops, all hosts soon know the truth again."""
+"""A key holder forges rows in another node's name. After it stops, all hosts soon have the correct rows again."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_forged_rows_do_not_last(forged: str) -> None:
 
 
 def test_a_forged_header_is_forgotten() -> None:
-    """It says that n2 has more changes than there are."""
+    """The header claims more changes of n2 than exist."""
     world = World("header", check=False)
     world.cluster(3)
     world.publish("n2", "k", b"true")

@@ -1,4 +1,4 @@
-"""Detection, life and death in a world of real cores: power-offs, stops, restarts, splits."""
+"""Failure detection with real cores: power-offs, pauses, restarts and partitions."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.sim.gossip_world import World
 
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("count", [2, 3, 5])
-def test_a_power_off_is_known_to_all_in_about_three_seconds(count: int, seed: int) -> None:
+def test_all_nodes_detect_a_power_off_in_about_three_seconds(count: int, seed: int) -> None:
     world = World(f"{count}/{seed}")
     nodes = world.cluster(count)
     world.run(1 + seed / 7)
@@ -26,8 +26,8 @@ def test_a_power_off_is_known_to_all_in_about_three_seconds(count: int, seed: in
     assert {subject for _, _, subject in world.deaths} == {"n1"}
 
 
-def test_a_small_group_does_not_ask_those_that_just_spoke() -> None:
-    """Each pair needs one question and its answer, whoever of the two asks."""
+def test_a_small_group_skips_probes_of_members_that_just_sent_a_packet() -> None:
+    """Each pair needs only one ping and its ack, in either direction."""
     sent = []
     for config in (GossipConfig(skip_heard=0.0), GossipConfig()):
         sent.append(0)
@@ -40,14 +40,14 @@ def test_a_small_group_does_not_ask_those_that_just_spoke() -> None:
     assert sent[1] < 0.65 * sent[0]
 
 
-def test_a_node_that_doubts_itself_asks_all_the_same() -> None:
+def test_a_node_with_a_bad_health_score_still_probes_and_recovers() -> None:
     world = World(19)
     n0, *_ = world.cluster(3)
     n0.core.context.awareness.add(3)
     assert world.run_until(lambda: n0.core.context.awareness.score == 0, 10)
 
 
-def test_a_frozen_process_is_noticed_though_its_host_answers_at_tcp() -> None:
+def test_a_frozen_process_is_detected_although_its_host_accepts_tcp() -> None:
     world = World(20)
     nodes = world.cluster(3)
     world.pause("n2", 60)
@@ -58,7 +58,7 @@ def test_a_frozen_process_is_noticed_though_its_host_answers_at_tcp() -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("count", [3, 5])
-def test_a_first_stop_of_four_seconds_is_no_death_while_the_host_takes_connections(count: int, seed: int) -> None:
+def test_a_first_four_second_pause_is_tolerated_if_the_host_accepts_tcp(count: int, seed: int) -> None:
     world = World(f"standing/{count}/{seed}")
     world.cluster(count)
     world.run(1 + seed / 7)
@@ -70,7 +70,7 @@ def test_a_first_stop_of_four_seconds_is_no_death_while_the_host_takes_connectio
 
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("count", [3, 5, 30])
-def test_an_agent_that_is_away_for_some_seconds_on_a_living_host_is_no_death(count: int, seed: int) -> None:
+def test_an_agent_that_is_briefly_down_on_a_live_host_is_not_declared_dead(count: int, seed: int) -> None:
     world = World(f"away/{count}/{seed}")
     world.cluster(count)
     world.run(1 + seed / 7)
@@ -83,7 +83,7 @@ def test_an_agent_that_is_away_for_some_seconds_on_a_living_host_is_no_death(cou
     world.settle(10)
 
 
-def test_an_agent_that_does_not_come_back_is_a_death_after_a_while() -> None:
+def test_an_agent_that_does_not_return_is_eventually_declared_dead() -> None:
     world = World(33)
     world.cluster(3)
     world.end("n2")
@@ -112,7 +112,7 @@ def test_a_host_that_freezes_with_its_kernel_for_four_seconds_looks_dead() -> No
     world.settle(5)
 
 
-def test_a_host_that_freezes_again_and_again_is_given_more_time() -> None:
+def test_a_host_that_freezes_repeatedly_gets_more_time() -> None:
     world = World(26)
     world.cluster(3)
     for _ in range(12):
@@ -127,7 +127,7 @@ def test_a_host_that_freezes_again_and_again_is_given_more_time() -> None:
     assert world.now - start < 4.0, "and after a while it is as any other"
 
 
-def test_a_host_that_stops_says_for_how_long_and_is_given_that_time() -> None:
+def test_a_host_announces_the_length_of_its_pauses_and_gets_that_much_time() -> None:
     world = World(28)
     world.cluster(5)
     world.run(5)
@@ -147,7 +147,7 @@ def test_a_host_that_stops_says_for_how_long_and_is_given_that_time() -> None:
     assert world.now - start < 4.0
 
 
-def test_a_stop_that_nobody_noticed_is_told_too_before_the_first_death() -> None:
+def test_unnoticed_pauses_are_announced_too_and_prevent_a_first_false_death() -> None:
     world = World(29)
     world.cluster(3)
     for seconds in (1.5, 2.5, 3.3, 4.0, 4.8):
@@ -156,8 +156,8 @@ def test_a_stop_that_nobody_noticed_is_told_too_before_the_first_death() -> None
     assert world.deaths == []
 
 
-def test_a_suspicion_that_came_before_the_word_of_a_stop_gets_the_longer_time() -> None:
-    """The accusation of an incarnation may come before the word that the incarnation began with."""
+def test_a_pause_announcement_extends_a_suspicion_that_arrived_earlier() -> None:
+    """A suspicion of an incarnation can arrive before the alive message that announces this incarnation."""
     world = World(31)
     node = lone(world, ("x", 1))
     node.core.context.leaving = True  # no probes of its own
@@ -170,7 +170,7 @@ def test_a_suspicion_that_came_before_the_word_of_a_stop_gets_the_longer_time() 
     assert node.state("x") is State.DEAD
 
 
-def test_a_stop_of_minutes_is_an_outage_that_nobody_waits_for_again() -> None:
+def test_a_pause_of_minutes_does_not_extend_later_suspicions() -> None:
     world = World(30)
     world.cluster(3)
     world.pause("n1", 200.0)
@@ -243,7 +243,7 @@ def test_rows_stay_visible_while_their_owner_restarts() -> None:
     assert n0.rows() == {("n2", "kept"): b"2"}
 
 
-def test_a_split_heals_however_long_it_lasted() -> None:
+def test_a_partition_heals_however_long_it_lasted() -> None:
     config = GossipConfig(dead_retention=60.0)  # they forget each other; only the seeds' addresses remain
     world = World(24, config=config)
     nodes = world.cluster(6)
@@ -258,7 +258,7 @@ def test_a_split_heals_however_long_it_lasted() -> None:
     world.settle(40)
 
 
-def test_one_way_silence_is_bridged_by_relays() -> None:
+def test_relays_bridge_a_broken_link() -> None:
     world = World(25)
     world.cluster(5)
     world.cut("n1", "n2")

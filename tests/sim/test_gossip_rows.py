@@ -1,4 +1,4 @@
-"""Rows between simulated nodes: acknowledged, in bursts, repaired."""
+"""Row replication between simulated nodes: acknowledgements, bursts and repair."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_a_publication_is_acknowledged_by_all(loss: float) -> None:
         world.run(1)
 
 
-def test_a_host_that_does_not_apply_is_named() -> None:
+def test_a_host_that_does_not_apply_a_row_is_reported_as_missing() -> None:
     world = World(31)
     nodes = world.cluster(3)
     nodes[2].auto_apply = False
@@ -51,7 +51,7 @@ def test_a_burst_of_rows_arrives_in_under_a_second() -> None:
     assert world.now - start < 1.0
 
 
-def test_a_row_that_changes_all_the_time_is_never_behind_for_long() -> None:
+def test_a_rapidly_changing_row_converges_quickly() -> None:
     world = World(33, loss=0.05)
     nodes = world.cluster(8, settle=False)
     world.run(3)
@@ -77,7 +77,7 @@ def test_a_quiet_fifty_node_cluster_learns_of_a_row_within_a_second() -> None:
 
 
 def test_a_missed_row_is_found_by_the_digest_not_the_slow_sweep() -> None:
-    """... even when its owner cannot tell of it: any other member's packets show the difference."""
+    """This works even if the row's owner is unreachable, because any member's packets carry a digest."""
     world = World(35, config=GossipConfig(sync_interval=1e6))
     nodes = world.cluster(10)
     world.cuts = {(id, "n7") for id in world.nodes}

@@ -1,4 +1,4 @@
-"""Keys, strangers and recorded packets in a world of real cores."""
+"""Key rotation, outsiders and replayed packets, with real cores."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def test_keys_rotate_without_a_dropped_packet() -> None:
     assert world.deaths == []
 
 
-def test_recorded_packets_that_are_sent_again_change_nothing() -> None:
-    """Somebody on the way repeats each packet, at once and a while later, from an address of his own."""
+def test_replayed_packets_change_nothing() -> None:
+    """An attacker on the path records each packet and replays it later from another address."""
     world = World(42)
     nodes = world.cluster(3)
     recorded: list[tuple[Node, bytes]] = []
@@ -47,7 +47,7 @@ def test_recorded_packets_that_are_sent_again_change_nothing() -> None:
     assert all(node.rows() == {("n0", "k"): b"new"} for node in nodes)
 
 
-def test_a_host_without_the_new_key_is_out() -> None:
+def test_a_host_without_the_new_key_is_excluded() -> None:
     world = World(41)
     nodes = world.cluster(3)
     for node in nodes[:2]:

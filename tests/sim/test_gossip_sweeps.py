@@ -1,5 +1,8 @@
-"""The gossip at size (the questions of tests/bench/gossip_sizes.py, up to 5,000 nodes there) and under random faults
-over seeds, real core and packets. GOSSIP_SEEDS sets how many seeds. Last: that the world's demands can fail."""
+"""Gossip in large clusters and under seeded random faults, with the real core and real packets.
+
+tests/bench/gossip_sizes.py runs the same scenarios with up to 5,000 nodes. GOSSIP_SEEDS sets the number of seeds. The
+last tests show that the world's checks can fail.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +28,12 @@ def test_two_hundred_quiet_nodes_learn_of_a_row_within_a_second_and_of_a_death_w
 
 
 @pytest.mark.parametrize(("count", "loss"), [(3, 0.3), (10, 0.3), (50, 0.1)])
-def test_lost_packets_kill_nobody(count: int, loss: float) -> None:
+def test_packet_loss_causes_no_false_deaths(count: int, loss: float) -> None:
     assert scenarios.false_deaths_under_loss(scenarios.formed(count, "loss"), loss, 300 / count) == 0
 
 
 @pytest.mark.parametrize("count", [5, 40])
-def test_restarts_of_half_the_nodes_and_of_one_after_another_and_a_split_end_in_agreement(count: int) -> None:
+def test_nodes_converge_after_a_mass_restart_a_rolling_restart_and_a_partition(count: int) -> None:
     world = scenarios.formed(count, "restarts")
     assert scenarios.mass_restart(world, 0.5) < 12.0
     took, deaths = scenarios.rolling_restart(world, min(4, count - 1), 0.2)
@@ -39,7 +42,7 @@ def test_restarts_of_half_the_nodes_and_of_one_after_another_and_a_split_end_in_
 
 
 def storm(world: World, rng: random.Random, ids: list[str], turns: int) -> None:
-    """Random faults and changes."""
+    """Apply random faults and row changes."""
     for _ in range(turns):
         what = rng.choice(("publish", "publish", "withdraw", "kill", "pause", "cut", "heal", "leave", "lag", "run"))
         id = rng.choice(ids)
@@ -75,9 +78,10 @@ def revive(world: World, id: str, incarnation: int | None) -> None:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_any_storm_passes(seed: int) -> None:
-    """Loss, duplication, cuts, pauses, starvation, kills, restarts with clocks behind, leaves: then agreement, rows
-    included.
+def test_nodes_converge_after_random_faults(seed: int) -> None:
+    """Members and rows converge after random faults.
+
+    The faults are loss, duplication, cut links, pauses, starvation, kills, leaves, and restarts with late clocks.
     """
     rng = random.Random(f"storm/{seed}")
     count = rng.choice((3, 3, 4, 5, 8))
@@ -85,7 +89,7 @@ def test_any_storm_passes(seed: int) -> None:
     world.cluster(count, settle=False)
     storm(world, rng, [f"n{i}" for i in range(count)], 25)
     world.heal()
-    world.run(8)  # pauses and revivals end
+    world.run(8)  # wait until all pauses and restarts are over
     for node in world.nodes.values():
         if node.up:
             world.do(node.id, lambda core: core.rows.baseline())
@@ -94,7 +98,7 @@ def test_any_storm_passes(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(max(3, SEEDS // 8)))
 def test_starved_nodes_are_not_declared_dead(seed: int) -> None:
-    """Lifeguard's setting: some nodes read late. With memberlist's timing halved, still nobody dies."""
+    """Lifeguard's scenario: some nodes read late. No node is declared dead, even with half of memberlist's timing."""
     world = World(f"starved/{seed}", loss=0.01, check=False)
     nodes = world.cluster(20, settle=False)
     world.run(5)
@@ -105,7 +109,7 @@ def test_starved_nodes_are_not_declared_dead(seed: int) -> None:
     assert world.deaths == []
 
 
-def test_the_same_seed_gives_the_same_story() -> None:
+def test_the_same_seed_gives_the_same_events() -> None:
     def story() -> tuple[int, list[tuple[float, str, State | None, State]]]:
         world = World("same", loss=0.1)
         world.cluster(5, settle=False)
@@ -116,14 +120,14 @@ def test_the_same_seed_gives_the_same_story() -> None:
 
 
 class ForgetsToRefute(GossipCore):
-    """A seeded bug, to see that the world's demands can fail."""
+    """An injected bug that shows that the world's checks can fail."""
 
     def __init__(self, *args: object, **kwargs: object) -> None:
         super().__init__(*args, **kwargs)  # type: ignore[arg-type]
         self.membership._refute = lambda incarnation: None  # type: ignore[method-assign]
 
 
-def test_the_world_notices_in_a_large_cluster_that_somebody_else_raised_an_incarnation() -> None:
+def test_the_world_detects_an_incarnation_raised_by_another_node_in_a_large_cluster() -> None:
     world = scenarios.formed(40)
 
     def meddle(core: GossipCore) -> None:

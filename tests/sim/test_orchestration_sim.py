@@ -1,7 +1,6 @@
-"""Seeded lives of a cluster: users, failures and leaders come in any order, and the declared state is always reached
-again.
+"""Seeded simulations of user actions, failures and leader changes. The cluster must always reach the declared state.
 
-SEEDS=N runs more; a failing seed is named by the test's parameter.
+SEEDS=N runs more seeds. The test's parameter names a failing seed.
 """
 
 from __future__ import annotations
@@ -74,10 +73,10 @@ def random_service(rng: random.Random, moving: bool) -> dict[str, Any]:
 
 
 class Life:
-    """What happens to a cluster: one random event after the other."""
+    """A sequence of random events in a cluster."""
 
     def __init__(self, w: World, seed: int, *, moving: bool = False) -> None:
-        """`moving`: tasks are also moved for balance, and jobs may have schedules."""
+        """With `moving`, tasks are also rebalanced and jobs may have schedules."""
         self.w = w
         self.moving = moving
         self.rng = random.Random(seed * 7919 + 1)
@@ -175,10 +174,10 @@ class Life:
         await self.w.lead()
 
     async def settle(self) -> None:
-        """Everything heals, and the user wants something that works."""
+        """End all faults and give every service a spec that works."""
         await asyncio.sleep(5)
         if self.moving and not self.w.placing:
-            # The world's own placement puts tasks where they were: only the scheduler's makes moves come to an end.
+            # The simple placement puts tasks back where they were. Rebalancing ends only with the real scheduler.
             await self.w.set_cluster(labels={"swarm.rebalance": "off"})
         for host in self.w.hosts.values():
             if not host.connected:
@@ -209,8 +208,10 @@ class Life:
 
 
 async def any_life(seed: int, *, moving: bool = False) -> None:
-    """All that may happen, then peace: the declared state has to come about, also without one of the nodes, and then
-    nothing more."""
+    """Run random events, then end all faults.
+
+    The cluster must reach the declared state, reach it again after one node is lost, and then stop writing.
+    """
     async with world(nodes=4, seed=seed, placing=seed % 2 == 1) as w:
         life = Life(w, seed, moving=moving)
         w.checks.append(Rules(w, counting=moving).check)
@@ -232,14 +233,16 @@ async def life_with_moves(seed: int) -> None:
 
 
 async def only_updates(seed: int) -> None:
-    """Only good updates, also cutting each other short, under changing leaders: nothing may be missing for longer than
-    it must."""
+    """Run working updates that may interrupt each other, while leaders change.
+
+    No more tasks may be down than the update order allows.
+    """
     rng = random.Random(seed)
     async with world(nodes=4, seed=seed, placing=seed % 2 == 1) as w:
         order = rng.choice(("stop-first", "start-first"))
         replicas = rng.randint(1, 8)
         config = replace(random_update(rng, order), failure_action="pause")
-        # The same parallelism both ways, or the bound would change in the middle.
+        # Updates and rollbacks use the same parallelism. Otherwise the limit would change during the run.
         back = replace(random_update(rng, order), failure_action="pause", parallelism=config.parallelism)
         service = await w.create("good", replicas, update_config=config, rollback_config=back)
         await w.until(lambda: len(w.running(service)) == replicas)
@@ -260,8 +263,10 @@ async def only_updates(seed: int) -> None:
 
 
 async def only_schedules(seed: int) -> None:
-    """A job that is due each minute, with runs shorter and longer than that, under changing leaders and on hosts that
-    go and come: it runs, and no run begins beside another unless it may."""
+    """Run a job that is due every minute, while leaders change and a host fails and returns.
+
+    A run can take less or more than a minute. The job must run, and runs may overlap only if its policy allows it.
+    """
     rng = random.Random(seed)
     async with world(nodes=3, seed=seed, placing=seed % 2 == 1) as w:
         w.checks.append(Rules(w).check)
@@ -284,8 +289,10 @@ async def only_schedules(seed: int) -> None:
 
 
 async def only_moves(seed: int) -> None:
-    """Nodes come, are drained and taken back, tasks are moved for balance, leaders change; the service says
-    start-first: nothing may be missing at any time, no node may have too many, and in the end the load is even."""
+    """Add, drain and reactivate nodes, rebalance tasks and change leaders, with a start-first service.
+
+    No replica may ever be missing, no node may have too many tasks, and the final load must be even.
+    """
     rng = random.Random(seed)
     async with world(nodes=3, seed=seed, placing=True) as w:
         replicas = rng.randint(2, 9)
@@ -329,31 +336,31 @@ async def only_moves(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_moves_and_drains_that_start_first_never_leave_anything_missing(seed: int) -> None:
+def test_start_first_moves_and_drains_keep_all_replicas_running(seed: int) -> None:
     run(only_moves(seed))
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_any_life_ends_in_the_declared_state(seed: int) -> None:
+def test_random_events_end_in_the_declared_state(seed: int) -> None:
     run(any_life(seed))
 
 
 @pytest.mark.parametrize("seed", range(max(2, SEEDS // 6)))
-def test_any_life_with_moves_and_schedules_ends_in_the_declared_state(seed: int) -> None:
+def test_random_events_with_moves_and_schedules_end_in_the_declared_state(seed: int) -> None:
     run(life_with_moves(seed))
 
 
 @pytest.mark.parametrize("seed", range(max(2, SEEDS // 6)))
-def test_a_schedule_starts_runs_and_none_beside_another(seed: int) -> None:
+def test_a_schedule_starts_runs_without_forbidden_overlap(seed: int) -> None:
     run(only_schedules(seed))
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_updates_alone_never_take_more_than_their_order_allows(seed: int) -> None:
+def test_updates_stop_no_more_tasks_than_their_order_allows(seed: int) -> None:
     run(only_updates(seed))
 
 
-# --- the rules can fail: planted bugs are found ---------------------------------------------------------------------
+# --- the rules detect injected bugs ---------------------------------------------------------------------------------
 
 
 def too_parallel(service: Any, *, rollback: bool = False) -> Any:

@@ -1,8 +1,8 @@
-"""Allocator, scheduler and dispatcher together on one store, while others write to the same objects all the time.
+"""Allocator, scheduler and dispatcher on one store, while other writers keep changing the same objects.
 
-The loops decide on a picture that may be outdated when they write. Whatever happens in between (nodes drained, tasks
-stopped, services removed, quorum lost, the loops stopped and started elsewhere), nothing that is stored may break a
-rule at any moment, and when it is quiet everything that can be placed is.
+The loops decide on a view that may be outdated when they write. In between, nodes are drained, tasks stop, services are
+removed, quorum is lost and the loops restart. The stored state must never break a rule. When the other writers stop,
+every task that fits on a node must be placed.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ OCCUPYING = [state for state in TaskState if TaskState.ASSIGNED.rank <= state.ra
 
 
 class SlowLog(MemoryProposer):
-    """A log whose entries take a moment, as on disks: meanwhile everybody goes on with what they know."""
+    """A log with a short write delay, like a disk. Meanwhile, all writers continue with their old view."""
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__()
@@ -121,7 +121,7 @@ class World:
             pass
 
     def check_entry(self, changes: list[Change]) -> None:
-        """The store guards itself against subscribers that raise, so failures are kept."""
+        """Record failed checks, because the store catches the exceptions of its subscribers."""
         try:
             self.check_changes(changes)
         except AssertionError as error:
@@ -190,7 +190,7 @@ class World:
         wanted = task.spec.resources
         return wanted.reservations.nano_cpus if wanted is not None and wanted.reservations is not None else 0
 
-    # --- what others do ----------------------------------------------------------------------------------------------
+    # --- other writers -----------------------------------------------------------------------------------------------
 
     def new_service(self) -> Service:
         self.count += 1
@@ -257,7 +257,7 @@ class World:
             await self.write(self.replace_network)
 
     def republish(self, tx: Any, service_id: str) -> None:
-        """The service publishes another port, or none."""
+        """Make the service publish another port, or none."""
         service = tx.get(Service, service_id)
         if service is not None:
             self.count += 1
@@ -265,7 +265,7 @@ class World:
             tx.update(replace(service, spec=replace(service.spec, endpoint_spec=EndpointSpec(ports=ports))))
 
     def replace_network(self, tx: Any) -> None:
-        """Somebody removes a network that only stopping tasks use, as Swarm allows, or brings one back."""
+        """Remove a network that only stopping tasks use, as Swarm allows, or create it again."""
         stored = tx.by_name(Network, "b")
         if stored is None:
             self.count += 1
@@ -300,10 +300,10 @@ class World:
             await asyncio.sleep(self.rng.random())
             proposer.refusal = None
 
-    # --- at rest -----------------------------------------------------------------------------------------------------
+    # --- final checks ------------------------------------------------------------------------------------------------
 
     def check_rest(self) -> None:
-        """Every task that is to run has a node or says why not, and what says so is true."""
+        """Every task that should run has a node or an error message, and no pending task fits on any node."""
         view = self.store.view()
         for task in view.all(Task):
             if task.desired_state is not TaskState.RUNNING or view.get(Service, task.service_id) is None:
@@ -329,7 +329,7 @@ class World:
 
 
 @pytest.mark.parametrize("seed", range(16))
-def test_loops_keep_all_rules_among_other_writers_and_finish_when_it_is_quiet(seed: int) -> None:
+def test_loops_keep_all_rules_with_concurrent_writers_and_then_converge(seed: int) -> None:
     async def main() -> None:
         world = World(seed)
         await world.set_up()

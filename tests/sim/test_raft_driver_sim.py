@@ -1,6 +1,6 @@
-"""Seeded simulations of the asyncio driver (driver_world.py), and bugs put into it that they must catch.
+"""Seeded simulations of the asyncio driver (driver_world.py), and injected bugs that they must catch.
 
-SEEDS=N runs more of them, FIRST_SEED=N begins elsewhere.
+SEEDS=N runs more simulations. FIRST_SEED=N sets the first seed.
 """
 
 import contextlib

@@ -1,6 +1,4 @@
-"""The simulation is worth something only if it notices bugs: each of these is put into the real code, and must be
-caught.
-"""
+"""Mutation tests: each injects a bug into the real code, and the simulation must catch it."""
 
 import dataclasses
 
@@ -88,7 +86,7 @@ def cut_entries_count_as_written(patch):
 
 
 USUAL = {"faults": ("crash", "cut", "cut one way", "isolate leader", "pause", "transfer", "slow disk")}
-# Rare sequences of events need more of what leads to them.
+# Rare sequences of events need a higher rate of the faults that cause them.
 FIGURE_8 = {"faults": ("churn", "isolate leader"), "members": 3, "max_append_bytes": 1, "fault_interval": 1000.0}
 REWRITES = {"faults": ("slow disk", "isolate leader"), "members": 3}
 
@@ -104,7 +102,7 @@ BUGS = [
 ]
 
 SHOWN = {entries_of_old_terms_are_committed_by_counting: 30}
-"""Seeds that show a bug which few others show. They go first; after a change of the code, others may have to."""
+"""Seeds that expose a rarely visible bug. They run first. A code change may require new ones."""
 
 
 def simulate(seed, options, time):

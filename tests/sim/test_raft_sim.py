@@ -1,6 +1,6 @@
 """Seeded simulations of whole raft clusters: safety after every event, progress after healing.
 
-SEEDS=N runs more of them, FIRST_SEED=N begins elsewhere. A failing seed prints its story and is reproduced by
+SEEDS=N runs more of them, FIRST_SEED=N sets the first seed. A failing seed prints its event log. Reproduce it with
 FIRST_SEED=n SEEDS=1.
 """
 
@@ -30,7 +30,7 @@ def simulate(seed, **options):
 @pytest.mark.parametrize("first", range(FIRST, FIRST + SEEDS, GROUP))
 def test_clusters_stay_safe_and_recover(first):
     worlds = [simulate(seed) for seed in range(first, min(first + GROUP, FIRST + SEEDS))]
-    # The runs are about something: there were leaders, writes and reads.
+    # Guard against empty runs: there were leaders, writes and reads.
     assert sum(world.oracle.elections for world in worlds) >= len(worlds)
     assert sum(len(world.oracle.acknowledged) for world in worlds) > 20 * len(worlds)
     assert sum(world.oracle.reads for world in worlds) > 10 * len(worlds)

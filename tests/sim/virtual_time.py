@@ -1,5 +1,7 @@
-"""An asyncio event loop whose time passes only when nothing is left to do: hours of timers in milliseconds, the same
-every time."""
+"""An asyncio event loop whose time advances only when it is idle.
+
+Hours of timers run in milliseconds, and every run is identical.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +18,7 @@ EPOCH = 1_750_000_000 * SECOND
 
 
 class _Selector(selectors.SelectSelector):
-    """Waits for nothing: the time it was to wait is added to the loop's clock."""
+    """A selector that never blocks. It adds the timeout to the loop's clock instead."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,7 +34,7 @@ class _Selector(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """`clock()` is its wall clock: ns since the epoch, rising with each call as real clocks do."""
+    """An event loop in virtual time. `clock()` is its wall clock in ns since the epoch; it rises with each call."""
 
     def __init__(self) -> None:
         self._virtual = _Selector()
@@ -48,7 +50,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
 
 
 def run(main: Coroutine[Any, Any, T]) -> T:
-    """Run to the end in virtual time."""
+    """Run a coroutine to completion in virtual time."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)
 

@@ -1,4 +1,4 @@
-"""Resolvers of other people for the tests: on addresses of loopback, saying what a test wants."""
+"""Fake upstream resolvers and DNS clients on loopback addresses. Each test chooses the replies."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ Reply = Callable[[bytes], bytes | None]
 
 
 class Resolver(asyncio.DatagramProtocol):
-    """Answers every question with `reply(question)`; None: silence. Counts what it hears."""
+    """Answers each query with `reply(query)`, or not at all if that is None. Records the queries in `heard`."""
 
     def __init__(self, reply: Reply) -> None:
         self.reply = reply
@@ -50,7 +50,7 @@ class Resolver(asyncio.DatagramProtocol):
 
 
 def saying(ip: str, ttl: int = 30, rcode: int = 0) -> Reply:
-    """A resolver that has one address for every name."""
+    """A resolver that returns the same address for every name."""
 
     def reply(data: bytes) -> bytes:
         answer = DNSRecord.parse(data).reply()
@@ -63,7 +63,7 @@ def saying(ip: str, ttl: int = 30, rcode: int = 0) -> Reply:
 
 
 def silent(data: bytes) -> None:
-    """A resolver that hears and says nothing."""
+    """A resolver that never answers."""
 
 
 class Asker(asyncio.DatagramProtocol):
@@ -75,7 +75,7 @@ class Asker(asyncio.DatagramProtocol):
 
 
 async def ask(server: tuple[str, int], name: str, qtype: str = "A", source: str = "127.0.0.1") -> DNSRecord:
-    """Ask over UDP from a source address; waits at most 5 s."""
+    """Send a query over UDP from a source address. Waits at most 5 s."""
     loop = asyncio.get_running_loop()
     transport, asker = await loop.create_datagram_endpoint(Asker, local_addr=(source, 0), remote_addr=server)
     try:
@@ -87,7 +87,7 @@ async def ask(server: tuple[str, int], name: str, qtype: str = "A", source: str 
 
 
 async def ask_stream(server: tuple[str, int], *names: str, source: str = "127.0.0.1") -> list[DNSRecord]:
-    """Ask over one TCP connection, all questions at once; waits at most 5 s."""
+    """Send all queries at once over one TCP connection. Waits at most 5 s."""
     reader, writer = await asyncio.open_connection(*server, local_addr=(source, 0))
     try:
         for name in names:

@@ -1,4 +1,4 @@
-"""Small tables for the tests of names: two networks, the ingress network, and rows that read like a sentence."""
+"""Test data for DNS: two networks, the ingress network, and a short way to write rows."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def row(
     active: bool = True,
     hostname: str = "",
 ) -> EndpointRow:
-    """A task of a service; its network on each address is told by the address's third number."""
+    """The row of a service's task. The third octet of each address selects its network."""
     return EndpointRow(
         task_id=f"{service}task{slot}",
         service_id=f"{service}id",

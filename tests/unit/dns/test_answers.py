@@ -1,4 +1,4 @@
-"""Packets: our answers as another implementation (dnslib) reads them, and whatever may come as a question."""
+"""DNS packets: another implementation (dnslib) parses our answers, and the server handles any query."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VIEW = ZoneView(build(NETWORKS, [("node1", one) for one in ROWS], Directory()).v
 
 
 def ask(name: str, qtype: str = "A", *, transport: int = 0, edns: int | None = None, seed: int = 0) -> DNSRecord | None:
-    """The answer as dnslib reads it, or None when resolvers outside would be asked."""
+    """The answer as dnslib parses it, or None if the query would be forwarded."""
     question = DNSRecord.question(name, qtype)
     if edns is not None:
         question.add_ar(EDNS0(udp_len=edns))
@@ -46,7 +46,7 @@ def data_of(answer: DNSRecord) -> list[str]:
     return [str(record.rdata) for record in answer.rr]
 
 
-def test_an_address_is_answered_with_authority_and_a_short_life():
+def test_an_address_answer_is_authoritative_with_a_short_ttl():
     answer = ask("web")
     assert data_of(answer) == ["10.0.1.5"] and answer.header.aa and answer.header.rd
     assert 0 < answer.rr[0].ttl <= 5
@@ -56,43 +56,43 @@ def test_letters_keep_their_case_in_the_answer():
     assert data_of(ask("WeB.nEt1")) == ["10.0.1.5"]
 
 
-def test_ipv6_of_an_ipv4_name_is_no_data_not_no_name():
+def test_an_aaaa_query_for_an_ipv4_name_gets_nodata_not_nxdomain():
     answer = ask("web", "AAAA")
     assert answer.header.rcode == 0 and not answer.rr and QTYPE[answer.auth[0].rtype] == "SOA"
     assert ask("web", "MX").header.rcode == 0
 
 
-def test_a_denied_name_may_be_remembered_for_a_moment_only():
+def test_nxdomain_has_a_very_short_ttl():
     answer = ask("77.1.0.10.in-addr.arpa", "PTR")
     assert answer.header.rcode == 3 and answer.auth[0].ttl <= 1
 
 
-def test_an_unknown_name_is_left_to_others():
+def test_an_unknown_name_is_forwarded():
     assert ask("example.com") is None
 
 
-def test_pointer_and_service_records():
+def test_ptr_and_srv_records():
     assert data_of(ask("11.1.0.10.in-addr.arpa", "PTR")) == ["web.1.webtask1.net1."]
     answer = ask("_http._tcp.web", "SRV")
     assert data_of(answer) == ["0 1 8080 web.net1."]
     assert [(str(record.rname), str(record.rdata)) for record in answer.ar] == [("web.net1.", "10.0.1.5")]
 
 
-def test_tasks_come_in_another_order_each_time():
+def test_task_addresses_are_shuffled():
     orders = {tuple(data_of(ask("tasks.web", seed=seed))) for seed in range(20)}
     assert orders == {("10.0.1.11", "10.0.1.12"), ("10.0.1.12", "10.0.1.11")}
 
 
 @pytest.mark.parametrize(("edns", "count"), [(None, 30), (1232, 74), (65000, 74)])
-def test_what_does_not_fit_is_cut_and_says_so(edns, count):
+def test_an_oversized_answer_is_truncated_and_flagged(edns, count):
     first, second = (ask("many", edns=edns, seed=seed) for seed in (1, 2))
     assert first.header.tc and len(first.rr) == count
-    assert set(data_of(first)) != set(data_of(second))  # each asker gets a part of its own
+    assert set(data_of(first)) != set(data_of(second))  # each client gets a different subset
     whole = ask("many", transport=1)
     assert not whole.header.tc and len(whole.rr) == 100
 
 
-def test_edns_is_answered_with_edns_and_its_absence_with_none():
+def test_the_answer_has_edns_only_if_the_query_has():
     assert QTYPE[ask("web", edns=4096).ar[0].rtype] == "OPT"
     assert not ask("web").ar
 
@@ -107,7 +107,7 @@ def test_records_of_different_size_never_exceed_the_limit():
             DNSRecord.parse(packet)
 
 
-def test_other_classes_operations_and_versions_are_turned_down():
+def test_other_classes_opcodes_and_edns_versions_are_rejected():
     plain = bytearray(DNSRecord.question("web").pack())
     chaos, notify, version = bytearray(plain), bytearray(plain), bytearray(plain)
     chaos[-1] = 3
@@ -118,7 +118,7 @@ def test_other_classes_operations_and_versions_are_turned_down():
     for data in (chaos, notify, version):
         packet = Responder(VIEW).answer(bytes(data), 0).packet(bytes(data[:2]), random.Random(0))
         rcodes.append(packet[3] & 15)
-    assert rcodes == [RCODE.REFUSED, RCODE.NOTIMP, 0]  # the third's is in its EDNS part
+    assert rcodes == [RCODE.REFUSED, RCODE.NOTIMP, 0]  # the third rcode is in the EDNS record
     assert packet[-6] == 1  # the upper bits of BADVERS, 16
 
 
@@ -128,7 +128,7 @@ def test_a_name_of_more_than_255_bytes_is_a_format_error():
         data = b"id\1\0\0\1" + bytes(6) + name + b"\0\1\0\1"
         return Responder(VIEW).answer(data, 0).packet(data[:2], random.Random(0))[3] & 15
 
-    assert rcode(*[63] * 9) == RCODE.FORMERR  # the question alone is larger than an answer may be
+    assert rcode(*[63] * 9) == RCODE.FORMERR  # the question alone exceeds the size limit of an answer
     assert rcode(63, 63, 63, 62) == RCODE.FORMERR
     assert rcode(63, 63, 63, 61) == RCODE.REFUSED
 
@@ -142,7 +142,7 @@ def test_an_answer_is_never_answered():
 
 
 @given(st.binary(max_size=80), st.booleans())
-def test_any_bytes_get_an_answer_or_silence(data, plausible):
+def test_arbitrary_bytes_get_a_valid_answer_or_none(data, plausible):
     if plausible and len(data) >= 6:
         data = data[:2] + b"\x01\0\0\x01\0\0\0\0\0\0" + data[2:]
     answer = Responder(VIEW).answer(data, 0)
@@ -152,7 +152,7 @@ def test_any_bytes_get_an_answer_or_silence(data, plausible):
 
 
 @given(st.binary(max_size=120))
-def test_any_bytes_as_anothers_answer_are_read_or_refused(data):
+def test_arbitrary_upstream_answers_are_parsed_or_rejected(data):
     try:
         assert len(lifetimes(data)) < len(data)
         aged(data, 1)
@@ -160,7 +160,7 @@ def test_any_bytes_as_anothers_answer_are_read_or_refused(data):
         pass
 
 
-def test_a_kept_answer_grows_old():
+def test_the_ttls_of_a_cached_answer_decrease():
     question = read_question(DNSRecord.question("x.y").pack())
     records = [RR("x.y", QTYPE.A, ttl=ttl, rdata=A("10.0.0.1")) for ttl in (100, 5)]
     packet = make_answer(question, 512, answers=records[:1], authority=records[1:]).packet(b"ab", random.Random(0))

@@ -1,4 +1,4 @@
-"""Asking others: resolvers that answer, refuse, are silent or are not there."""
+"""Forwarding to upstream resolvers that answer, refuse, time out or do not exist."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def outside(monkeypatch):
 
 
 async def asked(forwarder: Forwarder, name: str = "example.com", *, stream: bool = False, message_id: int = 7):
-    """Addresses of the answer, or the rcode."""
+    """Forward a query. Returns the addresses in the answer, or the rcode."""
     question = DNSRecord.question(name)
     question.header.id = message_id
     data = bytes(question.pack())
@@ -62,14 +62,14 @@ async def asked(forwarder: Forwarder, name: str = "example.com", *, stream: bool
 
 
 @pytest.mark.parametrize("stream", [False, True])
-async def test_the_first_resolver_answers_and_the_second_is_left_alone(outside, stream):
+async def test_the_second_resolver_is_not_queried_if_the_first_answers(outside, stream):
     forwarder, _, (first, second) = await outside(saying("192.0.2.1"), saying("192.0.2.2"))
     assert await asked(forwarder, stream=stream) == ["192.0.2.1"]
     assert len(first.heard) == 1 and not second.heard
 
 
 @pytest.mark.parametrize("stream", [False, True])
-async def test_one_that_is_silent_or_absent_or_fails_costs_little(outside, stream):
+async def test_a_silent_absent_or_failing_resolver_causes_failover(outside, stream):
     for first in (silent, saying("192.0.2.1", rcode=RCODE.SERVFAIL), saying("192.0.2.1", rcode=RCODE.REFUSED)):
         forwarder, _, resolvers = await outside(first, saying("192.0.2.2"))
         assert await asked(forwarder, stream=stream) == ["192.0.2.2"]
@@ -79,27 +79,27 @@ async def test_one_that_is_silent_or_absent_or_fails_costs_little(outside, strea
     assert await asked(forwarder, stream=stream) == ["192.0.2.1"]
 
 
-async def test_a_name_that_does_not_exist_is_an_answer(outside):
+async def test_nxdomain_causes_no_failover(outside):
     forwarder, _, (_, second) = await outside(saying("", rcode=RCODE.NXDOMAIN), saying("192.0.2.2"))
     assert await asked(forwarder) == RCODE.NXDOMAIN
     assert not second.heard
 
 
-async def test_without_anybody_to_ask_the_answer_comes_at_once(outside):
+async def test_a_query_fails_at_once_without_a_reachable_resolver(outside):
     forwarder, _, _ = await outside(servers=[])
     assert await asked(forwarder) == RCODE.NXDOMAIN
     forwarder, _, _ = await outside(servers=[NOBODY])
     assert await asked(forwarder) == RCODE.SERVFAIL
 
 
-async def test_when_all_are_silent_the_asker_hears_of_it_and_the_next_waits_less(outside):
+async def test_silent_resolvers_cause_servfail_and_then_a_shorter_timeout(outside):
     forwarder, clock, resolvers = await outside(silent, silent)
     loop = asyncio.get_running_loop()
     for number in range(forward.SUSPECT):
         assert await asked(forwarder, f"n{number}.example") == RCODE.SERVFAIL
     began = loop.time()
     assert await asked(forwarder, "late.example") == RCODE.SERVFAIL
-    assert loop.time() - began < forward.DEADLINE  # an order of time-outs, not a speed
+    assert loop.time() - began < forward.DEADLINE  # checks which timeout applies, not the speed
     for resolver in resolvers:
         resolver.reply = saying("192.0.2.9")
     assert await asked(forwarder, "back.example") == ["192.0.2.9"]
@@ -118,7 +118,7 @@ async def test_a_silent_resolver_is_asked_last_for_a_while(outside):
     assert len(first.heard) == heard + 1
 
 
-async def test_an_answer_is_kept_and_grows_old(outside):
+async def test_an_answer_is_cached_until_its_ttl_expires(outside):
     forwarder, clock, (first,) = await outside(saying("192.0.2.1", ttl=30))
     await asked(forwarder)
     clock.now += 20
@@ -131,14 +131,14 @@ async def test_an_answer_is_kept_and_grows_old(outside):
     assert len(first.heard) == 2
 
 
-async def test_failures_are_not_kept(outside):
+async def test_failures_are_not_cached(outside):
     forwarder, _, (first,) = await outside(saying("", rcode=RCODE.SERVFAIL))
     await asked(forwarder)
     await asked(forwarder)
     assert len(first.heard) == 2
 
 
-async def test_many_who_ask_the_same_are_one_question_and_one_leaving_disturbs_none(outside):
+async def test_identical_queries_share_one_request_that_survives_a_cancelled_client(outside):
     gate = asyncio.Event()
     forwarder, _, (first,) = await outside(silent)
 
@@ -166,7 +166,7 @@ async def test_many_who_ask_the_same_are_one_question_and_one_leaving_disturbs_n
     assert tasks[0].cancelled()
 
 
-async def test_strays_and_forgeries_are_passed_over(outside):
+async def test_answers_with_a_wrong_id_or_name_are_ignored(outside):
     def forged(data: bytes) -> bytes:
         wrong_id = bytes([data[0] ^ 1]) + data[1:]
         return saying("192.0.2.66")(wrong_id)
@@ -183,7 +183,7 @@ async def test_strays_and_forgeries_are_passed_over(outside):
             resolver.stop()
 
 
-def test_resolv_conf_is_read_as_it_is_now_and_never_names_ourselves(tmp_path):
+def test_resolv_conf_is_reread_and_our_own_addresses_are_skipped(tmp_path):
     path = tmp_path / "resolv.conf"
     own = {"10.0.1.2"}
     assert host_resolvers(path, own) == []

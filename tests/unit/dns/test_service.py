@@ -1,4 +1,4 @@
-"""The server on real sockets of loopback: two networks in 127/8, so that source addresses decide as on a host."""
+"""The server on real loopback sockets. Two networks in 127/8 let the source address select the names, as on a host."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ ROWS = [
 
 @pytest.fixture
 async def outside():
-    """A resolver of the host, and the port that it and the server under test use."""
+    """An upstream resolver of the host. The server under test uses the same port."""
     resolver = Resolver(saying("192.0.2.1"))
     resolver.port = await resolver.start("127.71.9.9")
     yield resolver
@@ -46,7 +46,7 @@ async def outside():
 
 @pytest.fixture
 def others():
-    """By addresses of askers, whom they want to be asked."""
+    """Custom resolvers by client address."""
     return {}
 
 
@@ -69,16 +69,16 @@ def addresses(answer) -> list[str] | int:
     return [str(record.rdata) for record in answer.rr] or answer.header.rcode
 
 
-async def test_who_asks_decides_what_is_seen(dns, outside):
+async def test_the_client_address_selects_the_visible_names(dns, outside):
     first, second = ("127.71.1.2", outside.port), ("127.71.2.2", outside.port)
     assert addresses(await ask(first, "web", source="127.71.1.10")) == ["127.71.1.10"]
     assert addresses(await ask(second, "db", source="127.71.2.10")) == ["127.71.2.10"]
     assert addresses(await ask(first, "db", source="127.71.1.20")) == ["127.71.2.10"]
-    # Not on net2, so for this asker `db` is a name like any other outside:
+    # This client is not on net2, so its query for `db` is forwarded.
     assert addresses(await ask(first, "db", source="127.71.1.10")) == ["192.0.2.1"]
 
 
-async def test_a_container_that_was_connected_later_knows_the_clusters_names_and_the_engines(dns, outside, others):
+async def test_a_container_connected_later_resolves_cluster_and_engine_names(dns, outside, others):
     engine = Resolver(saying("172.18.0.5"))
     await engine.start("127.0.0.11", outside.port)
     others["127.71.1.30"] = CustomResolvers(("127.0.0.11",))
@@ -91,18 +91,18 @@ async def test_a_container_that_was_connected_later_knows_the_clusters_names_and
     engine.stop()
 
 
-async def test_askers_from_elsewhere_are_refused(dns, outside):
+async def test_clients_outside_the_network_are_refused(dns, outside):
     assert addresses(await ask(("127.71.1.2", outside.port), "web", source="127.71.2.10")) == 5
     assert addresses(await ask(("127.71.1.2", outside.port), "example.com", source="127.0.0.1")) == 5
     assert not outside.heard
 
 
-async def test_streams_answer_one_question_after_another(dns, outside):
+async def test_one_tcp_connection_serves_several_queries(dns, outside):
     answers = await ask_stream(("127.71.1.2", outside.port), "web", "example.com", "both", source="127.71.1.10")
     assert [addresses(answer) for answer in answers] == [["127.71.1.10"], ["192.0.2.1"], ["127.71.1.20"]]
 
 
-async def test_a_stream_of_nonsense_is_closed(dns, outside):
+async def test_a_tcp_connection_that_sends_garbage_is_closed(dns, outside):
     reader, writer = await asyncio.open_connection("127.71.1.2", outside.port, local_addr=("127.71.1.10", 0))
     writer.write(b"\xff\xff" + b"x" * 100)
     async with asyncio.timeout(5):
@@ -110,14 +110,14 @@ async def test_a_stream_of_nonsense_is_closed(dns, outside):
     writer.close()
 
 
-async def test_a_change_is_answered_from_the_moment_update_returns(dns, outside):
+async def test_a_change_is_visible_as_soon_as_update_returns(dns, outside):
     server = ("127.71.1.2", outside.port)
     assert addresses(await ask(server, "web", source="127.71.1.10")) == ["127.71.1.10"]
     dns.update(NETWORKS, OWN, [("node1", task("web", "127.71.1.11"))])
     assert addresses(await ask(server, "web", source="127.71.1.10")) == ["127.71.1.11"]
 
 
-async def test_the_host_itself_asks_by_full_names_only(dns):
+async def test_the_host_itself_resolves_only_qualified_names(dns):
     loopback = next((one.address, one.port) for one in dns._listeners.values() if one.address == "127.0.0.1")
     assert addresses(await ask(loopback, "db.net2")) == ["127.71.2.10"]
     assert addresses(await ask(loopback, "db")) == 5
@@ -131,7 +131,7 @@ async def listening(dns: DnsService, wanted: set[str]) -> None:
 
 async def until(question: Callable[[], bool]) -> None:
     async with asyncio.timeout(10):
-        while not question():  # noqa: ASYNC110 - nothing tells of it but the question
+        while not question():  # noqa: ASYNC110 - there is no event to wait for
             await asyncio.sleep(0.01)
 
 
@@ -141,12 +141,12 @@ async def test_listeners_follow_the_networks(dns):
     await listening(dns, {"127.0.0.1", "127.71.1.3"})
 
 
-async def test_an_address_need_not_exist_yet(dns, outside):
+async def test_the_server_listens_on_an_address_that_does_not_exist_yet(dns, outside):
     dns.update(NETWORKS, {"n1": "203.0.113.7/24"}, ROWS)
     await listening(dns, {"127.0.0.1", "203.0.113.7"})
 
 
-async def test_a_taken_address_is_complained_of_and_taken_later(dns, outside, caplog, monkeypatch):
+async def test_an_address_in_use_is_logged_once_and_bound_later(dns, outside, caplog, monkeypatch):
     monkeypatch.setattr("swarm_agent.dns.service.RETRY", 0.05)
     other = Resolver(saying("192.0.2.2"))
     await other.start("127.71.1.4", outside.port)

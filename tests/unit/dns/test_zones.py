@@ -1,4 +1,4 @@
-"""Which names there are: zones made from rows."""
+"""Zones built from rows, and the names in them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def directory(*rows, networks=NETWORKS, owner="node1", previous=None):
 
 
 def addresses(found_in: Directory, name: str, *, network_id="n1", source="") -> set[str] | None:
-    """The addresses of a name, empty when it is denied, None when it is not the cluster's."""
+    """The addresses of a name. Empty if the name is denied, None if it is not a cluster name."""
     found = ZoneView(found_in.visible(network_id, source)).lookup(name)
     return None if found is None else {str(ipaddress.ip_address(one)) for one in found.addresses}
 
@@ -29,17 +29,17 @@ def addresses(found_in: Directory, name: str, *, network_id="n1", source="") -> 
 WEB = [row("web", slot, f"10.0.1.{10 + slot}", vip="10.0.1.5", aliases=("www",)) for slot in (1, 2)]
 
 
-def test_a_service_and_its_aliases_are_its_vip():
+def test_a_service_and_its_aliases_resolve_to_its_vip():
     for name in ("web", "www", "web.net1", "www.net1"):
         assert addresses(directory(*WEB), name) == {"10.0.1.5"}, name
 
 
-def test_tasks_dot_a_service_or_alias_are_its_tasks():
+def test_the_tasks_prefix_resolves_a_service_or_alias_to_its_tasks():
     for name in ("tasks.web", "tasks.www", "tasks.web.net1"):
         assert addresses(directory(*WEB), name) == {"10.0.1.11", "10.0.1.12"}, name
 
 
-def test_without_a_vip_a_service_is_its_tasks():
+def test_a_service_without_a_vip_resolves_to_its_tasks():
     rows = [row("db", slot, f"10.0.1.{10 + slot}") for slot in (1, 2, 3)]
     assert addresses(directory(*rows), "db") == {"10.0.1.11", "10.0.1.12", "10.0.1.13"}
 
@@ -54,7 +54,7 @@ def test_a_task_of_a_global_service_is_named_by_its_node():
     assert addresses(directory(row("agent", 0, "10.0.1.7"), owner="node7"), "agent.node7.agenttask0") == {"10.0.1.7"}
 
 
-def test_an_alias_of_two_services_is_both():
+def test_an_alias_of_two_services_resolves_to_both():
     rows = [
         row("blue", 1, "10.0.1.11", vip="10.0.1.5", aliases=("app",)),
         row("green", 1, "10.0.1.12", vip="10.0.1.6", aliases=("app",)),
@@ -62,19 +62,19 @@ def test_an_alias_of_two_services_is_both():
     assert addresses(directory(*rows), "app") == {"10.0.1.5", "10.0.1.6"}
 
 
-def test_an_inactive_task_keeps_its_own_name_but_is_no_part_of_its_service():
+def test_an_inactive_task_resolves_by_its_own_name_only():
     rows = [WEB[0], row("web", 2, "10.0.1.12", vip="10.0.1.5", active=False)]
     assert addresses(directory(*rows), "tasks.web") == {"10.0.1.11"}
     assert addresses(directory(*rows), "web.2.webtask2") == {"10.0.1.12"}
 
 
-def test_a_vip_has_its_name_before_a_task_is_active():
+def test_a_vip_resolves_before_a_task_is_active():
     starting = directory(row("web", 1, "10.0.1.11", vip="10.0.1.5", active=False))
     assert addresses(starting, "web") == {"10.0.1.5"}
     assert addresses(starting, "tasks.web") == set()
 
 
-def test_a_service_without_vip_and_active_tasks_is_denied_here_not_asked_outside():
+def test_a_service_without_vip_or_active_tasks_is_denied_and_not_forwarded():
     starting = directory(row("web", 1, "10.0.1.11", active=False))
     assert addresses(starting, "web") == set()
     assert addresses(starting, "tasks.web") == set()
@@ -97,7 +97,7 @@ def test_names_are_seen_on_their_own_network_only():
     assert addresses(directory(*rows), "web", network_id="n2") is None
 
 
-def test_a_task_on_two_networks_sees_both_its_own_first():
+def test_a_task_on_two_networks_sees_both_and_prefers_the_queried_one():
     both = row("both", 1, "10.0.1.20", "10.0.2.20", vips={"n1": "10.0.1.3", "n2": "10.0.2.3"})
     tables = directory(both, row("db", 1, "10.0.2.11"), *WEB)
     assert addresses(tables, "db", source="10.0.1.20") == {"10.0.2.11"}
@@ -107,7 +107,7 @@ def test_a_task_on_two_networks_sees_both_its_own_first():
 
 
 def test_a_plain_container_on_two_networks_sees_both():
-    """It has a row for each of them, and asks the DNS of the network that it was created on."""
+    """It has one row per network, and queries the DNS server of the network that it was created on."""
     box = [replace(row("", at, f"10.0.{at}.30"), service_id="", service_name="", container_id="box") for at in (1, 2)]
     tables = directory(*box, row("db", 1, "10.0.2.11"), *WEB)
     assert addresses(tables, "db", source="10.0.1.30") == {"10.0.2.11"}
@@ -121,7 +121,7 @@ def test_the_ingress_network_has_no_names():
     assert addresses(tables, "web") == {"10.0.1.5"}
 
 
-def test_pointers_name_tasks_and_vips_and_unknown_addresses_inside_are_denied():
+def test_ptr_records_name_tasks_and_vips_and_deny_unused_addresses():
     view = ZoneView(directory(*WEB).visible("n1", ""))
     assert view.lookup("11.1.0.10.in-addr.arpa").names == ("web.1.webtask1.net1",)
     assert view.lookup("5.1.0.10.in-addr.arpa").names == ("web.net1",)
@@ -130,7 +130,7 @@ def test_pointers_name_tasks_and_vips_and_unknown_addresses_inside_are_denied():
     assert view.lookup("nonsense.in-addr.arpa") is None
 
 
-def test_named_ports_are_services():
+def test_named_ports_have_srv_records():
     ports = (PortRow("tcp", 8080, 80, "ingress", "http"), PortRow("udp", 53, 0, "ingress", ""))
     rows = [row("web", slot, f"10.0.1.{10 + slot}", vip="10.0.1.5", ports=ports) for slot in (1, 2)]
     view = ZoneView(directory(*rows).visible("n1", ""))
@@ -142,13 +142,13 @@ def test_named_ports_are_services():
     assert view.lookup("_domain._udp.web") is None
 
 
-def test_a_row_that_cannot_be_read_harms_no_other():
+def test_a_malformed_row_does_not_affect_other_rows():
     good = row("odd", 1, "10.0.1.30")
     odd = msgspec.structs.replace(good, addresses=(msgspec.structs.replace(good.addresses[0], ip="10.0.1.300"),))
     assert addresses(directory(odd, *WEB), "web") == {"10.0.1.5"}
 
 
-def test_only_zones_with_changes_are_made_anew():
+def test_only_changed_zones_are_rebuilt():
     first = directory(*WEB, row("db", 1, "10.0.2.11"))
     second = directory(*WEB[::-1], row("db", 1, "10.0.2.12"), previous=first)
     assert second.zones["n1"] is first.zones["n1"]
@@ -175,7 +175,7 @@ states = st.lists(
 
 
 @given(states)
-def test_a_directory_that_grew_equals_one_made_at_once(history):
+def test_an_incremental_directory_equals_one_built_from_scratch(history):
     grown = Directory()
     for rows in history:
         grown = directory(*rows, previous=grown)
@@ -192,7 +192,7 @@ DUAL = [network(1, six=True), network(2)]
 RR = [row("rr", slot, f"10.0.1.{20 + slot}") for slot in (1, 2)]
 
 
-def test_on_a_network_with_ipv6_every_address_has_the_one_beside_it():
+def test_every_address_has_an_ipv6_counterpart_on_a_dual_stack_network():
     found = directory(*WEB, *RR, networks=DUAL)
     assert addresses(found, "web") == {"10.0.1.5", "fd00:1::5"}
     assert addresses(found, "rr") == {"10.0.1.21", "fd00:1::15", "10.0.1.22", "fd00:1::16"}
@@ -200,7 +200,7 @@ def test_on_a_network_with_ipv6_every_address_has_the_one_beside_it():
     assert addresses(found, "web.1.webtask1") == {"10.0.1.11", "fd00:1::b"}
 
 
-def test_ipv6_addresses_have_names_and_unknown_ones_of_the_network_are_denied():
+def test_ipv6_addresses_have_ptr_records_and_unused_ones_are_denied():
     view = ZoneView(directory(*WEB, networks=DUAL).visible("n1", ""))
 
     def names(address: str) -> tuple[str, ...] | None:
@@ -213,7 +213,7 @@ def test_ipv6_addresses_have_names_and_unknown_ones_of_the_network_are_denied():
     assert names("fd00:2::5") is None
 
 
-def test_a_host_that_cannot_balance_ipv6_names_no_vips_of_it():
+def test_a_host_that_cannot_balance_ipv6_returns_no_ipv6_vips():
     found = build(DUAL, [("node1", one) for one in (*WEB, *RR)], Directory(), vips6=False)
     assert addresses(found, "web") == {"10.0.1.5"}
     assert addresses(found, "tasks.web") == {"10.0.1.11", "fd00:1::b", "10.0.1.12", "fd00:1::c"}

@@ -1,4 +1,4 @@
-"""Facts that a holder of the key forges: none may be beyond refutation, and none may make members."""
+"""Facts that a key holder forges. The victim can always refute them, and they add no members."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def core(id: str = "n1", **more: object) -> GossipCore:
 
 
 class Liar:
-    """Sends what it likes in the name of n9."""
+    """Sends arbitrary messages in the name of n9."""
 
     def __init__(self) -> None:
         self._sealer = PacketSealer(b"lab", RING, b"s" * 12)
@@ -50,7 +50,7 @@ def test_an_accusation_from_the_future_is_ignored_and_others_can_be_refuted() ->
         assert victim.context.me.incarnation == NOW
     liar.tell(victim, m.Dead("n1", latest, "n9"))
     assert victim.context.me.incarnation == latest + 1
-    # That is a moment too early for the others; it is not a moment later.
+    # Other nodes reject this incarnation as too new. They accept it 1 ms later.
     other, witness = core("n3"), Liar()
     witness.tell(other, victim.context.me.alive())
     assert other.context.members.get("n1") is None
@@ -59,7 +59,7 @@ def test_an_accusation_from_the_future_is_ignored_and_others_can_be_refuted() ->
     assert other.context.members.get("n1") is not None
 
 
-def test_rows_forged_in_our_name_end_with_a_new_epoch_of_ours() -> None:
+def test_rows_forged_in_our_name_make_us_start_a_new_epoch() -> None:
     victim, liar = core(), Liar()
     victim.rows.publish("t", "k", b"true")
     forged = m.Delta("n1", NOW, 0, 10**6, (m.DeltaRow(10**6, "t", "k", b"false"),))
@@ -68,7 +68,7 @@ def test_rows_forged_in_our_name_end_with_a_new_epoch_of_ours() -> None:
     assert [row.value for row in victim.rows.rows("t")] == [b"true"]
 
 
-def test_only_admitted_members_are_taken_from_packets_and_streams() -> None:
+def test_only_admitted_members_are_accepted_from_packets_and_streams() -> None:
     victim, liar = core(admit=lambda fact: fact.id == "n2"), Liar()
     liar.tell(victim, honest(), *(honest(f"invented{number}") for number in range(20)))
     said = m.pack(m.begin(m.Header("n9", NOW, NOW, 0, 0)), [m.encode(honest("another"))], m.STREAM_FRAME)

@@ -1,4 +1,4 @@
-"""The fuzzer's judge (tests/fuzz/gossip_packets.py) on its seeds, on random changes of them, and on what it found."""
+"""Runs the fuzzer's checks (tests/fuzz/gossip_packets.py) on its seeds, on mutations of them and on its findings."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ FOUND: list[bytes] = []
 """Inputs that once broke something. None so far."""
 
 
-def test_every_kind_of_message_by_every_way_keeps_the_bounds() -> None:
+def test_every_message_type_on_every_transport_stays_within_limits() -> None:
     for data in [*seeds(), *FOUND]:
         judge(data)
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_mangled_messages_keep_the_bounds(seed: int) -> None:
+def test_mutated_messages_stay_within_limits(seed: int) -> None:
     rng = random.Random(seed)
     kinds = seeds()
     for _ in range(100):
@@ -33,8 +33,8 @@ def test_mangled_messages_keep_the_bounds(seed: int) -> None:
         judge(bytes(data))
 
 
-def test_frames_without_content_do_not_pile_up() -> None:
-    """A holder of the key could send them without end, and each was kept."""
+def test_empty_frames_do_not_accumulate() -> None:
+    """Regression: a key holder could send any number of empty frames, and the receiver stored them all."""
     client = StreamSealer(b"lab", Keyring([bytes(32)]), True, b"c" * 16)
     server = StreamSealer(b"lab", Keyring([bytes(32)]), False, b"s" * 16)
     client.greet(server.hello)

@@ -1,4 +1,4 @@
-"""What a node says of its members: the state, and the reason for it."""
+"""How a node explains the state of its members."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ def said(world: World, at: str, of: str) -> str:
     return " ".join(inspect.explain_member(world.nodes[at].core, of))
 
 
-def test_a_living_member_is_shown_with_what_is_applied_and_acknowledged() -> None:
+def test_a_live_member_is_shown_with_its_applied_and_acknowledged_changes() -> None:
     world = World(1)
     world.cluster(3)
     world.publish("n1", "task", b"v")
@@ -27,7 +27,7 @@ def test_a_living_member_is_shown_with_what_is_applied_and_acknowledged() -> Non
     assert "is alive" in said(world, "n0", "n1") and "1 rows of it are here, 1 of 1 changes." in said(world, "n0", "n1")
 
 
-def test_a_suspect_has_its_accusers_and_its_time() -> None:
+def test_a_suspect_is_shown_with_its_accusers_and_deadline() -> None:
     world = World(2)
     world.cluster(3)
     world.kill("n2")
@@ -38,7 +38,7 @@ def test_a_suspect_has_its_accusers_and_its_time() -> None:
     assert f"Accused by {', '.join(shown.accusers)}; declared dead in" in said(world, "n0", "n2")
 
 
-def test_a_dead_and_a_departed_member_are_told_apart_and_hidden_rows_are_named() -> None:
+def test_dead_and_departed_members_and_hidden_rows_are_explained() -> None:
     world = World(3)
     world.cluster(4)
     world.publish("n2", "task", b"v")
@@ -52,7 +52,7 @@ def test_a_dead_and_a_departed_member_are_told_apart_and_hidden_rows_are_named()
     assert "hidden: n2 is dead" in " ".join(inspect.explain_key(n0.core, "t", "task"))
 
 
-def test_a_host_that_stops_and_one_that_does_not_acknowledge_are_named() -> None:
+def test_pauses_and_missing_acknowledgements_are_explained() -> None:
     world = World(4)
     world.cluster(3)
     world.nodes["n2"].auto_apply = False
@@ -67,7 +67,7 @@ def test_a_host_that_stops_and_one_that_does_not_acknowledge_are_named() -> None
     assert "refuted" in said(world, "n1", "n1")
 
 
-def test_nobody_knows_a_stranger() -> None:
+def test_unknown_members_and_keys_have_no_explanation_and_keys_match_by_prefix() -> None:
     world = World(5)
     world.cluster(2)
     core = world.nodes["n0"].core

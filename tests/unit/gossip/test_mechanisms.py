@@ -49,11 +49,11 @@ def test_suspicion_shrinks_with_each_independent_accuser() -> None:
     assert timeout(2, 12, 0, 0) == 2
 
 
-def test_who_stops_now_and_then_is_given_half_as_much_again() -> None:
+def test_a_member_that_pauses_gets_one_and_a_half_times_its_pause() -> None:
     assert [allowance(stall) for stall in (0.0, 1.0, 4.0, 15.0)] == [0.0, 2.0, 6.5, 20.0]
 
 
-def test_an_accuser_counts_once_and_the_unknown_never() -> None:
+def test_each_accuser_counts_once_and_an_anonymous_one_does_not_count() -> None:
     suspicion = Suspicion(100.0, 2.0, 12.0, 3, {"a"})
     assert not suspicion.confirm("a")
     assert not suspicion.confirm("")
@@ -89,7 +89,7 @@ def test_a_pause_does_not_count_for_any_deadline() -> None:
     assert timers.next() == pytest.approx(63.2)
 
 
-def test_a_process_that_is_always_late_still_acts() -> None:
+def test_timers_fire_in_a_process_that_is_always_late() -> None:
     timers = Timers(0.0, stall=0.2)
     fired: list[float] = []
 
@@ -111,7 +111,7 @@ def test_sends_per_fact(members: int, count: int) -> None:
     assert sends(members, 11.5, 6) == count
 
 
-def test_membership_goes_before_own_rows_and_these_before_relayed_ones() -> None:
+def test_send_order_is_membership_then_own_rows_then_relayed_rows() -> None:
     queue = Queue(100)
     queue.put("relayed", "", Rank.RELAYED, b"r" * 10)
     queue.put("own", "", Rank.OWN, b"o" * 10)
@@ -120,7 +120,7 @@ def test_membership_goes_before_own_rows_and_these_before_relayed_ones() -> None
     assert queue.fill("p", 1000, 5)[2] == b"r" * 10
 
 
-def test_least_sent_first_and_retired_after_its_sends() -> None:
+def test_the_least_sent_fact_goes_first_and_is_dropped_at_its_send_limit() -> None:
     queue = Queue(100)
     queue.put("a", "", Rank.OWN, b"a")
     assert queue.fill("p", 3, 3) == [b"a"]
@@ -139,7 +139,7 @@ def test_a_newer_fact_replaces_the_older_of_its_subject_and_a_group_can_be_dropp
     assert len(queue) == 0
 
 
-def test_a_fact_that_nobody_may_get_does_not_stay() -> None:
+def test_a_fact_without_a_possible_recipient_expires() -> None:
     queue = Queue(100)
     queue.put("row", "", Rank.RELAYED, b"x", frozenset({"p"}))
     for _ in range(30):
@@ -158,7 +158,7 @@ def test_a_full_queue_drops_what_was_sent_most() -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from(list(Rank)), st.integers(1, 400)), max_size=60), st.integers(0, 1400))
-def test_a_packet_is_never_over_budget_and_only_what_is_in_it_is_charged(
+def test_a_packet_stays_within_budget_and_only_its_content_counts_as_sent(
     items: list[tuple[Rank, int]], budget: int
 ) -> None:
     queue = Queue(100)
@@ -178,7 +178,7 @@ def peers(count: int, rng: random.Random) -> MemberList:
 
 
 @given(st.integers(0, 90), st.integers(0, 8), st.sets(st.integers(0, 99), max_size=12), st.integers())
-def test_picks_are_different_allowed_and_as_many_as_there_are(
+def test_picks_are_distinct_not_excluded_and_as_many_as_possible(
     count: int, wanted: int, excluded: set[int], seed: int
 ) -> None:
     members = peers(count, random.Random(seed))
@@ -208,7 +208,7 @@ def test_the_live_list_follows_the_states_and_every_member_is_probed_once_per_pa
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.integers(0, 3), st.booleans())))
-def test_the_digest_depends_on_what_is_known_not_on_its_order(steps: list[tuple[int, int, bool]]) -> None:
+def test_the_digest_does_not_depend_on_the_order_of_updates(steps: list[tuple[int, int, bool]]) -> None:
     digest, known = Digest(), {}
     for number, value, keep in steps:
         if keep:

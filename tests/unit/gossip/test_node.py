@@ -22,7 +22,7 @@ ANY = ("127.0.0.1", 0)
 
 async def until(fact: Callable[[], bool], limit: float = 10.0) -> None:
     async with asyncio.timeout(limit):
-        while not fact():  # noqa: ASYNC110 - facts of real nodes have no common event
+        while not fact():  # noqa: ASYNC110 - these conditions have no common event to wait for
             await asyncio.sleep(0.01)
 
 
@@ -52,7 +52,7 @@ def states(node: GossipNode) -> dict[str, State]:
 
 
 async def test_three_nodes_find_each_other_share_rows_and_notice_a_death(make: Callable[..., object]) -> None:
-    config = GossipConfig(suspicion_away=0.0)  # what ends is a process of this host, and the death is that of a host
+    config = GossipConfig(suspicion_away=0.0)  # treat a stopped process like a dead host
     a = await make("a", config=config)
     b = await make("b", a, meta=b"worker", config=config)
     c = await make("c", a, config=config)
@@ -76,7 +76,7 @@ async def test_three_nodes_find_each_other_share_rows_and_notice_a_death(make: C
 
     await b.stop()
     await until(lambda: states(a)["b"] is State.DEAD and states(c)["b"] is State.DEAD)
-    # Told a moment after it is known; whoever hears of the death from c alone has not suspected b.
+    # The callback runs shortly after the change. If a learns of the death from c, it never suspects b.
     await until(lambda: [(id, new) for id, _, new in changes if new is State.DEAD] == [("b", State.DEAD)])
     assert a.rows("endpoints") == []
     assert "hidden" in inspect.explain_row(a.core, "endpoints", "other", "b")
@@ -92,7 +92,7 @@ async def test_the_callback_runs_when_a_member_without_rows_joins_or_leaves(make
     await until(lambda: State.LEFT in seen)
 
 
-async def test_a_farewell_is_no_death_and_does_not_last(make: Callable[..., object]) -> None:
+async def test_a_leave_is_not_a_death_and_the_member_can_rejoin(make: Callable[..., object]) -> None:
     a = await make("a")
     b = await make("b", a)
     await until(lambda: len(a.members()) == 2)
@@ -103,7 +103,7 @@ async def test_a_farewell_is_no_death_and_does_not_last(make: Callable[..., obje
     await until(lambda: states(a)["b"] is State.ALIVE)
 
 
-async def test_a_host_that_never_applies_is_named(make: Callable[..., object]) -> None:
+async def test_wait_applied_returns_a_host_that_never_applies(make: Callable[..., object]) -> None:
     a = await make("a")
     deaf = GossipNode("deaf", ANY, ANY, "lab", [KEY])
     await deaf.start()
@@ -130,7 +130,7 @@ async def test_a_member_is_waited_for_until_it_is_declared_dead(make: Callable[.
     assert states(a)["deaf"] is State.DEAD
 
 
-async def test_rows_larger_than_a_packet_travel_too(make: Callable[..., object]) -> None:
+async def test_rows_larger_than_a_packet_are_replicated(make: Callable[..., object]) -> None:
     a = await make("a")
     b = await make("b", a)
     value = random.Random(1).randbytes(60_000)
@@ -141,7 +141,7 @@ async def test_rows_larger_than_a_packet_travel_too(make: Callable[..., object])
         a.publish("t", "bigger", bytes(70_000))
 
 
-async def test_a_joiner_gets_everything(make: Callable[..., object]) -> None:
+async def test_a_joining_node_gets_all_rows(make: Callable[..., object]) -> None:
     a = await make("a")
     for number in range(400):
         a.publish("t", f"k{number}", bytes(1000))
@@ -166,7 +166,7 @@ async def test_keys_are_replaced_at_run_time(make: Callable[..., object]) -> Non
     assert "s" not in states(a)
 
 
-async def test_another_cluster_s_node_does_not_get_in(make: Callable[..., object]) -> None:
+async def test_a_node_of_another_cluster_cannot_join(make: Callable[..., object]) -> None:
     a = await make("a")
     other = await make("o", label="other cluster")
     assert await other.join([a.address], timeout=2) == 0
@@ -190,7 +190,7 @@ async def test_a_seed_that_starts_later_is_found(make: Callable[..., object]) ->
         await late.stop()
 
 
-async def test_garbage_on_both_sockets_costs_a_counter(make: Callable[..., object]) -> None:
+async def test_garbage_on_both_sockets_only_increments_counters(make: Callable[..., object]) -> None:
     a = await make("a")
     b = await make("b", a)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
@@ -215,7 +215,7 @@ async def test_garbage_on_both_sockets_costs_a_counter(make: Callable[..., objec
     assert b.rows("t")[0].value == b"v"
 
 
-async def test_silent_connections_keep_no_member_out(make: Callable[..., object]) -> None:
+async def test_idle_connections_do_not_block_joins(make: Callable[..., object]) -> None:
     a = await make("a")
     writers = []
     for number in range(MAX_UNAUTHENTICATED + 20):
@@ -231,7 +231,7 @@ async def test_silent_connections_keep_no_member_out(make: Callable[..., object]
         writer.close()
 
 
-async def test_a_connection_that_proves_nothing_ends_soon(
+async def test_an_unauthenticated_connection_is_closed_soon(
     make: Callable[..., object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(streams, "PROOF_TIMEOUT", 0.2)
@@ -244,7 +244,7 @@ async def test_a_connection_that_proves_nothing_ends_soon(
         writer.close()
 
 
-async def test_an_address_in_use_is_named(make: Callable[..., object]) -> None:
+async def test_the_bind_error_names_the_address_in_use(make: Callable[..., object]) -> None:
     a = await make("a")
     with pytest.raises(OSError, match=rf"cannot bind 127.0.0.1:{a.address[1]}"):
         await GossipNode("b", a.address, a.address, "lab", [KEY]).start()
@@ -258,16 +258,16 @@ async def test_a_blocked_loop_accuses_nobody(make: Callable[..., object]) -> Non
     watch_members(a, lambda member, old: events.append((member, old)))
     watch_members(b, lambda member, old: events.append((member, old)))
     for _ in range(3):
-        time.sleep(1.0)  # noqa: ASYNC251 - the point: both nodes' timers are late, the answers wait in the sockets
+        time.sleep(1.0)  # noqa: ASYNC251 - on purpose: both nodes' timers are late, and replies wait in the sockets
         await asyncio.sleep(0.3)
     assert events == []
     assert a.stats()["pauses"] >= 3
 
 
-async def test_a_member_whose_host_takes_connections_without_an_answer_is_given_more_time(
+async def test_a_member_whose_host_accepts_connections_but_does_not_reply_gets_more_time(
     make: Callable[..., object],
 ) -> None:
-    """Its process stands still: the kernel accepts, and packets wait in a socket that nobody reads."""
+    """Its process is paused: the kernel accepts connections, and packets wait unread in the socket."""
     a = await make("a")
     with socket.create_server(ANY) as listener, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mute:
         mute.bind(listener.getsockname())
@@ -278,10 +278,10 @@ async def test_a_member_whose_host_takes_connections_without_an_answer_is_given_
         assert any("accepts connections" in sentence for sentence in inspect.explain_member(a.core, "stopped"))
 
 
-async def test_a_member_whose_host_refuses_connections_is_given_the_time_of_a_restart(
+async def test_a_member_whose_host_refuses_connections_gets_time_to_restart(
     make: Callable[..., object],
 ) -> None:
-    """Its agent is away: nobody listens, and the kernel says so."""
+    """Its agent is down: no process listens, so the kernel refuses the connection."""
     a = await make("a")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as gone:
         gone.bind(ANY)
@@ -292,7 +292,7 @@ async def test_a_member_whose_host_refuses_connections_is_given_the_time_of_a_re
         assert any("does not run" in sentence for sentence in inspect.explain_member(a.core, "restarting"))
 
 
-async def test_what_is_published_before_the_start_travels_after_it(make: Callable[..., object]) -> None:
+async def test_rows_published_before_the_start_are_replicated_after_it(make: Callable[..., object]) -> None:
     a = await make("a")
     early = GossipNode("early", ANY, ANY, "lab", [KEY])
     early.publish("t", "k", b"v")

@@ -1,4 +1,4 @@
-"""Messages, sealing, replay; and what a stranger, or a holder of the key who talks nonsense, can do: nothing."""
+"""Message encoding, sealing and replay protection. Garbage does no harm, with or without the key."""
 
 from __future__ import annotations
 
@@ -34,12 +34,12 @@ def sealer(label: bytes = b"lab", keys: list[bytes] | None = None, session: byte
 
 
 @pytest.mark.parametrize("frame", [m.PACKET_FRAME, m.STREAM_FRAME])
-def test_what_is_packed_is_unpacked(frame: int) -> None:
+def test_messages_survive_packing_and_unpacking(frame: int) -> None:
     payload = m.pack(m.begin(HEADER), [m.encode(x) for x in MESSAGES], frame)
     assert m.unpack(payload, frame) == (HEADER, MESSAGES, 0)
 
 
-def test_a_message_from_the_future_is_skipped_and_the_rest_is_read() -> None:
+def test_unknown_and_invalid_messages_are_skipped_and_the_rest_is_read() -> None:
     future = msgspec.msgpack.encode([200, "what", 1])
     wrong = msgspec.msgpack.encode([1, -5, "n2"])
     payload = m.pack(m.begin(HEADER), [future, m.encode(m.Ack(3)), wrong])
@@ -47,13 +47,13 @@ def test_a_message_from_the_future_is_skipped_and_the_rest_is_read() -> None:
 
 
 @pytest.mark.parametrize("cut", range(1, 30))
-def test_a_broken_frame_voids_the_packet(cut: int) -> None:
+def test_a_broken_frame_invalidates_the_packet(cut: int) -> None:
     payload = m.pack(m.begin(HEADER), [m.encode(m.Ping(1, "a-rather-long-node-identity-of-40-chars"))])
     with pytest.raises(m.Malformed):
         m.unpack(payload[:-cut])
 
 
-def test_too_many_messages_void_the_packet() -> None:
+def test_too_many_messages_invalidate_the_packet() -> None:
     with pytest.raises(m.Malformed, match="255"):
         m.unpack(m.pack(m.begin(HEADER), [m.encode(m.Who())] * 256))
 
@@ -68,12 +68,12 @@ def test_sealed_packets_open_with_any_key_of_the_ring_and_the_overhead_is_known(
         sealer(keys=[KEY, KEY3]).open(packet)
 
 
-def test_another_cluster_with_the_same_key_is_not_understood() -> None:
+def test_packets_of_another_cluster_with_the_same_key_are_refused() -> None:
     with pytest.raises(Refused):
         sealer(b"other").open(sealer(b"lab").seal(b"hello"))
 
 
-def test_a_key_taken_from_the_ring_opens_nothing_more() -> None:
+def test_a_key_removed_from_the_ring_no_longer_opens_packets() -> None:
     ring = Keyring([KEY, KEY2])
     receiver = PacketSealer(b"lab", ring, b"r" * 12)
     sender = sealer(keys=[KEY2])
@@ -84,14 +84,14 @@ def test_a_key_taken_from_the_ring_opens_nothing_more() -> None:
 
 
 @given(st.integers(0, 60 + OVERHEAD - 1), st.integers(1, 255))
-def test_no_bit_of_a_packet_may_change(place: int, flip: int) -> None:
+def test_a_packet_with_any_changed_byte_is_refused(place: int, flip: int) -> None:
     packet = bytearray(sealer().seal(b"x" * 60))
     packet[place] ^= flip
     with pytest.raises(Refused):
         sealer(session=b"r" * 12).open(bytes(packet))
 
 
-def test_keys_of_the_wrong_size_or_none_are_refused_with_words() -> None:
+def test_a_wrong_key_size_or_an_empty_ring_gives_a_clear_error() -> None:
     with pytest.raises(ValueError, match="16 bytes, it must have 32"):
         Keyring([bytes(16)])
     with pytest.raises(ValueError, match="empty"):
@@ -112,7 +112,7 @@ def test_no_sequence_number_passes_twice(sequence: list[int]) -> None:
             passed.add(number)
 
 
-def test_a_session_belongs_to_its_sender_and_others_do_not_shut_it_out() -> None:
+def test_a_session_belongs_to_its_sender_and_impostors_cannot_evict_it() -> None:
     guard = ReplayGuard()
     guard.check(b"one", 1, "n1")
     with pytest.raises(Refused, match="impostor"):
@@ -149,7 +149,7 @@ def test_stream_messages_of_any_size_arrive_and_the_answer_uses_the_client_s_key
     assert [client.open(frame) for frame in frames(server.seal(message[::-1]))][-1] == message[::-1]
 
 
-def test_frames_cannot_be_repeated_or_turned_around() -> None:
+def test_frames_cannot_be_replayed_or_reflected() -> None:
     client, server = streams([KEY], [KEY])
     frame = frames(client.seal(b"hello"))[0]
     assert server.open(frame) == b"hello"
@@ -159,7 +159,7 @@ def test_frames_cannot_be_repeated_or_turned_around() -> None:
         client.open(frame)
 
 
-# -- a whole node under fire
+# -- a whole node with hostile input
 
 
 def node() -> GossipCore:
@@ -173,7 +173,7 @@ def node() -> GossipCore:
     return core
 
 
-def test_a_packet_is_acted_upon_once() -> None:
+def test_a_packet_is_processed_only_once() -> None:
     core = node()
     packet = sealer().seal(m.pack(m.begin(HEADER), [m.encode(m.Ping(1, "me"))]))
     core.receive(0.1, ("10.0.0.1", 7946), packet)
@@ -191,7 +191,7 @@ def picture(core: GossipCore) -> tuple[object, ...]:
 
 @given(st.binary(max_size=1500))
 @settings(max_examples=300)
-def test_a_stranger_s_bytes_change_nothing_but_a_counter(data: bytes) -> None:
+def test_bytes_from_an_outsider_change_only_a_counter(data: bytes) -> None:
     core = node()
     before = picture(core)
     core.receive(0.1, ("10.6.6.6", 1), data)
@@ -202,7 +202,7 @@ def test_a_stranger_s_bytes_change_nothing_but_a_counter(data: bytes) -> None:
 
 @given(st.binary(max_size=300))
 @settings(max_examples=300)
-def test_nonsense_under_the_right_key_changes_nothing_and_raises_nothing(data: bytes) -> None:
+def test_garbage_sealed_with_the_right_key_changes_no_member_and_does_not_raise(data: bytes) -> None:
     core = node()
     before = picture(core)
     core.receive(0.1, ("10.6.6.6", 1), sealer().seal(data))
@@ -243,7 +243,7 @@ some_message = st.one_of(
 @given(st.lists(st.tuples(st.lists(some_message, max_size=5), st.floats(0, 3)), max_size=12))
 @settings(max_examples=300, deadline=None)
 def test_no_sequence_of_valid_messages_breaks_a_node(story: list[tuple[list[m.Message], float]]) -> None:
-    """Whatever a holder of the key says: no exception, bounded memory, packets within their budget."""
+    """No messages from a key holder cause an exception, unbounded memory use or an oversized packet."""
     core = node()
     peer = sealer()
     now = 0.1

@@ -1,4 +1,4 @@
-"""One owner's log and its replicas: any order, any loss, any repair, and the watermark never promises too much."""
+"""One owner's log and its replicas. The watermark stays correct under reordering, loss and repair."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def replica(epoch: int = 5) -> RowLog:
     return RowLog("o", epoch)
 
 
-def test_changes_out_of_order_wait_for_those_before_them() -> None:
+def test_the_watermark_waits_for_missing_earlier_changes() -> None:
     _, records = owner(("a", b"1"), ("b", b"2"), ("a", b"3"))
     log = replica()
     assert log.merge_record(records[2])
@@ -47,7 +47,7 @@ def test_a_late_copy_cannot_bring_a_withdrawn_row_back() -> None:
     assert values(log) == {}
 
 
-def test_a_change_stands_for_those_it_replaces() -> None:
+def test_a_change_covers_the_changes_that_it_replaces() -> None:
     _, records = owner(("a", b"1"), ("a", b"2"), ("a", b"3"))
     log = replica()
     log.merge_record(m.Record("o", 5, 3, "t", "a", b"3", (1, 2)))
@@ -55,7 +55,7 @@ def test_a_change_stands_for_those_it_replaces() -> None:
     assert not log.merge_record(records[1])
 
 
-def test_a_replica_behind_the_kept_withdrawals_gets_a_snapshot() -> None:
+def test_a_replica_older_than_the_retained_tombstones_gets_a_snapshot() -> None:
     source, records = owner(("a", b"1"), ("b", b"2"), ("a", None), ("c", b"3"))
     late = replica()
     late.merge_record(records[0])
@@ -64,7 +64,7 @@ def test_a_replica_behind_the_kept_withdrawals_gets_a_snapshot() -> None:
     assert delta.since == 0
     late.merge_delta(delta)
     assert values(late) == {"b": b"2", "c": b"3"} and late.version == source.version
-    # It does not know of the withdrawal itself, so it must not serve a delta across it.
+    # The replica has no tombstone for the withdrawal, so it must not serve a delta that spans it.
     assert late.delta_since(5, 1).since == 0
 
 
@@ -79,10 +79,10 @@ def test_a_small_delta_carries_only_what_is_missing() -> None:
     assert values(late) == {"b": b"2"}
 
 
-def test_a_snapshot_does_not_make_a_row_blink_that_just_changed() -> None:
+def test_a_snapshot_does_not_briefly_remove_a_row_that_just_changed() -> None:
     _, records = owner(("a", b"1"), ("b", b"2"), ("x", b"3"), ("a", b"4"))
     source = replica()
-    for number in (0, 1, 3):  # 3 is not here yet, 4 is ahead
+    for number in (0, 1, 3):  # change 3 is missing, and change 4 arrives early
         source.merge_record(records[number])
     late = replica()
     late.merge_record(records[0])
@@ -121,7 +121,7 @@ changes = st.lists(
 
 @given(changes, st.integers(), st.floats(0, 0.8), st.integers(0, 6))
 @settings(max_examples=400)
-def test_any_delivery_ends_right_and_the_watermark_never_lies(
+def test_any_delivery_order_converges_and_keeps_the_watermark_correct(
     story: list[tuple[str, bytes | None]], seed: int, loss: float, keep: int
 ) -> None:
     """Three replicas get records in any order with loss, and deltas from any of them at any time."""
@@ -149,7 +149,7 @@ def test_any_delivery_ends_right_and_the_watermark_never_lies(
                 entry = log.entries.get(("t", key_))
                 if entry is not None:
                     assert entry.sequence >= sequence
-                else:  # forgotten: only right if it is withdrawn as of then
+                else:  # absent: correct only if the row was withdrawn at the watermark
                     assert history[log.watermark][key_][1] is None
     for log in replicas:
         if source.version > log.version:

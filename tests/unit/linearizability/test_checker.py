@@ -1,4 +1,4 @@
-"""The checker of histories itself: what it must accept, what it must refuse, and that it agrees with brute force."""
+"""The linearizability checker: histories that it must accept or reject, and a comparison with brute force."""
 
 from __future__ import annotations
 
@@ -21,31 +21,31 @@ def accepted(*history: Operation) -> bool:
     return check(history, REGISTER) is None
 
 
-def test_nothing_is_linearizable():
+def test_an_empty_history_is_linearizable():
     assert accepted()
 
 
-def test_a_read_of_what_was_written_before():
+def test_a_read_of_an_earlier_write_is_accepted():
     assert accepted(op("a", Write("1"), 0, 1), op("b", Read("1"), 2, 3))
 
 
-def test_a_stale_read_is_refused_and_named():
+def test_a_stale_read_is_rejected_and_reported():
     stale = op("b", Read("0"), 2, 3)
     violation = check([op("a", Write("1"), 0, 1), stale], REGISTER)
     assert violation is not None and violation.stuck == stale and violation.state == "1"
     assert "b: Read(value='0')" in str(violation)
 
 
-def test_a_read_beside_a_write_may_see_either():
+def test_a_read_during_a_write_may_see_the_old_or_the_new_value():
     assert accepted(op("a", Write("1"), 0, 10), op("b", Read("0"), 1, 2), op("b", Read("1"), 3, 4))
 
 
-def test_time_does_not_go_back_between_two_readers():
+def test_a_later_reader_cannot_see_an_older_value():
     write = op("a", Write("1"), 0, 10)
     assert not accepted(write, op("b", Read("1"), 1, 2), op("c", Read("0"), 3, 4))
 
 
-def test_operations_that_touch_are_concurrent():
+def test_operations_that_share_an_instant_are_concurrent():
     assert accepted(op("a", Write("1"), 0, 1), op("b", Read("0"), 1, 2))
 
 
@@ -77,18 +77,18 @@ def test_an_unknown_write_does_not_happen_before_its_call():
     assert not accepted(op("b", Read("1"), 0, 1), op("a", Write("1"), 2, None))
 
 
-def test_keys_do_not_explain_each_other():
+def test_a_write_to_one_key_does_not_explain_a_read_of_another():
     assert not accepted(op("a", Write("1"), 0, 1, key="x"), op("b", Read("1"), 2, 3, key="y"))
 
 
 def test_many_unknown_swaps_cost_little():
-    """400 of them, of which none can have happened, beside 400 reads: without the shortcut 2^400 sets of them."""
+    """400 impossible swaps overlap 400 reads. Without the shortcut, the checker would try 2^400 subsets."""
     unknown = [op(f"u{n}", Swap("never", str(n)), n, None) for n in range(400)]
     assert accepted(*unknown, *(op("r", Read("0"), n, n + 0.5) for n in range(400)))
 
 
 def random_history(rng: random.Random, size: int) -> list[Operation]:
-    """Short operations on one key, few values, some of unknown outcome: about as often linearizable as not."""
+    """Short operations on one key with few values, some with unknown outcome. About half are linearizable."""
     history = []
     for number in range(size):
         called = rng.randrange(8)
@@ -100,7 +100,7 @@ def random_history(rng: random.Random, size: int) -> list[Operation]:
 
 
 def brute_force(history: Sequence[Operation]) -> bool:
-    """Every subset of the unknown operations, in every order that time allows."""
+    """Try every subset of the unknown operations, in every order that their times allow."""
     known = [each for each in history if each.returned is not None]
     unknown = [each for each in history if each.returned is None]
     for count in range(len(unknown) + 1):
@@ -133,7 +133,7 @@ def test_it_agrees_with_brute_force():
 
 
 def concurrent_history(rng: random.Random, clients: int, operations: int) -> list[Operation]:
-    """What clients see of a real register: each operation takes effect at one moment between its call and return."""
+    """The history of a correct register: each operation takes effect at one instant between its call and return."""
     moments = sorted((rng.random() * 100, f"c{rng.randrange(clients)}") for _ in range(operations))
     state, history = "0", []
     for number, (moment, client) in enumerate(moments):

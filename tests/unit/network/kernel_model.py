@@ -1,7 +1,7 @@
-"""A host's kernel and engine as plain data: applies operations with the kernel's rules, so that a wrong order fails.
+"""A model of a host's kernel and engine. It enforces the kernel's rules, so operations in the wrong order fail.
 
-Links must exist before anything hangs on them and take it with them when they go; a bridge belongs to its network of
-the engine; a chain can be removed only when nothing leads to it, and a rule can only lead to a chain that is there.
+A link must exist before its entries, and deleting the link deletes them. A bridge belongs to its engine network. A
+chain can be removed only if no rule jumps to it, and a rule can jump only to an existing chain.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class KernelModel:
     wireguard_peers: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def state(self) -> KernelState:
-        """What an observation of this host would give."""
+        """The state that the agent would observe on this host."""
         return KernelState(
             dict(self.networks),
             dict(self.bridges),
@@ -74,7 +74,7 @@ class KernelModel:
         )
 
     def bring_to(self, wanted: KernelState) -> list[Operation | NetworkOperation]:
-        """A round as the driver does it: engine networks, the kernel as it is then, removals."""
+        """Reconcile like the driver: create engine networks, update the kernel, then remove engine networks."""
         creations, removals = network_operations(self.state(), wanted)
         for operation in creations:
             self.apply(operation)
@@ -110,7 +110,7 @@ class KernelModel:
             case Set("wireguard_peers", (link, key), (underlay, port)):
                 assert self.wireguards[link].port == port
                 for other in [other for other, address in self.wireguard_peers.items() if address == underlay]:
-                    self.wireguard_peers[other] = ""  # an address is one peer's
+                    self.wireguard_peers[other] = ""  # an address belongs to only one peer
                 self.wireguard_peers[link, key] = underlay
             case Set("port_fdb", (link, mac)):
                 assert self.vxlans[link].bridge
@@ -137,7 +137,7 @@ class KernelModel:
                 self._restore(operation)
 
     def _check_place(self, table: str, key: Any, value: Any) -> None:
-        """Whether the links and services are there that an entry needs."""
+        """Assert that the links and services that an entry needs exist."""
         match table:
             case "fdb" | "neighbours":
                 assert key[0] in self.vxlans
@@ -176,10 +176,10 @@ class KernelModel:
         self.wireguard_peers = {key: value for key, value in self.wireguard_peers.items() if key[0] not in links}
         self.sysctls = {path: value for path, value in self.sysctls.items() if link_of_sysctl(path) not in links}
 
-    # --- accidents ----------------------------------------------------------------------------------------------------
+    # --- injected faults ----------------------------------------------------------------------------------------------
 
     def lose_link(self, link: str) -> None:
-        """Somebody deletes a link of ours."""
+        """Delete one of our links, as another program might."""
         if link in self.vxlans:
             del self.vxlans[link]
         elif link in self.wireguards:
@@ -193,11 +193,11 @@ class KernelModel:
         self._forget({link})
 
     def clear_ipvs(self) -> None:
-        """Somebody runs ipvsadm --clear."""
+        """Simulate `ipvsadm --clear`."""
         self.services.clear()
         self.destinations.clear()
 
     def flush_table(self, table: str) -> None:
-        """Somebody flushes an iptables table and deletes its chains."""
+        """Flush an iptables table and delete its chains, as another program might."""
         self.chains = {key: rules for key, rules in self.chains.items() if key[0] != table}
         self.jumps = {jump for jump in self.jumps if jump.table != table}

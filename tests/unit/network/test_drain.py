@@ -1,4 +1,4 @@
-"""How long endpoints stay reachable after they left, and which tracked connections go with them."""
+"""How long withdrawn endpoints stay reachable, and which tracked connections are dropped with them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def stale(before: list[OwnedRow], after: list[OwnedRow], node_id: str = "") -> l
     return stale_connections(before, after, {}, node_id)
 
 
-def test_a_withdrawn_row_stays_inactive_until_the_time_is_over() -> None:
+def test_a_withdrawn_row_lingers_as_inactive_until_its_timeout() -> None:
     item = ("a", row("t"))
     state, rows = advance(Draining(), [item], HOSTS, 0)
     assert rows == [item]
@@ -38,13 +38,13 @@ def test_a_withdrawn_row_stays_inactive_until_the_time_is_over() -> None:
     assert state.next_wake() == float("inf")
 
 
-def test_a_dead_hosts_rows_do_not_stay() -> None:
+def test_rows_of_a_dead_host_do_not_linger() -> None:
     state, _ = advance(Draining(), [("a", row("t"))], HOSTS, 0)
     _, rows = advance(state, [], {"b": "192.168.0.2"}, 1)
     assert rows == []
 
 
-def test_a_row_that_was_inactive_before_goes_at_once() -> None:
+def test_an_already_inactive_row_is_removed_at_once() -> None:
     state, _ = advance(Draining(), [inactive(("a", row("t")))], HOSTS, 0)
     _, rows = advance(state, [], HOSTS, 1)
     assert rows == []
@@ -65,7 +65,7 @@ def test_an_address_goes_to_its_next_task_at_once() -> None:
     assert rows == [("b", row("new"))]
 
 
-def test_inactive_endpoints_lose_udp_and_removed_ones_all() -> None:
+def test_inactive_endpoints_lose_udp_connections_and_removed_ones_lose_all() -> None:
     item = ("a", row("t"))
     assert stale([item], [inactive(item)]) == [RepliesFrom("10.0.0.5", "udp")]
     assert stale([inactive(item)], []) == [RepliesFrom("10.0.0.5")]
@@ -73,14 +73,14 @@ def test_inactive_endpoints_lose_udp_and_removed_ones_all() -> None:
     assert stale([item], [item]) == []
 
 
-def test_an_address_that_goes_over_to_another_task_loses_all() -> None:
+def test_a_reassigned_address_loses_all_connections() -> None:
     old, new = ("a", row("old")), ("b", row("new"))
     assert stale([inactive(old)], [new]) == [RepliesFrom("10.0.0.5"), SentTo("udp", 5353)]
     assert stale([old], [inactive(new)]) == [RepliesFrom("10.0.0.5")]
     assert stale([inactive(old), new], [new]) == [], "its next task's connections stay"
 
 
-def test_first_endpoint_of_a_udp_port_or_vip_frees_those_who_asked_before() -> None:
+def test_the_first_endpoint_of_a_udp_port_or_vip_drops_earlier_connections() -> None:
     assert stale([], [("a", row("t", vip="10.0.0.9"))]) == [
         SentTo("udp", 5353),
         SentTo("udp", ip="10.0.0.9"),

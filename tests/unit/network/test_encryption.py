@@ -1,4 +1,4 @@
-"""Encrypted networks: what is planned for them, what happens where the kernel cannot, and the messages to WireGuard."""
+"""Encrypted networks: their plan, hosts without WireGuard, and the netlink messages for WireGuard."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def planned(facts: HostFacts = FACTS, *, networks: list[Network] | None = None, 
     return plan(tables, facts, IptablesBalancer())
 
 
-def test_vxlan_of_an_encrypted_network_has_a_port_of_its_own_that_leads_through_wireguard() -> None:
+def test_vxlan_of_an_encrypted_network_uses_its_own_port_routed_through_wireguard() -> None:
     state = planned().state
     assert (state.vxlans["swv-secret"].port, state.vxlans["swv-open"].port) == (VXLAN_PORT, 4789)
     assert Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT) in state.rules
@@ -80,7 +80,7 @@ def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:
     assert state.vxlans["swv-secret"].mtu == 1390
 
 
-def test_clear_packets_of_an_encrypted_network_are_dropped_both_ways() -> None:
+def test_plaintext_packets_of_an_encrypted_network_are_dropped_in_both_directions() -> None:
     chains = planned().state.chains
     assert chains["mangle", "SWARM-MARK-OUT"][0] == f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -j DROP"
     assert chains["raw", "SWARM-RAW"][:3] == (
@@ -90,7 +90,7 @@ def test_clear_packets_of_an_encrypted_network_are_dropped_both_ways() -> None:
     )
 
 
-def test_a_cluster_without_encrypted_networks_has_nothing_of_it() -> None:
+def test_a_cluster_without_encrypted_networks_has_no_wireguard_state() -> None:
     state = planned(networks=[OPEN]).state
     assert not state.wireguards and not state.wireguard_peers
     assert not any(WIREGUARD_LINK in rule for chain in state.chains.values() for rule in chain)
@@ -110,7 +110,7 @@ def test_a_host_without_wireguard_leaves_the_network_out_and_sends_nothing_in_th
     assert "DROP" in result.state.chains["mangle", "SWARM-MARK-OUT"][0]
 
 
-def test_a_malformed_key_is_named_and_the_host_is_no_peer() -> None:
+def test_a_malformed_key_is_reported_and_its_host_is_not_a_peer() -> None:
     result = planned(peers=[("other", PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", "; rm -rf"))])
     assert result.state.wireguard_peers == {}
     assert "peer row of network secret from node other" in result.problems[0]
@@ -123,7 +123,7 @@ def test_a_host_without_key_gets_no_entry_on_an_encrypted_network() -> None:
     assert ("swv-secret", "10.0.2.3") not in state.neighbours
 
 
-def test_the_way_is_there_before_packets_are_sent_to_it() -> None:
+def test_wireguard_links_peers_and_routes_are_set_before_fdb_entries() -> None:
     operations = kernel_operations(KernelState(networks=planned().state.networks), planned().state)
     tables = [one.table for one in operations if isinstance(one, Set)]
     positions = [tables.index(table) for table in ("wireguards", "wireguard_peers", "routes", "rules", "fdb")]
@@ -141,11 +141,11 @@ def test_a_host_that_comes_back_with_another_key_replaces_its_old_one() -> None:
     ]
 
 
-def test_own_rows_tell_the_key() -> None:
+def test_own_peer_rows_carry_the_key() -> None:
     assert own_peer_rows({"n": "10.0.0.2/24"}, key(1)) == [PeerRow("n", "10.0.0.2", "02:42:0a:00:00:02", key(1))]
 
 
-async def test_a_task_is_told_at_once_that_its_host_cannot_encrypt() -> None:
+async def test_attach_fails_at_once_on_a_host_that_cannot_encrypt() -> None:
     manager = NetworkManager(node_id="me", underlay="192.168.7.1", engine_socket="/nonexistent/docker.sock")
     manager.update(NetworkTables(networks=[SECRET], own={"secret": "10.0.2.2/24"}))
     with pytest.raises(NetworkUnavailable) as caught:
@@ -157,14 +157,14 @@ async def test_a_task_is_told_at_once_that_its_host_cannot_encrypt() -> None:
 # --- keys and messages ------------------------------------------------------------------------------------------------
 
 
-def test_the_public_key_is_that_of_curve25519() -> None:
+def test_the_public_key_is_derived_with_curve25519() -> None:
     """The test vector of RFC 7748, section 6.1."""
     private = bytes.fromhex("77076d0a7318a57d3c16c17251b26645df4c2f87ebc0992ab177fba51db92c2a")
     public = bytes.fromhex("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a")
     assert wireguard.public_key(private) == base64.b64encode(public).decode()
 
 
-def test_the_key_outlives_the_agent_and_is_for_its_owner_only(tmp_path: Path) -> None:
+def test_the_key_is_persistent_and_readable_only_by_its_owner(tmp_path: Path) -> None:
     first = wireguard.own_key(tmp_path / "network.key")
     assert len(first) == 32 and wireguard.own_key(tmp_path / "network.key") == first
     assert (tmp_path / "network.key").stat().st_mode & 0o777 == 0o600

@@ -65,7 +65,7 @@ def test_the_engines_network_and_its_bridge_have_both_families() -> None:
     assert read_network("dual", {**request, "IPAM": {"Config": request["IPAM"]["Config"][::-1]}}) == network
 
 
-def test_small_subnets_are_whole_ranges() -> None:
+def test_the_ip_range_of_a_small_subnet_is_the_whole_subnet() -> None:
     small = dataclasses.replace(tables(dual("10.9.0.0/29", "fd00:9::/125")), own={"dual": "10.9.0.2/29"})
     network = plan(small, FACTS, IptablesBalancer()).state.networks["dual"]
     assert (network.ip_range, network.ip_range6) == ("10.9.0.0/29", "fd00:9::/125")
@@ -81,7 +81,7 @@ def test_neighbours_of_both_families_lead_to_one_mac() -> None:
     assert neighbours[LINK, "fd00:9::5"] == mac_of("10.9.0.2"), "a VIP is answered by this host's own bridge"
 
 
-def test_vips_are_spread_by_ip6tables_whatever_balances_ipv4() -> None:
+def test_ip6tables_balances_ipv6_vips_with_either_balancer() -> None:
     states = [plan(tables(), FACTS, balancer).state for balancer in (IptablesBalancer(), IpvsBalancer())]
     for state in states:
         [jump] = [
@@ -98,19 +98,19 @@ def test_vips_are_spread_by_ip6tables_whatever_balances_ipv4() -> None:
         )
 
 
-def test_a_vip_without_an_active_task_refuses() -> None:
+def test_a_vip_without_an_active_task_rejects_connections() -> None:
     chains = planned(rows=[("me", row(16, active=False))]).state.chains
     assert chains["filter6", "SWARM-REFUSE"] == ("-d fd00:9::5/128 -j REJECT --reject-with icmp6-port-unreachable",)
 
 
-def test_nothing_is_forwarded_to_the_network_but_answers() -> None:
+def test_only_replies_are_forwarded_into_the_network() -> None:
     forward = planned().state.chains["filter6", "SWARM-FORWARD"]
     assert forward[-1] == "-o swb-+ -j DROP"
     assert f"-i {BRIDGE} -j DROP" not in forward
     assert f"-i {BRIDGE} -j DROP" in planned(network=dual(internal=True)).state.chains["filter6", "SWARM-FORWARD"]
 
 
-def test_a_host_without_ip6tables_nat_says_so_and_has_all_but_vips() -> None:
+def test_a_host_without_ip6tables_nat_reports_it_and_omits_only_the_vips() -> None:
     result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations(vips="no nat table")))
     assert result.problems == ("VIPs of IPv6 on front: no nat table; there names have tasks' addresses of IPv6 alone",)
     full = planned().state
@@ -119,7 +119,7 @@ def test_a_host_without_ip6tables_nat_says_so_and_has_all_but_vips() -> None:
     assert result.state.networks == full.networks
 
 
-def test_a_host_without_ip6tables_has_no_rules_of_it_and_forwards_all_else() -> None:
+def test_a_host_without_ip6tables_omits_its_rules_but_still_forwards() -> None:
     result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations("", "not installed", "not installed")))
     assert not [table for table, _ in result.state.chains if table.endswith("6")]
     assert not [jump for jump in result.state.jumps if jump.table.endswith("6")]
@@ -127,19 +127,19 @@ def test_a_host_without_ip6tables_has_no_rules_of_it_and_forwards_all_else() -> 
     assert "not installed" in result.problems[0]
 
 
-def test_a_host_without_the_program_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_ip6tables_program_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     found = lacking_for_ipv6()
     assert found.ipv6 == "" and "ip6tables" in found.rules and found.vips == found.rules
 
 
-def test_a_host_without_ipv6_has_no_such_network_and_says_why() -> None:
+def test_a_host_without_ipv6_omits_the_network_and_reports_why() -> None:
     result = planned(dataclasses.replace(FACTS, lacking=Ipv6Limitations(*["the kernel has none"] * 3)))
     assert result.state.networks == {}
     assert result.problems[0] == "network front (dual) has IPv6: the kernel has none"
 
 
-def test_networks_without_ipv6_need_nothing_of_it() -> None:
+def test_networks_without_ipv6_need_no_ipv6_state() -> None:
     network = dual()
     state = planned(
         network=Network(network.id, spec=NetworkSpec(name="front"), driver_state=network.driver_state)
@@ -149,7 +149,7 @@ def test_networks_without_ipv6_need_nothing_of_it() -> None:
     assert not [ip for _, ip in state.neighbours if ":" in ip]
 
 
-def test_connections_of_both_families_are_forgotten() -> None:
+def test_stale_connections_of_both_families_are_dropped() -> None:
     found = stale_connections(ROWS, [], duals_of([dual()]), "")
     assert found == [
         RepliesFrom("10.9.0.16"),
@@ -168,8 +168,8 @@ def test_the_report_has_the_vips_of_both_families() -> None:
     assert names["fd00:9::5"].programmed.startswith("nat6 SWARM-V-")
 
 
-def test_a_packet_to_a_vip_takes_no_mark_into_the_tunnel() -> None:
-    """With IPVS beside, marked packets are routed to the host itself: frames in their tunnel were, by that mark."""
+def test_a_packet_to_a_vip_enters_the_tunnel_without_a_mark() -> None:
+    """Regression: with IPVS, marked packets are routed to the host itself. Tunnel packets inherited that mark."""
     for balancer in (IptablesBalancer(), IpvsBalancer()):
         chains = plan(tables(), FACTS, balancer).state.chains
         vips = [rule for (_, name), content in chains.items() if name.startswith("SWARM-V-") for rule in content]

@@ -1,4 +1,4 @@
-"""What the IPVS balancer makes of ports and VIPs, and how it is said to the kernel."""
+"""The IPVS balancer's plan for ports and VIPs, and its netlink encoding."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ def test_udp_clients_leave_a_draining_task_at_once() -> None:
     assert [ip for _, ip, _ in balanced.destinations] == [A.ip]
 
 
-def test_a_port_whose_tasks_all_drain_takes_no_new_connection() -> None:
+def test_a_port_with_only_draining_tasks_accepts_no_new_connection() -> None:
     balanced = IpvsBalancer().balance([port(draining=(A,))], [], {}).state
     assert balanced.chains["mangle", "SWARM-PUBLISH"] == ()
     assert list(balanced.destinations.values()) == [0]
 
 
-def test_a_vip_has_a_service_for_udp_and_one_for_all_else_on_any_port() -> None:
+def test_a_vip_has_one_udp_service_and_one_for_other_protocols_on_all_ports() -> None:
     vip = VirtualAddress("net", "10.0.1.9", (Target("10.0.1.3"),))
     balanced = IpvsBalancer().balance([], [vip], SUBNETS).state
     assert len(balanced.services) == 2
@@ -58,13 +58,13 @@ def test_a_vip_has_a_service_for_udp_and_one_for_all_else_on_any_port() -> None:
     assert balanced.rules == {Rule(VIP_BIT, VIP_BIT, VIP_TABLE)}
 
 
-def test_a_vip_without_tasks_refuses() -> None:
+def test_a_vip_without_tasks_rejects_connections() -> None:
     balanced = IpvsBalancer().balance([], [VirtualAddress("net", "10.0.1.9", ())], SUBNETS).state
     assert balanced.services == {}
     assert "-d 10.0.1.9/32 -j REJECT --reject-with icmp-port-unreachable" in balanced.chains["filter", "SWARM-REFUSE"]
 
 
-def test_numbers_seldom_move_and_end() -> None:
+def test_mark_numbers_are_mostly_stable_and_limited() -> None:
     keys = [f"tcp/{number}" for number in range(1000)]
     before, after = numbers(keys, 0x3FFF), numbers(keys[:-1], 0x3FFF)
     assert len(set(before.values())) == 1000
@@ -72,7 +72,7 @@ def test_numbers_seldom_move_and_end() -> None:
     assert len(numbers(keys, 100)) == 100
 
 
-def test_more_ports_than_there_are_numbers_are_named() -> None:
+def test_ports_that_get_no_mark_number_are_reported() -> None:
     ports = [Published(protocol, number, (A,)) for protocol in ("tcp", "udp") for number in range(1, 10_001)]
     balanced = IpvsBalancer().balance(ports, [], {})
     assert len(balanced.state.services) == 0x3FFF
@@ -80,7 +80,7 @@ def test_more_ports_than_there_are_numbers_are_named() -> None:
     assert balanced.problems[0].startswith("port ")
 
 
-def test_services_of_others_are_not_ours() -> None:
+def test_services_of_other_programs_are_not_treated_as_ours() -> None:
     assert is_ours(0x8001) and is_ours(0x6001)
     assert not is_ours(0) and not is_ours(1) and not is_ours(0x18001)
 
@@ -96,14 +96,14 @@ def test_messages_are_laid_out_as_the_kernel_reads_them() -> None:
     assert bytes.fromhex("0600020000500000") in body
 
 
-def test_an_unknown_balancer_is_named() -> None:
+def test_an_unknown_balancer_is_rejected_with_the_valid_names() -> None:
     with pytest.raises(LookupError, match="use one of auto, ipvs, iptables"):
         choose("nftables")
     assert choose("iptables")[0].name == "iptables"
 
 
-def test_a_packet_whose_task_is_chosen_has_no_mark_that_leads_back_to_this_host() -> None:
-    """The kernel looks for a route again after IPVS; by the VIP's mark that was this host, and the packet was lost."""
+def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
+    """Regression: the kernel reroutes a packet after IPVS. The VIP's mark sent it to this host, where it was lost."""
     vip = VirtualAddress("net", "10.0.1.9", (Target("10.0.1.3"),))
     chains = IpvsBalancer().balance([port(A)], [vip], SUBNETS).state.chains
     assert chains["mangle", "SWARM-FRONT-OUT"][0] == "-m ipvs --ipvs -g SWARM-CHOSEN"
@@ -117,5 +117,5 @@ def test_a_port_bound_to_addresses_wins_over_an_unbound_one_and_leaves_loopback_
     bound = Published("tcp", 8080, (A,), (), ("10.9.0.5/32",))
     chains = IpvsBalancer().balance([bound, port(B)], [], {}).state.chains
     first, last = chains["mangle", "SWARM-PUBLISH"]
-    assert first.startswith("-p tcp") and last.startswith("-d 10.9.0.5/32 -p tcp")  # the last mark counts
+    assert first.startswith("-p tcp") and last.startswith("-d 10.9.0.5/32 -p tcp")  # the last mark wins
     assert chains["nat", "SWARM-LOOPBACK"] == ("-p tcp -m tcp --dport 8080 -j SWARM-L-tcp-8080",)

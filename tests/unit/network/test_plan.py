@@ -1,4 +1,4 @@
-"""What a plan holds for given tables, by name."""
+"""Examples of the plan for given tables."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ WEB = PortRow("tcp", 80, 8080, "ingress")
 VXLAN, BRIDGE = "swv-ingressid01", "swb-ingressid01"
 
 
-def test_engine_network_has_the_cluster_subnet_and_an_own_gateway() -> None:
+def test_engine_network_has_the_cluster_subnet_and_a_per_host_gateway() -> None:
     network = planned().state.networks[INGRESS.id]
     assert (network.name, network.bridge, network.subnet, network.gateway) == (
         "ingress", BRIDGE, "10.0.0.0/24", "10.0.0.2",
@@ -58,8 +58,8 @@ def test_engine_network_has_the_cluster_subnet_and_an_own_gateway() -> None:
     assert network.mtu == 8950
 
 
-def test_behind_nat_the_kernel_chooses_the_source_of_tunnels_and_the_others_know_the_host_as_before() -> None:
-    """A packet may only leave from an address that the host has; the others go by the address that they were told."""
+def test_behind_nat_the_kernel_chooses_the_tunnel_source_and_nothing_else_changes() -> None:
+    """A packet's source must be an address of the host. The other hosts still use the advertised address."""
     tables = NetworkTables(networks=[INGRESS], own={INGRESS.id: "10.0.0.2/24"}, hosts=HOSTS)
     usual = plan(tables, FACTS, IptablesBalancer()).state
     behind = plan(tables, replace(FACTS, behind_nat=True), IptablesBalancer()).state
@@ -106,7 +106,7 @@ def test_published_ports_lead_to_the_address_that_a_task_answers_from() -> None:
     assert state.routes[PUBLISH_TABLE, "10.0.1.7/32"] == ("192.168.7.2", MESH_LINK)
 
 
-def test_inactive_rows_keep_the_way_to_their_task() -> None:
+def test_inactive_rows_keep_the_route_to_their_task() -> None:
     state = planned(("other", row(5, WEB, active=False))).state
     assert state.chains["nat", "SWARM-PUBLISH"] == ()
     assert (PUBLISH_TABLE, "10.0.0.5/32") in state.routes
@@ -119,7 +119,7 @@ def test_host_mode_ports_are_left_to_the_engine() -> None:
     assert (PUBLISH_TABLE, "10.0.0.5/32") not in state.routes
 
 
-def test_an_active_row_wins_an_address_over_one_that_leaves() -> None:
+def test_an_active_row_wins_an_address_over_an_inactive_one() -> None:
     for order in (1, -1):
         rows = [("other", row(5, task="old", active=False)), ("third", row(5, task="new"))][::order]
         state = planned(*rows, hosts=HOSTS | {"third": "192.168.7.3"}).state
@@ -136,13 +136,13 @@ def test_rows_of_hosts_that_are_not_alive_are_not_used() -> None:
     assert planned(("gone", row(5, WEB, vip="10.0.0.9"))) == planned()
 
 
-def test_networks_without_vni_or_address_wait() -> None:
+def test_networks_without_vni_or_address_are_not_planned_yet() -> None:
     assert planned(own={}).state.networks == {}
     bare = Network(id="bare", spec=NetworkSpec(name="bare"))
     assert planned(networks=[bare], own={"bare": "10.0.5.2/24"}).state.networks == {}
 
 
-def test_malformed_input_is_named_and_spoils_nothing_else() -> None:
+def test_malformed_rows_are_reported_and_do_not_affect_other_rows() -> None:
     bad = [
         EndpointRow("evil", "s", "w", 1, "c", (AddressRow("n", "10.0.0.5 -j ACCEPT", ""),)),
         EndpointRow("vip", "s", "w", 1, "c", (AddressRow("n", "10.0.0.5", "", "x"),)),
@@ -166,11 +166,11 @@ def test_every_other_host_has_a_mark_a_table_and_a_neighbour() -> None:
     assert (MESH_LINK, mesh_mac("192.168.7.1")) not in state.fdb
 
 
-def test_outside_a_cluster_there_is_nothing() -> None:
+def test_the_plan_is_empty_outside_a_cluster() -> None:
     assert plan(NetworkTables(), FACTS, IptablesBalancer()).state == type(planned().state)()
 
 
-def test_host_numbers_are_unique_and_do_not_move_when_others_come() -> None:
+def test_host_numbers_are_unique_and_stable_when_hosts_join() -> None:
     assert host_indexes(["10.1.0.5", "10.2.0.5", "10.1.0.6"]) == {"10.1.0.5": 5, "10.1.0.6": 6, "10.2.0.5": 7}
     assert host_indexes(["10.1.0.0"]) == {"10.1.0.0": 1}
     assert host_indexes(["10.1.255.255", "10.2.255.255"]) == {"10.1.255.255": 65535, "10.2.255.255": 1}
@@ -187,7 +187,7 @@ def test_own_peer_rows_name_gateway_and_bridge() -> None:
     assert own_peer_rows({"n": "10.0.0.2/24"}) == [PeerRow("n", "10.0.0.2", "02:42:0a:00:00:02")]
 
 
-def test_a_port_bound_to_addresses_answers_on_these_alone_and_before_an_unbound_one() -> None:
+def test_a_port_bound_to_addresses_matches_only_those_and_precedes_an_unbound_one() -> None:
     bound = PortRow("tcp", 80, 8080, "ingress", "", ("192.168.7.0/24",))
     chains = planned(("me", row(4, bound)), ("me", row(5, WEB))).state.chains
     first, second = chains["nat", "SWARM-PUBLISH"]
@@ -196,17 +196,17 @@ def test_a_port_bound_to_addresses_answers_on_these_alone_and_before_an_unbound_
     assert "10.0.0.4:80" in chains["nat", first.rpartition(" ")[2]][-1]
 
 
-def test_addresses_of_a_port_that_are_none_are_a_fault() -> None:
+def test_an_invalid_bind_address_of_a_port_is_an_error() -> None:
     assert "are not IPv4" in endpoint_error(row(4, PortRow("tcp", 80, 8080, "ingress", "", ("-j ACCEPT",))))
 
 
-def test_a_bridge_that_outlived_its_network_is_removed_and_no_other() -> None:
+def test_only_a_bridge_that_outlived_its_network_is_removed() -> None:
     wanted = planned().state
     used = {network.bridge: Bridge("02:00:00:00:00:01", "") for network in wanted.networks.values()}
     there = KernelState(networks=wanted.networks, bridges=used | {"swb-left": Bridge("02:00:00:00:00:02", "")})
     assert [one for one in kernel_operations(there, wanted) if isinstance(one, Remove)] == [
         Remove("bridges", "swb-left")
     ]
-    unknown = KernelState(bridges={"swb-left": Bridge("02:00:00:00:00:02", "")})  # the engine has not said anything yet
+    unknown = KernelState(bridges={"swb-left": Bridge("02:00:00:00:00:02", "")})  # the engine has not answered yet
     assert [one for one in kernel_operations(unknown, wanted) if isinstance(one, Remove)] == []
     assert Remove("bridges", "swb-left") in kernel_operations(unknown, KernelState()), "this host leaves"

@@ -1,4 +1,4 @@
-"""For any sequence of tables and accidents: bringing a host to its plan step by step ends where a fresh host ends."""
+"""For any sequence of tables and faults, incremental reconciliation gives the same state as on a fresh host."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def endpoint_rows(draw: Callable[..., object]) -> tuple[str, EndpointRow]:
 
 
 def keys(node: str) -> st.SearchStrategy[str]:
-    """A host's WireGuard key: none, its first, or the one that it has since it was started again."""
+    """A host's WireGuard key: none, its first key, or a new key after a restart."""
     return st.sampled_from(["", KEYS[node], KEYS[node].swapcase()])
 
 
@@ -122,7 +122,7 @@ ACCIDENTS = [*LINKS, "nat", "filter", "nat6", "filter6", "ipvs", ""]
 @BALANCERS
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(tables(), st.sampled_from(ACCIDENTS)), min_size=1, max_size=6))
-def test_step_by_step_ends_where_a_fresh_host_ends(balancer: Balancer, steps: list[tuple[NetworkTables, str]]) -> None:
+def test_incremental_updates_match_a_fresh_host(balancer: Balancer, steps: list[tuple[NetworkTables, str]]) -> None:
     host = KernelModel()
     for state, accident in steps:
         fresh = KernelModel()
@@ -139,7 +139,7 @@ def test_step_by_step_ends_where_a_fresh_host_ends(balancer: Balancer, steps: li
 
 
 def without_host_settings(host: KernelModel) -> KernelState:
-    """Settings of the host itself are left when a host leaves its cluster; all else must match."""
+    """The host's state without host-wide settings, which remain when it leaves its cluster."""
     host_settings = {path for path in host.sysctls if not link_of_sysctl(path)}
     kept = KernelModel(**{name: getattr(host, name) for name in KernelModel.__dataclass_fields__})
     kept.timeouts = None
@@ -150,10 +150,10 @@ def without_host_settings(host: KernelModel) -> KernelState:
 @BALANCERS
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(tables(), st.integers(0, 6), st.booleans()), min_size=2, max_size=6))
-def test_a_plan_that_takes_up_the_last_one_is_the_plan_from_scratch(
+def test_a_cached_plan_equals_the_plan_from_scratch(
     balancer: Balancer, steps: list[tuple[NetworkTables, int, bool]]
 ) -> None:
-    """Each step keeps some rows of the one before, and sometimes all of its surroundings."""
+    """Each step keeps some endpoint rows of the previous step, and sometimes all its other tables."""
     memory, last = PlanCache(), NetworkTables()
     for state, kept, same_place in steps:
         rows = unique_by_task([*state.endpoints, *list(last.endpoints)[:kept]])

@@ -1,4 +1,4 @@
-"""The driver's promises that need no kernel."""
+"""Behaviour of the network manager that can be tested without a kernel."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ async def test_attach_says_what_it_waited_for() -> None:
     await network.stop()
 
 
-async def test_a_network_that_is_made_again_gets_its_name_when_the_old_one_has_gone() -> None:
-    """The new one would be called by its id for ever, wherever a container is inspected."""
+async def test_a_recreated_network_waits_until_the_old_one_frees_its_name() -> None:
+    """Otherwise `docker inspect` would show the new network by its id forever."""
     engine, now = Engine(), [0.0]
     bridges = BridgeNetworks(engine, lambda: now[0])
     old, new = (
@@ -67,12 +67,12 @@ async def test_a_network_that_is_made_again_gets_its_name_when_the_old_one_has_g
     assert engine.networks == {"new": new}
     engine.networks = {"old": old}
     await bridges.create(both, look=True)
-    now[0] = NAME_TIMEOUT  # somebody may stop for minutes
+    now[0] = NAME_TIMEOUT  # a container may take minutes to stop
     assert await bridges.create(both, look=True) == ([], [])
     assert engine.networks == {"old": old, "new": new}
 
 
-async def test_networks_of_the_host_itself_are_used_by_their_name() -> None:
+async def test_node_local_networks_are_used_by_name() -> None:
     network = manager()
     network.update(NetworkTables(networks=[NODE_LOCAL]))
     assert await network.attach("n2", timeout=0.01) == "host"
@@ -88,7 +88,7 @@ async def test_generations_rise_and_are_not_applied_before_their_round() -> None
     await network.stop()
 
 
-async def test_an_address_that_no_link_has_is_refused_at_the_start() -> None:
+async def test_start_fails_if_no_link_has_the_underlay_address() -> None:
     network = manager()
     with pytest.raises(LookupError, match=r"192\.0\.2\.1"):
         await network.start()

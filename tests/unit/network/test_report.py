@@ -1,4 +1,4 @@
-"""What `swarmctl mesh` is told about ports and VIPs."""
+"""The report on ports and VIPs that `swarmctl mesh` shows."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def reported(balancer: Balancer, connections: int = 0) -> list[Frontend]:
 
 
 @pytest.mark.parametrize("balancer", [IptablesBalancer(), IpvsBalancer()], ids=lambda item: item.name)
-def test_each_port_and_vip_names_its_tasks_where_they_are_and_their_state(balancer: Balancer) -> None:
+def test_each_port_and_vip_lists_its_tasks_with_host_and_state(balancer: Balancer) -> None:
     port, vip = reported(balancer)
     assert (port.kind, port.name, port.network) == ("port", "8080/tcp", "ingress")
     assert (vip.kind, vip.name, vip.network) == ("vip", "10.0.0.9", "ingress")
@@ -34,18 +34,18 @@ def test_each_port_and_vip_names_its_tasks_where_they_are_and_their_state(balanc
     assert [item.address for item in vip.backends] == ["10.0.0.4", "10.0.0.5"]
 
 
-def test_where_it_is_in_the_kernel() -> None:
+def test_the_report_names_the_kernel_chain_or_ipvs_service() -> None:
     port, vip = reported(IptablesBalancer())
     assert (port.programmed, vip.programmed) == ("nat SWARM-P-tcp-8080", "nat SWARM-V-10.0.0.9")
     port, vip = reported(IpvsBalancer())
     assert port.programmed.startswith("ipvs 0x")
-    assert vip.programmed.count("0x") == 2  # UDP and all else
+    assert vip.programmed.count("0x") == 2  # one for UDP, one for other protocols
 
 
 def test_connections_are_counted_over_all_services_of_a_vip() -> None:
     port, vip = reported(IpvsBalancer(), connections=3)
     assert [item.connections for item in port.backends] == [3, 3]
-    assert [item.connections for item in vip.backends] == [3, 6]  # the draining one has no UDP
+    assert [item.connections for item in vip.backends] == [3, 6]  # the draining task is not in the UDP service
     assert [item.connections for item in reported(IptablesBalancer())[0].backends] == [None, None]
 
 

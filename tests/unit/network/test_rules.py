@@ -1,4 +1,4 @@
-"""What our rules cost the packets that do not belong to the cluster."""
+"""The cost of our rules for packets that do not belong to the cluster."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from swarm_agent.network.plan.tables import HostFacts
 
 
 def rules_on_arrival(size: int) -> int:
-    """How many rules a packet for the host itself meets, with so many other hosts and networks."""
+    """Count the rules that a packet for the host itself traverses, with `size` other hosts and networks."""
     hosts = {f"10.99.1.{number}": number for number in range(1, size + 1)}
     networks = [
         EngineNetwork(
@@ -28,5 +28,5 @@ def rules_on_arrival(size: int) -> int:
     return count
 
 
-def test_the_hosts_own_traffic_meets_no_more_rules_in_a_larger_cluster() -> None:
+def test_host_traffic_traverses_no_more_rules_in_a_larger_cluster() -> None:
     assert rules_on_arrival(200) == rules_on_arrival(1) < 10

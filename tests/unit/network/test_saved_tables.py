@@ -35,7 +35,7 @@ def load(path: Path) -> NetworkTables:
     return saved.completed(NetworkTables())
 
 
-def test_hosts_that_were_not_heard_keep_their_rows() -> None:
+def test_hosts_without_new_rows_keep_their_saved_rows() -> None:
     now = NetworkTables(hosts={"a": "192.168.0.1", "b": "192.168.0.9"}, endpoints=[("a", row("a2"))], peers=[PEER_B])
     merged = with_saved(now, OLD)
     assert merged.endpoints == [("a", row("a2")), ("c", row("c1"))]
@@ -43,20 +43,20 @@ def test_hosts_that_were_not_heard_keep_their_rows() -> None:
     assert (merged.networks, merged.own) == (OLD.networks, OLD.own)
 
 
-def test_a_task_that_moved_is_not_doubled() -> None:
+def test_a_task_that_moved_is_not_duplicated() -> None:
     assert with_saved(NetworkTables(endpoints=[("a", row("c1"))]), OLD).endpoints == [
         ("a", row("c1")),
         ("b", row("b1")),
     ]
 
 
-def test_settled_when_every_remembered_host_was_heard() -> None:
+def test_settled_when_rows_have_arrived_from_every_saved_host() -> None:
     heard = [("a", row("a2")), ("c", row("c1"))]
     assert not is_settled(NetworkTables(endpoints=heard), OLD)
     assert is_settled(NetworkTables(endpoints=heard, peers=[PEER_B]), OLD)
 
 
-def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
+def test_saved_tables_are_loaded_and_a_damaged_file_is_ignored(tmp_path: Path) -> None:
     path = tmp_path / "tables"
     assert load(path) == NetworkTables()
     save(path, OLD)
@@ -65,7 +65,7 @@ def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
     assert load(path) == NetworkTables()
 
 
-def test_only_root_reads_it_whoever_wrote_it_before(tmp_path: Path) -> None:
+def test_the_file_is_private_despite_a_leftover_temporary_file(tmp_path: Path) -> None:
     (tmp_path / "tables.new").write_text("left behind by an agent that was killed")
     save(tmp_path / "tables", OLD)
     assert (tmp_path / "tables").stat().st_mode & 0o777 == 0o600

@@ -1,4 +1,4 @@
-"""Notifications of the kernel: which ones mean that somebody changed what is ours."""
+"""Which kernel notifications mean that another program changed our state."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ def in_table(table: int) -> bytes:
         (25, in_table(254), False),
         (33, in_table(PUBLISH_TABLE + 7), True),
         (33, in_table(100), False),
-        (24, in_table(PUBLISH_TABLE), False),  # a new route harms nothing
+        (24, in_table(PUBLISH_TABLE), False),  # a new route is harmless
     ],
 )
-def test_only_changes_to_our_things_disturb(kind: int, body: bytes, expected: bool) -> None:
+def test_only_changes_to_our_kernel_objects_count(kind: int, body: bytes, expected: bool) -> None:
     assert disturbs(notification(kind, body), LINKS, TUNNELS) is expected
 
 

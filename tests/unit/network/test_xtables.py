@@ -1,4 +1,4 @@
-"""iptables-save is read, iptables-restore is written."""
+"""Parsing iptables-save output and writing iptables-restore input."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def test_a_displaced_jump_is_moved_to_the_front() -> None:
     assert text == "*nat\n-D PREROUTING 2\n-I PREROUTING 1 -j SWARM-PRE\nCOMMIT\n"
 
 
-def test_old_chains_go_after_what_led_to_them() -> None:
+def test_old_chains_are_deleted_after_the_jumps_to_them() -> None:
     change = Restore("nat", (("SWARM-PRE", ("-j SWARM-NEW",)), ("SWARM-NEW", ())), removed=("SWARM-OLD", "SWARM-GONE"))
     text = restore_text(change, parse_save(SAVED))
     assert text.splitlines() == [

@@ -1,6 +1,4 @@
-"""Several members in one process, on real disks, over an in-memory transport: the driver and the store as in
-production.
-"""
+"""The production driver and store, with several members in one process, real disks and an in-memory transport."""
 
 import asyncio
 import random
@@ -67,7 +65,7 @@ class Cluster:
 
     async def until(self, fact):
         async with asyncio.timeout(10):
-            while not fact():  # noqa: ASYNC110 (a test may look at anything)
+            while not fact():  # noqa: ASYNC110 (a test may wait for any condition)
                 await asyncio.sleep(0.005)
 
     async def create(self, member, name):
@@ -147,7 +145,7 @@ async def test_acknowledged_writes_survive_the_leaders_death(cluster):
     await cluster.until(lambda: cluster.names(1) == [*acknowledged, "after"])
 
 
-async def test_a_leader_that_is_cut_off_gives_up_and_its_open_write_fails(cluster):
+async def test_an_isolated_leader_steps_down_and_its_pending_write_fails(cluster):
     await three(cluster)
     cluster.isolate(1)
     with pytest.raises(LeadershipLost):
@@ -178,7 +176,7 @@ async def test_a_removed_member_learns_it_and_disturbs_nobody(cluster):
     await cluster.until(lambda: knows_its_removal(cluster.nodes[3]))
     term = first.status().term
     await cluster.create(1, "web")
-    await asyncio.sleep(QUICK.tick * QUICK.election_ticks * 3)  # time enough for it to campaign, if it would
+    await asyncio.sleep(QUICK.tick * QUICK.election_ticks * 3)  # long enough for it to start an election
     assert first.status().term == term and first.is_leader
     assert [member.id for member in first.membership.members] == [1, 2]
 
@@ -234,7 +232,7 @@ async def test_an_address_can_be_changed_without_leaving(cluster):
     await cluster.until(lambda: seen[-1].get(3).address == "elsewhere:2377")
 
 
-async def test_after_the_quorum_is_lost_one_member_can_go_on_alone(cluster):
+async def test_one_member_can_force_a_new_cluster_after_quorum_loss(cluster):
     await three(cluster)
     await cluster.create(1, "web")
     await cluster.until(lambda: cluster.names(2) == ["web"])
@@ -248,7 +246,7 @@ async def test_after_the_quorum_is_lost_one_member_can_go_on_alone(cluster):
     assert cluster.names(2) == ["web", "more"]
 
 
-async def test_rubbish_from_the_network_is_dropped(cluster):
+async def test_garbage_from_the_network_is_dropped(cluster):
     first = await three(cluster)
     for data in (b"", b"\x00", b"\xc1" * 40, b"\x93\x01\x02\x03"):
         first.deliver(data, 2)

@@ -98,7 +98,7 @@ async def test_snapshots_are_made_and_old_segments_removed(tmp_path):
 
 
 async def test_a_snapshot_is_due_when_the_log_is_larger_than_the_last_one(tmp_path):
-    # Else a small cluster would keep a large log in memory, and a large one would write snapshots all the time.
+    # Otherwise a small cluster would keep a large log in memory, or a large one would write snapshots constantly.
     path = tmp_path / "raft"
     node, store = await start(path, settings=RaftSettings(tick=0.01, snapshot_bytes=2000, keep_entries=0))
     await leading(node)
@@ -118,11 +118,11 @@ def files(path, suffix):
 
 async def until(fact):
     async with asyncio.timeout(5):
-        while not fact():  # noqa: ASYNC110 (facts on disk raise no event)
+        while not fact():  # noqa: ASYNC110 (changes on disk raise no event)
             await asyncio.sleep(0.005)
 
 
-async def test_nothing_on_disk_is_readable_by_others_or_in_clear(tmp_path):
+async def test_files_on_disk_are_private_and_encrypted(tmp_path):
     path = tmp_path / "raft"
     node, store = await start(path, settings=RaftSettings(tick=0.01, segment_size=8192, snapshot_interval=5))
     await leading(node)
@@ -191,7 +191,7 @@ async def test_stop_waits_for_a_snapshot_that_is_being_written(tmp_path):
         assert node.error is None
 
 
-async def test_a_snapshot_that_this_version_cannot_read_is_refused_with_words(tmp_path):
+async def test_a_snapshot_that_this_version_cannot_read_gives_a_clear_error(tmp_path):
     class Newer(Store):
         def load(self, chunks):
             raise SnapshotError("unknown kind 'volume'; made by a newer version?")
@@ -208,7 +208,7 @@ async def test_a_snapshot_that_this_version_cannot_read_is_refused_with_words(tm
 
 
 class FailingFiles(OsFiles):
-    """A disk whose syncs fail once told to."""
+    """A disk whose syncs fail while `failing` is set."""
 
     def __init__(self, path):
         super().__init__(path)
@@ -251,7 +251,7 @@ async def test_a_failed_sync_ends_the_node_and_acknowledges_nothing(tmp_path):
 
 
 class HangingFiles(FailingFiles):
-    """A disk whose syncs hang while told to."""
+    """A disk whose syncs hang until `go` is set."""
 
     def __init__(self, path):
         super().__init__(path)
@@ -268,7 +268,7 @@ class HangingFile(FailingFile):
         self._file.sync()
 
 
-async def test_a_leader_whose_disk_hangs_gives_up_and_leads_again_when_it_goes_on(tmp_path):
+async def test_a_leader_steps_down_while_its_disk_hangs_and_leads_again_afterwards(tmp_path):
     files = HangingFiles(tmp_path / "raft")
     node, store = await start(files, settings=RaftSettings(tick=0.01, stall=0.05))
     await leading(node)
@@ -278,17 +278,17 @@ async def test_a_leader_whose_disk_hangs_gives_up_and_leads_again_when_it_goes_o
     assert not node.is_leader
     files.go.set()
     await leading(node)
-    assert store.view().get(Service, "web") is not None  # unknown to its caller, and written after all
+    assert store.view().get(Service, "web") is not None  # the caller got an error, but the write succeeded
     await node.stop()
 
 
-async def test_while_a_disk_hangs_no_more_than_so_much_waits_for_it(tmp_path, monkeypatch):
+async def test_the_write_queue_is_bounded_while_the_disk_hangs(tmp_path, monkeypatch):
     monkeypatch.setattr(writing, "MAX_WAITING", 20)
     files = HangingFiles(tmp_path / "raft")
     node, store = await start(files, transport=Deaf())
     await leading(node)
     files.go.clear()
-    for round_ in range(500):  # of a leader whose term is not on this disk yet: each answer has to wait for it
+    for round_ in range(500):  # the sender's term is not on this disk yet, so each reply must wait for the disk
         node.deliver(encode_message(RaftHeartbeat(2, 1, 9, 0, round_)), 2)
     assert 0 < len(node._writer._waiting) <= 20
     files.go.set()
@@ -302,8 +302,8 @@ class Deaf:
         pass
 
 
-async def test_who_waits_for_a_change_is_cancelled_also_when_the_change_comes_at_that_moment(tmp_path):
-    """A loop that misses its cancellation goes on for ever, and who stops it waits for it."""
+async def test_a_waiter_is_cancelled_even_if_a_change_arrives_at_the_same_time(tmp_path):
+    """A loop that misses its cancellation runs forever and blocks the code that stops it."""
     node, _ = await start(tmp_path / "raft", settings=RaftSettings(tick=60.0))
     await leading(node)
 

@@ -1,4 +1,4 @@
-"""Everything that may pile up has an end: proposals, reads, outgoing messages, parts of a snapshot."""
+"""Limits on proposals, reads, outgoing messages and membership changes, and changes of the election timeout."""
 
 import random
 
@@ -25,7 +25,7 @@ from swarm_agent.raft.messages import (
 
 
 def member(*voters, id_=1):
-    """A member of a group whose first entry, its members, is committed."""
+    """A member of a group whose first entry, the membership, is committed."""
     first = RaftMembership(tuple(RaftMember(voter, f"host{voter}") for voter in voters))
     log = RaftLog(SnapshotMeta(), [LogEntry(1, 1, EntryKind.MEMBERSHIP, encode_membership(first))], 1)
     return RaftCore(id_, log, HardState(1, 0, 1), random.Random(id_))
@@ -54,13 +54,13 @@ def test_proposals_beyond_the_limit_are_dropped_until_others_are_committed(monke
     core.leading().propose(b"b" * 600)
 
 
-def test_one_entry_is_taken_whatever_its_size(monkeypatch):
+def test_a_single_entry_is_accepted_whatever_its_size(monkeypatch):
     monkeypatch.setattr(leader, "MAX_UNCOMMITTED_BYTES", 10)
     core = leading_alone()
     core.leading().propose(b"a" * 600)
 
 
-def test_reads_beyond_the_limit_are_left_out(monkeypatch):
+def test_reads_beyond_the_limit_are_dropped(monkeypatch):
     monkeypatch.setattr(leader, "MAX_READS", 3)
     waiting = Reads()
     for id_ in range(10):
@@ -68,7 +68,7 @@ def test_reads_beyond_the_limit_are_left_out(monkeypatch):
     assert waiting.begin(0) and [read.id for read in waiting.opened] == [0, 1, 2]
 
 
-def test_messages_that_nobody_fetches_do_not_pile_up_and_the_newest_stay(monkeypatch):
+def test_undelivered_messages_are_bounded_and_the_newest_are_kept(monkeypatch):
     monkeypatch.setattr(core_module, "MAX_UNDELIVERED", 10)
     core = member(1, 2, 3)
     for term in range(2, 100):
@@ -78,15 +78,15 @@ def test_messages_that_nobody_fetches_do_not_pile_up_and_the_newest_stay(monkeyp
     assert 0 < len(ready.messages) <= 10 and ready.messages[-1].round == 99
 
 
-def test_members_change_one_at_a_time_and_somebody_stays():
+def test_members_change_one_at_a_time_and_one_voter_must_remain():
     core = leading_alone()
     for voters in ((1, 2, 3), (), (2, 3)):
         with pytest.raises(ChangeRefused, match="one at a time, and one voter must remain"):
             core.leading().propose_membership(RaftMembership(tuple(RaftMember(voter, "") for voter in voters)))
 
 
-def test_other_times_count_at_once_for_who_waits_for_a_leader():
-    """A wait that was drawn before would end between two of the slower heartbeats."""
+def test_new_tick_counts_apply_to_the_running_election_timer():
+    """A timeout chosen under the old settings would expire between two of the slower heartbeats."""
     core = member(1, 2, 3)
     core.configure(election_ticks=100, heartbeat_ticks=30)
     for _ in range(99):
@@ -97,7 +97,7 @@ def test_other_times_count_at_once_for_who_waits_for_a_leader():
     assert core.candidacy is not None
 
 
-def test_settings_that_stay_as_they_are_do_not_put_off_an_election():
+def test_unchanged_settings_do_not_delay_an_election():
     core = member(1, 2, 3)
     for _ in range(20):
         core.tick()

@@ -1,19 +1,19 @@
-"""Who listens to raft can cease to: parts that live as long as a leadership come and go many times."""
+"""Raft listeners can unsubscribe. Components that run only on the leader do so at every change of leader."""
 
 from swarm_agent.raft.driver import Listeners
 
 
-def test_who_has_ceased_to_listen_is_told_nothing():
+def test_a_removed_listener_is_not_notified():
     listeners, seen = Listeners("membership"), []
     end = listeners.add(seen.append)
     listeners.notify(1)
     end()
-    end()  # once more is harmless
+    end()  # a second call is harmless
     listeners.notify(2)
     assert seen == [1]
 
 
-def test_a_broken_listener_harms_nobody(caplog):
+def test_a_failing_listener_does_not_affect_the_others(caplog):
     listeners, seen = Listeners("leadership"), []
 
     def broken(leads):

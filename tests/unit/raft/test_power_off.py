@@ -1,4 +1,4 @@
-"""A real process is killed with SIGKILL while it writes; what it acknowledged must be there afterwards."""
+"""Kills a real process with SIGKILL while it writes. Every acknowledged write must survive."""
 
 import asyncio
 import random
@@ -36,7 +36,7 @@ async def start(path):
 
 
 async def write_for_ever(path, round_):
-    """The process that is killed: eight clients, each name printed when it is acknowledged."""
+    """The process to kill. It runs eight clients and prints the name of each acknowledged write."""
     _, store = await start(path)
     numbers = iter(range(10**9))
 
@@ -75,7 +75,7 @@ async def test_nothing_acknowledged_is_lost_when_the_process_is_killed(tmp_path)
     stored = {service.id for service in store.view().all(Service)}
     assert not set(acknowledged) - stored
     assert len(acknowledged) > 60 * ROUNDS
-    # At most what was under way at the moment of death is there without having been acknowledged.
+    # Only writes that were in flight at the kill may be stored without an acknowledgement.
     assert len(stored) <= len(acknowledged) + 8 * ROUNDS
     await node.stop()
 

@@ -1,4 +1,4 @@
-"""Majorities, windows, read rounds and the hand-over of snapshots: small rules with exact numbers."""
+"""Majorities, send windows, read rounds and snapshot transfer, tested with exact numbers."""
 
 import itertools
 
@@ -70,7 +70,7 @@ def test_old_rejections_are_ignored():
     assert not probe.rejected(index=4, hint=3) and probe.next == 10
 
 
-def test_reads_that_come_during_a_round_wait_for_the_next_with_a_number_of_its_own():
+def test_reads_that_arrive_during_a_round_wait_for_the_next_round():
     reads = Reads()
     reads.add(ReadRequest(1, 1, 1, 100))
     assert reads.begin(commit=7) and reads.round == 1
@@ -79,7 +79,7 @@ def test_reads_that_come_during_a_round_wait_for_the_next_with_a_number_of_its_o
     reads.echo(2, 1)
     assert reads.confirmed(1, (1, 2, 3)) == [ReadRequest(1, 1, 1, 100)] and reads.index == 7
     assert reads.begin(commit=9) and reads.round == 2
-    reads.echo(3, 1)  # late, of the first round
+    reads.echo(3, 1)  # a late reply from the first round
     assert reads.confirmed(1, (1, 2, 3)) == []
     reads.echo(3, 2)
     assert reads.confirmed(1, (1, 2, 3)) == [ReadRequest(1, 1, 1, 101)] and reads.index == 9
@@ -104,7 +104,7 @@ def take(outgoing):
     return list(iter(outgoing.next_part, None))
 
 
-def test_a_snapshot_is_sent_in_a_window_and_parts_are_repeated_when_nothing_moves():
+def test_snapshot_parts_are_sent_in_a_window_and_resent_without_progress():
     outgoing = Outgoing(META)
     assert take(outgoing) == list(range(WINDOW))
     outgoing.on_reply(reply(3))
@@ -112,7 +112,7 @@ def test_a_snapshot_is_sent_in_a_window_and_parts_are_repeated_when_nothing_move
     for _ in range(REPEAT_TICKS):
         outgoing.tick()
     assert take(outgoing) == list(range(3, 3 + WINDOW))
-    outgoing.on_reply(reply(3))  # it got later parts than the one it wants
+    outgoing.on_reply(reply(3))  # the receiver got later parts but still needs part 3
     assert take(outgoing) == list(range(3, 3 + WINDOW))
     outgoing.on_reply(reply(3))
     assert take(outgoing) == []
@@ -120,7 +120,7 @@ def test_a_snapshot_is_sent_in_a_window_and_parts_are_repeated_when_nothing_move
     assert outgoing.ended
 
 
-def test_a_receiver_that_forgot_everything_is_served_from_the_beginning():
+def test_the_transfer_restarts_when_the_receiver_loses_its_state():
     outgoing = Outgoing(META)
     take(outgoing)
     outgoing.on_reply(reply(5))
@@ -128,7 +128,7 @@ def test_a_receiver_that_forgot_everything_is_served_from_the_beginning():
     assert outgoing.next_part() == 0
 
 
-def test_sending_is_given_up_when_nobody_answers():
+def test_the_transfer_is_aborted_when_the_receiver_does_not_answer():
     outgoing = Outgoing(META)
     for _ in range(GIVE_UP_TICKS):
         assert not outgoing.ended
@@ -136,7 +136,7 @@ def test_sending_is_given_up_when_nobody_answers():
     assert outgoing.ended
 
 
-def test_parts_are_taken_in_order_from_one_sender_in_one_term():
+def test_parts_are_accepted_in_order_from_one_sender_in_one_term():
     def part(number, sender=1, term=1):
         return SnapshotChunk(sender, 2, term, META, number, b"", False)
 

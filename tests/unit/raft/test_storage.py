@@ -95,7 +95,7 @@ def test_an_entry_larger_than_a_segment_fits(disk):
 
 
 def damage(path, offset, data=None):
-    """Overwrite what is there: with `data`, or one byte with another one."""
+    """Overwrite the file at `offset` with `data`. Without `data`, invert one byte."""
     with path.open("r+b") as file:
         file.seek(offset)
         data = data or bytes([file.read(1)[0] ^ 0xFF])
@@ -104,7 +104,7 @@ def damage(path, offset, data=None):
 
 
 def used(path):
-    """Where the last record ends. (Not where zeros begin: a record may end with some.)"""
+    """The offset where the last record ends. The zeros may begin earlier, because a record can end with zeros."""
     data, offset = path.read_bytes(), 64
     while data[offset : offset + 4] == MAGIC:
         offset += record_size(data[offset : offset + HEAD])
@@ -112,7 +112,7 @@ def used(path):
 
 
 @pytest.mark.parametrize("back", [1, 20, 60])
-def test_a_torn_last_record_is_cut_off_and_writing_goes_on(disk, back):
+def test_a_torn_last_record_is_truncated_and_writing_continues(disk, back):
     disk.write(entry(1))
     kept = used(disk.segments()[0])
     disk.write(entry(2, data=b"t" * 100))
@@ -123,7 +123,7 @@ def test_a_torn_last_record_is_cut_off_and_writing_goes_on(disk, back):
     assert disk.load().entries == [entry(1), entry(2, term=2)]
 
 
-def test_a_damaged_middle_is_refused_with_words_on_how_to_recover(disk):
+def test_damage_in_the_middle_is_refused_with_recovery_advice(disk):
     disk.write(entry(1))
     offset = used(disk.segments()[0])
     disk.write(entry(2))
@@ -144,7 +144,7 @@ def test_damage_in_a_segment_that_is_not_the_last_is_refused(disk):
         disk.load()
 
 
-def test_the_directorys_own_name_is_durable_before_anything_is_written(tmp_path, monkeypatch):
+def test_the_parent_directory_is_synced_before_anything_is_written(tmp_path, monkeypatch):
     synced = []
     sync = os.fsync
     monkeypatch.setattr(os, "fsync", lambda fd: (synced.append(os.readlink(f"/proc/self/fd/{fd}")), sync(fd)))
@@ -152,7 +152,7 @@ def test_the_directorys_own_name_is_durable_before_anything_is_written(tmp_path,
     assert synced == [str(tmp_path)]
 
 
-def test_a_full_disk_is_told_with_what_to_do(tmp_path):
+def test_a_full_disk_is_reported_with_advice(tmp_path):
     files = OsFiles(tmp_path / "raft")
     (tmp_path / "raft" / "0001.wal").symlink_to("/dev/full")
     file = files.open("0001.wal")
@@ -162,10 +162,10 @@ def test_a_full_disk_is_told_with_what_to_do(tmp_path):
     files.close()
 
 
-def test_closing_twice_closes_nothing_of_others(tmp_path):
+def test_closing_twice_does_not_close_another_file(tmp_path):
     files = OsFiles(tmp_path / "raft")
     files.close()
-    with (tmp_path / "other").open("w") as other:  # takes the number that has become free
+    with (tmp_path / "other").open("w") as other:  # reuses the freed file descriptor
         files.close()
         other.write("unharmed")
     assert (tmp_path / "other").read_text() == "unharmed"
@@ -197,14 +197,14 @@ def test_a_record_moved_to_another_place_is_refused(disk):
         disk.load()
 
 
-def test_a_wrong_key_is_named_as_such_and_several_keys_may_be_given(disk):
+def test_a_wrong_key_is_reported_and_several_keys_may_be_given(disk):
     disk.write(entry(1))
     with pytest.raises(LogCorrupt, match="which is not among those given"):
         disk.load(keys=[OTHER])
     assert disk.load(keys=[OTHER, KEY]).entries == [entry(1)]
 
 
-def test_what_a_snapshot_stands_for_is_kept_only_in_it(disk):
+def test_a_snapshot_is_loaded_together_with_the_log_entries(disk):
     disk.write(*(entry(index) for index in range(1, 6)))
     disk.snapshot(3, b"one", b"two")
     loaded = disk.load()
@@ -213,7 +213,7 @@ def test_what_a_snapshot_stands_for_is_kept_only_in_it(disk):
     assert list(loaded.reader.chunks()) == [b"one", b"two"]
 
 
-def test_a_snapshot_beyond_the_log_voids_it_and_the_log_goes_on_after_it(disk):
+def test_a_snapshot_beyond_the_log_replaces_it_and_the_log_continues_after_it(disk):
     disk.write(entry(1), entry(2))
     disk.snapshot(10, b"state", term=5)
     assert disk.load().entries == []
@@ -228,7 +228,7 @@ def test_a_log_that_lacks_its_snapshot_is_refused(disk):
         disk.load()
 
 
-def test_a_snapshot_is_not_there_before_it_is_complete(disk):
+def test_an_incomplete_snapshot_is_discarded(disk):
     writer = disk.storage.snapshots.writer(SnapshotMeta(5, 1), "own")
     writer.add(b"half")
     assert disk.load().reader is None
@@ -245,7 +245,7 @@ def test_a_damaged_snapshot_is_refused(disk, at):
         list(disk.load().reader.chunks())
 
 
-def test_old_snapshots_are_kept_as_asked(disk):
+def test_the_configured_number_of_old_snapshots_is_kept(disk):
     disk.write(*(entry(index) for index in range(1, 6)))
     for index in (1, 2, 3, 4):
         disk.snapshot(index)

@@ -17,7 +17,7 @@ _spec.loader.exec_module(transcript)
 
 
 def play(text):
-    """The script with the output of today."""
+    """Run a script and return its text with the actual output."""
     story = transcript.Story()
     blocks = []
     for block in text.strip("\n").split("\n\n"):

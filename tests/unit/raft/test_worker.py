@@ -1,4 +1,4 @@
-"""The thread that writes: calls in order, results and errors in the loop, an end that waits for what is under way."""
+"""The disk thread runs calls in order, returns results and errors to the loop, and finishes its work on stop."""
 
 import asyncio
 import threading
@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.raft.writing import DiskThread
 
 
-async def test_calls_are_carried_out_in_order_by_one_other_thread():
+async def test_calls_run_in_order_in_one_separate_thread():
     worker, seen = DiskThread("w"), []
     done = asyncio.Event()
     for number in range(100):
@@ -20,7 +20,7 @@ async def test_calls_are_carried_out_in_order_by_one_other_thread():
     await worker.stop()
 
 
-async def test_errors_come_out_where_the_call_is_awaited_and_do_not_end_the_thread():
+async def test_errors_reach_the_caller_and_do_not_end_the_thread():
     worker = DiskThread("w")
     with pytest.raises(ZeroDivisionError):
         await worker.run(lambda: 1 // 0)
@@ -28,7 +28,7 @@ async def test_errors_come_out_where_the_call_is_awaited_and_do_not_end_the_thre
     await worker.stop()
 
 
-async def test_a_caller_that_gives_up_does_not_stop_the_call_and_stop_waits_for_it():
+async def test_a_cancelled_caller_does_not_abort_the_call_and_stop_waits_for_it():
     worker, go, ran = DiskThread("w"), threading.Event(), []
 
     def slow():
@@ -46,7 +46,7 @@ async def test_a_caller_that_gives_up_does_not_stop_the_call_and_stop_waits_for_
     assert ran == [1]
 
 
-async def test_after_stop_nothing_is_carried_out():
+async def test_no_call_runs_after_stop():
     worker, ran = DiskThread("w"), []
     await worker.stop()
     worker.submit(lambda: ran.append(1), lambda *_: ran.append(2))

@@ -1,26 +1,26 @@
-"""Raft stories: scripts of commands with the exact output beside them, after etcd's interaction tests.
+"""Raft transcripts: scripts of commands with their exact output, modelled on etcd's interaction tests.
 
 A script is a text file of blocks; a block is a command line, `----`, and the output up to an empty line. The runner
-carries out the commands on real cores with an instant disk and a network that delivers only when told, and renders
-every message and change of role. Run pytest with UPDATE_TRANSCRIPTS=1 to write the output anew, then read the diff.
+executes the commands on real cores, with an instant disk and a network that delivers only on command. It prints
+every message and change of role. Run pytest with UPDATE_TRANSCRIPTS=1 to regenerate the output, then review the diff.
 
 Commands (members are numbers; M,N are lists):
 
     members 1 2 3            a cluster of these voters, each with the first entry
     joiner 4                 a member that knows nothing yet
-    campaign 1               its election timeout passes
+    campaign 1               its election timeout expires
     tick 1 [N]               N ticks
     propose 1 TEXT           a client's write
     read 1 ID                a client's linearizable read
     change 1 +4 | 4! | -3    add learner 4, promote 4, remove 3
     transfer 1 2             hand leadership over
-    deliver [M] [FROM>TO]    messages that wait now: all, to M, or on one link
-    drop [M] [FROM>TO]       lose them
+    deliver [M] [FROM>TO]    deliver the queued messages: all, to M, or on one link
+    drop [M] [FROM>TO]       drop the queued messages
     hold 1                   its disk syncs nothing until `release 1`
-    release 1                the disk goes on
-    stabilize [M N]          deliver until nothing is under way (between these only)
-    snapshot 1               it compacts its log; a snapshot is handed over whole when another needs it
-    restart 1                from what its disk has
+    release 1                its disk resumes
+    stabilize [M N]          deliver until no message is queued (only between these members)
+    snapshot 1               it compacts its log; a snapshot is sent in one part when a member needs it
+    restart 1                restart it from its disk
     status                   a line for each member
     log 1                    its entries
 """
@@ -86,7 +86,7 @@ class Node:
 
 
 class Story:
-    """Carries out commands and collects what happens."""
+    """Executes commands and collects their output."""
 
     def __init__(self) -> None:
         self.nodes: dict[int, Node] = {}
@@ -191,7 +191,7 @@ class Story:
         log = self.nodes[int(id_)].core.log
         self.lines += [describe_entry(entry) for entry in log.slice(log.first, log.last, 1 << 40)]
 
-    # --- inside ------------------------------------------------------------------------------------------------------
+    # --- internals ---------------------------------------------------------------------------------------------------
 
     def on(self, id_: str | int, call: Any) -> None:
         node = self.nodes[int(id_)]

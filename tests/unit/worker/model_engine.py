@@ -1,4 +1,4 @@
-"""A small model of an engine in memory: containers with lives of their own, events, outages at the worst moments."""
+"""A small in-memory model of an engine, with containers that can exit at any time, events and outages."""
 
 from __future__ import annotations
 
@@ -30,8 +30,11 @@ class Box:
 
 @dataclass
 class ModelEngine:
-    """Implements `worker.engine.Engine`. Each call takes a random number of turns; one that is under way when the
-    engine goes down fails, after or before it had its effect."""
+    """Implements `worker.engine.Engine`.
+
+    Each call takes a random number of loop iterations. If the engine goes down during a call, the call fails, either
+    before or after it takes effect.
+    """
 
     rng: random.Random
     on_stop: Callable[[Box], None] = lambda box: None
@@ -41,7 +44,7 @@ class ModelEngine:
     listeners: list[asyncio.Queue[api.Event | None]] = field(default_factory=list)
     made: int = 0
 
-    # --- what happens to it -------------------------------------------------------------------------------------------
+    # --- faults and events --------------------------------------------------------------------------------------------
 
     def go_down(self) -> None:
         self.up = False
@@ -157,7 +160,7 @@ class ModelEngine:
         await self._turns()
 
     async def get(self, kind: Any, path: str) -> Any:
-        """Every image is there."""
+        """Report every image as present."""
         await self._turns()
         return msgspec.convert({"Id": "sha256:0"}, kind)
 

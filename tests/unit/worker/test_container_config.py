@@ -1,4 +1,4 @@
-"""Specs to the engine's create body."""
+"""Translation of specs into the body of the engine's create request."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def made(task: Task, api: tuple[int, int] = (1, 41), **more: Any) -> dict[str, A
     return plan(task, task.spec.container_spec, api_version=api, **more).body
 
 
-def test_the_least_spec_leaves_everything_to_image_and_engine() -> None:
+def test_a_minimal_spec_keeps_the_defaults_of_image_and_engine() -> None:
     body = made(a_task())
     assert body == {
         "Image": "redis:latest",
@@ -89,7 +89,7 @@ def test_command_replaces_the_entrypoint_and_args_the_command(
     assert {key: body[key] for key in ("Entrypoint", "Cmd") if key in body} == expected
 
 
-def test_every_container_field_arrives() -> None:
+def test_every_container_field_is_passed_to_the_engine() -> None:
     bind = Mount(type="bind", source="/s", target="/t", read_only=True, bind_options=BindOptions(propagation="rslave"))
     driver = Driver(name="local", options={"o": "x"})
     volume = Mount(
@@ -166,7 +166,7 @@ def test_every_container_field_arrives() -> None:
         "Ulimits": [{"Name": "nofile", "Soft": 1, "Hard": 2}],
         "OomScoreAdj": 5,
         "ExtraHosts": ["name:1.2.3.4", "other:1.2.3.4"],
-        "Dns": ["10.0.0.1"],  # asks the spec's
+        "Dns": ["10.0.0.1"],  # forwards to the spec's nameservers
         "DnsSearch": ["s"],
         "DnsOptions": ["ndots:1"],
         "Init": False,
@@ -181,15 +181,17 @@ def test_every_container_field_arrives() -> None:
         (None, None, None),
         (None, Driver("syslog"), {"Type": "syslog", "Config": {}}),
         (Driver("local"), Driver("syslog"), {"Type": "local", "Config": {}}),
-        (Driver("", {"max-size": "1m"}), None, {"Type": "", "Config": {"max-size": "1m"}}),  # of the engine's default
-        (Driver(), Driver("syslog"), None),  # nothing of the cluster's: the engine's default
+        (Driver("", {"max-size": "1m"}), None, {"Type": "", "Config": {"max-size": "1m"}}),  # for the default driver
+        (Driver(), Driver("syslog"), None),  # overrides the cluster's default with the engine's
     ],
 )
-def test_where_a_container_logs_to(own: Driver | None, default: Driver | None, wanted: dict[str, Any] | None) -> None:
+def test_the_log_driver_comes_from_the_task_the_cluster_or_the_engine(
+    own: Driver | None, default: Driver | None, wanted: dict[str, Any] | None
+) -> None:
     assert made(a_task(template={"log_driver": own}, log_driver=default))["HostConfig"].get("LogConfig") == wanted
 
 
-def test_labels_of_the_service_ask_for_what_its_spec_cannot_say() -> None:
+def test_service_labels_set_options_that_the_spec_has_no_field_for() -> None:
     labels = {
         "swarm.task.devices": "/dev/fuse,/dev/kvm:/dev/kvm:rw",
         "swarm.task.privileged": "true",
@@ -267,7 +269,7 @@ def test_old_engines_take_one_network_at_create_and_the_others_after() -> None:
     assert result.connects == [("in", {"IPAMConfig": {"IPv4Address": "10.0.0.4"}})]
 
 
-def test_a_dns_server_that_is_no_address_is_left_for_the_engine_to_refuse() -> None:
+def test_an_invalid_dns_server_is_passed_on_for_the_engine_to_reject() -> None:
     spec = ContainerSpec(image="x", dns_config=DNSConfig(nameservers=["odd"]))
     result = plan(a_task(), spec, api_version=(1, 44), networks=NETWORKS, resolvers=["10.0.1.1"])
     assert result.body["HostConfig"]["Dns"] == ["odd"]
@@ -304,7 +306,7 @@ def test_options_for_a_networks_driver_are_handed_to_the_engine() -> None:
     assert old.connects == [("lan", {"DriverOpts": {"a": "b"}})]
 
 
-def test_what_a_task_wishes_of_a_network_is_named_by_id_or_by_name() -> None:
+def test_attachment_configs_match_a_network_by_id_or_name() -> None:
     by_name, by_id = NetworkAttachmentConfig("front", aliases=["a"]), NetworkAttachmentConfig("n1")
     task = a_task(template={"networks": [by_name, NetworkAttachmentConfig("other"), by_id]})
     assert attachment_configs(task, Network(id="n1", spec=NetworkSpec(name="front"))) == [by_name, by_id]
@@ -337,8 +339,6 @@ def test_stop_grace_in_whole_seconds(grace: int | None, seconds: int) -> None:
         (CredentialSpec(registry="r"), "credentialspec=registry://r"),
     ],
 )
-def test_credential_specs_are_handed_to_the_engine_which_refuses_them_where_it_has_none(
-    credential: CredentialSpec, option: str
-) -> None:
+def test_credential_specs_are_passed_to_the_engine(credential: CredentialSpec, option: str) -> None:
     host = made(a_task(ContainerSpec(image="x", privileges=Privileges(credential_spec=credential))))["HostConfig"]
     assert host["SecurityOpt"] == [option]

@@ -1,4 +1,4 @@
-"""Secrets and configs: what is planned, and what lies on the host."""
+"""Secrets and configs: the planned files and how they are written on the host."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def spec(target: str = "pass", *, uid: str = "0", conf: str = "", env: tuple[str
     ("name", "target"),
     [("pass", "/run/secrets/pass"), ("sub/pass", "/run/secrets/sub/pass"), ("/etc/key", "/etc/key")],
 )
-def test_a_secret_appears_below_run_secrets_or_where_it_says(name: str, target: str) -> None:
+def test_a_secret_is_mounted_below_run_secrets_unless_its_path_is_absolute(name: str, target: str) -> None:
     assert plan_files(spec(name), secret(b"x"), {}, {}) == [PlannedFile(target, b"x", 0, 7, 0o400)]
 
 
@@ -50,7 +50,7 @@ def test_a_config_appears_below_the_root() -> None:
     assert planned[1] == PlannedFile("/app.conf", b"y", 0, 0, 0o444)
 
 
-def test_a_config_for_the_runtime_is_no_file() -> None:
+def test_a_runtime_config_creates_no_file() -> None:
     only = ContainerSpec(configs=[ConfigReference(runtime=RuntimeTarget(), config_id="c")])
     assert plan_files(only, {}, config(b"y"), {}) == []
 
@@ -64,7 +64,7 @@ def test_templated_payloads_see_context_env_secrets_and_configs() -> None:
     assert planned[1].data == f"web 1=2 pw {len(text)}".encode()
 
 
-def test_a_payload_sees_the_first_variable_of_a_name_and_nothing_of_one_that_is_not_set() -> None:
+def test_env_in_a_payload_returns_the_first_value_or_an_empty_string() -> None:
     golang = Driver(name="golang")
     text = b'<{{env "A"}}{{env "NO"}}{{env "BARE"}}>'
     planned = plan_files(spec(conf="app.conf", env=("A=1", "A=2", "BARE")), secret(b""), config(text, golang), {})
@@ -77,13 +77,13 @@ def test_a_payload_that_cannot_be_expanded_is_an_error(text: bytes) -> None:
         plan_files(spec(conf="app.conf"), secret(b"x"), config(text, Driver(name="golang")), {})
 
 
-def test_what_is_not_here_is_named() -> None:
+def test_a_missing_secret_is_reported_by_id() -> None:
     with pytest.raises(MissingDependency, match=r"\(s\) is not on this node"):
         plan_files(spec(), {}, {}, {})
 
 
 @pytest.mark.parametrize("uid", ["root", "-1", "1.5"])
-def test_owners_are_numbers(uid: str) -> None:
+def test_owners_must_be_numeric(uid: str) -> None:
     with pytest.raises(FilesError, match="is not a number"):
         plan_files(spec(uid=uid), secret(b"x"), {}, {})
 

@@ -1,4 +1,4 @@
-"""Go's text/template as far as service specs go; expected texts are what Go prints."""
+"""The subset of Go's text/template that service specs use. The expected texts are Go's output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the engine's answers mean, what others are told, and how a host describes itself."""
+"""Interpreting the engine's answers, building task statuses and rows, and describing the host."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def inspected(state: dict[str, Any], ports: Any = None) -> ContainerView:
         ({"Status": "dead", "StartedAt": NEVER}, Life.ENDED),
     ],
 )
-def test_the_life_of_a_container(state: dict[str, Any], life: Life) -> None:
+def test_engine_states_map_to_container_lifecycle_states(state: dict[str, Any], life: Life) -> None:
     assert inspected(state).life is life
 
 
@@ -74,7 +74,7 @@ def test_health(health: Any, state: HealthState) -> None:
     assert inspected({"Running": True, "Health": health}).health is state
 
 
-def test_a_port_is_told_once_though_bound_for_both_families() -> None:
+def test_a_port_bound_for_both_families_is_reported_once() -> None:
     ports = {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}, {"HostIp": "::", "HostPort": "8080"}], "9/udp": None}
     view = inspected({"Running": True}, ports)
     assert port_status(view).ports == [
@@ -91,7 +91,7 @@ def test_a_container_status_has_a_pid_or_an_exit_code() -> None:
     assert container_status(None) is None
 
 
-def test_exit_texts_are_swarms() -> None:
+def test_exit_messages_match_swarm() -> None:
     assert exit_text(ContainerView("c", Life.ENDED, exit_code=1)) == "task: non-zero exit (1)"
     assert exit_text(ContainerView("c", Life.ENDED, exit_code=1, error="why")) == "task: non-zero exit (1): why"
 
@@ -174,8 +174,8 @@ def test_a_host_describes_itself_as_in_swarm() -> None:
     assert gpu.named_resource_spec is not None and gpu.named_resource_spec.value == "a"
 
 
-def test_plugins_that_the_engine_manages_are_among_the_hosts() -> None:
-    """Else nothing that needs one would ever be placed: /info does not name them."""
+def test_the_host_description_includes_managed_plugins() -> None:
+    """/info does not list them. Without them, a task that needs such a plugin would never be placed."""
 
     def plugin(name: str, kind: str, enabled: bool = True) -> dict[str, Any]:
         return {"Name": name, "Enabled": enabled, "Config": {"Interface": {"Types": [kind]}}}
@@ -224,7 +224,7 @@ async def test_a_worker_asks_its_engine_for_its_plugins(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("oldest", "newest", "spoken"), [((1, 12), (1, 41), (1, 41)), ((1, 44), (1, 52), (1, 51))])
-async def test_an_engine_of_any_version_is_understood_from_the_first_call_on(
+async def test_old_and_new_engines_work_from_the_first_call(
     tmp_path: Path, oldest: tuple[int, int], newest: tuple[int, int], spoken: tuple[int, int]
 ) -> None:
     """Docker 20.10 and 29, which have no API version in common."""
@@ -248,11 +248,11 @@ async def test_an_engine_of_any_version_is_understood_from_the_first_call_on(
         await runner.cleanup()
 
 
-def test_an_engine_that_says_little_describes_a_small_host() -> None:
+def test_missing_engine_info_gives_zero_cpus() -> None:
     assert describe({}).resources.nano_cpus == 0
 
 
-def test_templates_reach_env_values_hostname_and_mounts_only() -> None:
+def test_templates_expand_only_in_env_values_hostname_and_mounts() -> None:
     task = Task(id="t", service_id="s", service_name="web", service_labels={"tier": "front"}, slot=0, node_id="n")
     values = context(task, Node(id="n"), "host1")
     driver = Driver(name="local", options={"o": "{{.Task.Slot}}"})
@@ -302,7 +302,7 @@ def attached(*addresses: str) -> Task:
     )
 
 
-def test_of_several_addresses_the_one_towards_the_default_route_is_told() -> None:
+def test_the_row_names_the_address_on_the_default_route_if_there_are_several() -> None:
     both = attached("10.0.0.5/24", "10.0.1.7/24")
     view = ContainerView("c1", Life.RUNNING)
     assert endpoint_row(both, view, active=True, gateway="10.0.1.2").answers_from == "10.0.1.7"

@@ -1,4 +1,4 @@
-"""Pulls: shared, bounded, and never the reason of a failure by themselves."""
+"""Image pulls are shared and bounded. A failed pull alone does not fail a task."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from swarm_agent.worker.pull import FORGET_SECONDS, Puller, unreachable
 
 
 class Registry:
-    """The registry as the engine's pulls show it."""
+    """A fake engine that records pulls and returns the registry's result."""
 
     def __init__(self, error: EngineRefusal | None = None) -> None:
         self.error = error
@@ -35,7 +35,7 @@ class Registry:
 
 
 class Images:
-    """What this host and the cluster have."""
+    """The images that this host and the cluster have."""
 
     def __init__(self, present: str = "", offer: ImageOffer | None = None) -> None:
         self.name = present
@@ -71,7 +71,7 @@ def puller(registry: Registry, images: Images | None = None, clock: Clock | None
     return Puller(cast(Engine, cast(Any, registry)), cast(ImageSharing, images or Images("present")), clock or Clock())
 
 
-async def test_one_pull_serves_all_that_want_the_image() -> None:
+async def test_concurrent_requests_for_an_image_share_one_pull() -> None:
     registry = Registry()
     registry.go.clear()
     pulls = puller(registry)
@@ -84,7 +84,7 @@ async def test_one_pull_serves_all_that_want_the_image() -> None:
     assert registry.pulls == [("a:1", ""), ("a:1", "other password")]
 
 
-async def test_who_gives_up_does_not_end_the_pull_of_the_others() -> None:
+async def test_a_cancelled_request_does_not_abort_the_shared_pull() -> None:
     registry = Registry()
     registry.go.clear()
     pulls = puller(registry)
@@ -97,7 +97,7 @@ async def test_who_gives_up_does_not_end_the_pull_of_the_others() -> None:
     assert len(registry.pulls) == 1
 
 
-async def test_a_digest_that_is_there_is_not_pulled() -> None:
+async def test_a_digest_that_is_present_is_not_pulled() -> None:
     registry = Registry()
     await puller(registry).fetch("a@sha256:00", "", ignore)
     assert registry.pulls == []
@@ -105,7 +105,7 @@ async def test_a_digest_that_is_there_is_not_pulled() -> None:
     assert registry.pulls == [("a:1", "")]
 
 
-async def test_an_unreachable_registry_is_left_alone_for_a_while() -> None:
+async def test_an_unreachable_registry_is_skipped_for_a_while() -> None:
     registry = Registry(EngineRefusal(500, "Get https://x/v2/: dial tcp: lookup x: no such host"))
     clock = Clock()
     pulls = puller(registry, clock=clock)
@@ -118,7 +118,7 @@ async def test_an_unreachable_registry_is_left_alone_for_a_while() -> None:
     assert [reference for reference, _ in registry.pulls] == ["x.io/a:1", "y.io/b:1", "x.io/b:1"]
 
 
-async def test_a_refusal_is_asked_again() -> None:
+async def test_a_refused_pull_is_tried_again_on_the_next_request() -> None:
     registry = Registry(EngineRefusal(404, "manifest for a:1 not found"))
     pulls = puller(registry)
     await pulls.fetch("a:1", "", ignore)
@@ -126,7 +126,7 @@ async def test_a_refusal_is_asked_again() -> None:
     assert len(registry.pulls) == 2
 
 
-async def test_an_engine_that_goes_away_is_told() -> None:
+async def test_a_lost_engine_raises_engine_gone() -> None:
     with pytest.raises(EngineGone):
         await puller(Registry(EngineGone("away"))).fetch("a:1", "", ignore)
 
@@ -150,7 +150,7 @@ async def test_the_registry_is_asked_before_other_hosts() -> None:
     assert images.got == ["a:1"] and told == ["half of it"]
 
 
-async def test_an_image_that_is_here_is_used_when_the_registry_has_none() -> None:
+async def test_a_local_image_is_used_when_the_registry_has_none() -> None:
     images = Images("a:1", OFFER)
     assert await puller(Registry(DENIED), images).fetch("a:1", "", ignore) == "a:1"
     assert images.got == []
@@ -170,5 +170,5 @@ async def test_an_image_that_nobody_has_is_refused_with_all_reasons() -> None:
         ("unauthorized: authentication required", False),
     ],
 )
-def test_which_errors_mean_that_nobody_answered(text: str, expected: bool) -> None:
+def test_which_errors_mean_an_unreachable_registry(text: str, expected: bool) -> None:
     assert unreachable(EngineRefusal(500, text)) is expected

@@ -1,4 +1,4 @@
-"""An hour of figures for the web page, from files as kernels with cgroup v1 and v2 have them."""
+"""One hour of usage samples for the web page, read from cgroup v1 and v2 files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When a server gets traffic, and when it may be told to stop: decided from the sockets in its namespace."""
+"""The sockets in a container's namespace decide when it gets traffic and when it may be stopped."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LONG = QUIET * 10
 IDLE = Socket(ESTABLISHED, 80, False, received=LONG, sent=LONG)
 
 
-def test_only_what_can_be_reached_from_outside_listens() -> None:
+def test_only_externally_reachable_ports_count_as_listening() -> None:
     found = [Socket(LISTEN, 80, False), Socket(LISTEN, 41000, True), Socket(ESTABLISHED, 443, False)]
     assert listening(found) == {80}
 
@@ -29,15 +29,15 @@ def test_only_what_can_be_reached_from_outside_listens() -> None:
         (Socket(SYN_RECEIVED, 80, False), True),
         (Socket(ESTABLISHED, 80, False, unread=1, received=LONG, sent=LONG), True),
         (Socket(ESTABLISHED, 80, False, unsent=1, received=LONG, sent=LONG), True),
-        (Socket(ESTABLISHED, 80, False, received=LONG, sent=2 * LONG), True),  # asked, not answered
-        (Socket(CLOSE_WAIT, 80, False, received=LONG, sent=2 * LONG), True),  # the same of one who says no more
+        (Socket(ESTABLISHED, 80, False, received=LONG, sent=2 * LONG), True),  # request not answered yet
+        (Socket(CLOSE_WAIT, 80, False, received=LONG, sent=2 * LONG), True),  # the same, but half-closed
         (Socket(ESTABLISHED, 80, False, received=2 * LONG, sent=LONG), False),  # answered
-        (Socket(ESTABLISHED, 80, False, received=0.01, sent=0.01), True),  # in the middle of a conversation
-        (Socket(ESTABLISHED, 80, False, received=1, sent=1, new=True), True),  # a slow client has not asked yet
+        (Socket(ESTABLISHED, 80, False, received=0.01, sent=0.01), True),  # recent traffic
+        (Socket(ESTABLISHED, 80, False, received=1, sent=1, new=True), True),  # slow client, no request yet
         (Socket(ESTABLISHED, 80, False, received=LONG, sent=LONG, new=True), False),  # connected in advance
-        (Socket(FIN_WAIT2, 80, False, received=LONG, sent=2 * LONG), False),  # the server has said all it had to say
-        (Socket(ESTABLISHED, 80, True, unread=1), False),  # the container with itself
-        (Socket(ESTABLISHED, 5432, False, unread=1), False),  # its own question to somebody else
+        (Socket(FIN_WAIT2, 80, False, received=LONG, sent=2 * LONG), False),  # the server has closed its side
+        (Socket(ESTABLISHED, 80, True, unread=1), False),  # loopback inside the container
+        (Socket(ESTABLISHED, 5432, False, unread=1), False),  # an outgoing connection
         (Socket(LISTEN, 80, False, unread=3), False),
     ],
 )
@@ -46,7 +46,7 @@ def test_a_connection_is_busy_while_an_answer_may_be_due(connection: Socket, und
 
 
 class Shown:
-    """A sight that shows one list of sockets after another; the last stays."""
+    """A fake probe that returns the given socket lists in order and then repeats the last."""
 
     def __init__(self, *looks: Sequence[Socket]) -> None:
         self.looks = list(looks)
@@ -61,14 +61,14 @@ class Shown:
 
 @pytest.fixture
 def look_at(monkeypatch: pytest.MonkeyPatch) -> Callable[[Shown | None], None]:
-    """Let every look at a container see this."""
+    """Make `Probe.open` return the given fake probe."""
     return lambda shown: monkeypatch.setattr(Probe, "open", lambda pid: shown)
 
 
 SERVER, ASKED = Socket(LISTEN, 80, False), Socket(ESTABLISHED, 80, False, unread=5)
 
 
-async def test_draining_ends_with_the_last_answer_and_two_looks_must_agree(
+async def test_draining_ends_after_two_consecutive_idle_checks(
     look_at: Callable[[Shown | None], None],
 ) -> None:
     shown = Shown([SERVER, ASKED], [SERVER], [SERVER, ASKED], [SERVER, IDLE], [SERVER, IDLE], [SERVER, ASKED])
@@ -79,7 +79,7 @@ async def test_draining_ends_with_the_last_answer_and_two_looks_must_agree(
 
 async def test_a_connection_whose_first_packet_comes_late_is_seen(look_at: Callable[[Shown | None], None]) -> None:
     class Late(Shown):
-        """A client's packet arrives 0.1 s after the first look. The server answers it after the next one."""
+        """A client's packet arrives 0.1 s after the first check. The server answers it after the next check."""
 
         began = 0.0
 
@@ -110,14 +110,14 @@ async def test_draining_and_waiting_for_a_listener_are_bounded(look_at: Callable
     assert not await until_listening(7, {443}, 0.01)
 
 
-async def test_one_of_the_ports_is_enough(look_at: Callable[[Shown | None], None]) -> None:
+async def test_one_listening_port_is_enough(look_at: Callable[[Shown | None], None]) -> None:
     shown = Shown([], [Socket(LISTEN, 9, False)], [SERVER], [])
     look_at(shown)
     assert await until_listening(7, {80, 443}, 60)
     assert len(shown.looks) == 1
 
 
-async def test_what_cannot_be_seen_is_not_waited_for(look_at: Callable[[Shown | None], None]) -> None:
+async def test_there_is_no_wait_if_the_sockets_cannot_be_inspected(look_at: Callable[[Shown | None], None]) -> None:
     assert await until_drained(0, 60)
     assert await until_listening(os.getpid(), {80}, 60)  # it shares our own network namespace
     look_at(None)

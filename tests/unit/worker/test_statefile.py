@@ -1,4 +1,4 @@
-"""What outlives the agent."""
+"""The worker's state file, which survives a restart of the agent."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ def test_tasks_come_back_with_their_state_and_without_passwords(tmp_path: Path) 
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-def test_the_state_of_another_node_is_not_ours(tmp_path: Path) -> None:
+def test_the_state_of_another_node_is_ignored(tmp_path: Path) -> None:
     save(tmp_path / "f", snapshot("n", "boot", [TASK]))
     assert load(tmp_path / "f", "other") is None
 
 
-def test_an_absent_or_broken_file_is_as_good_as_none(tmp_path: Path) -> None:
+def test_a_missing_or_broken_file_loads_as_none(tmp_path: Path) -> None:
     assert load(tmp_path / "none", "n") is None
     (tmp_path / "broken").write_bytes(b'{"tasks": [')
     assert load(tmp_path / "broken", "n") is None
 
 
-async def test_a_write_that_nobody_waits_for_any_more_ends_before_the_next(
+async def test_a_cancelled_write_finishes_before_the_next_begins(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, begun, go_on = tmp_path / "worker.json", threading.Event(), threading.Event()

@@ -40,7 +40,7 @@ def test_some_states_are_only_reported(state: TaskState, message: str) -> None:
         (TaskFacts(S.STARTING, S.RUNNING, CREATED, networked=True), Step.ANNOUNCE),
         (TaskFacts(S.STARTING, S.RUNNING, CREATED, networked=True, announced=True), Step.START),
         (TaskFacts(S.STARTING, S.RUNNING, RUNNING), Step.ACTIVATE),
-        (TaskFacts(S.STARTING, S.RUNNING, WAITING, networked=True), Step.ANNOUNCE),  # adopted while it gets healthy
+        (TaskFacts(S.STARTING, S.RUNNING, WAITING, networked=True), Step.ANNOUNCE),  # adopted before it is healthy
         (TaskFacts(S.STARTING, S.RUNNING, RUNNING, networked=True), Step.ACTIVATE),
         (TaskFacts(S.STARTING, S.RUNNING, WELL), Step.ACTIVATE),
         (TaskFacts(S.STARTING, S.RUNNING, WAITING), Step.WAIT),
@@ -62,14 +62,14 @@ def test_the_next_step(facts: TaskFacts, step: Step) -> None:
     assert decide(facts).step is step
 
 
-def test_running_is_reported_after_traffic_was_let_in() -> None:
+def test_running_is_reported_only_after_the_endpoint_is_active() -> None:
     facts = TaskFacts(S.STARTING, S.RUNNING, RUNNING, announced=True, active=True)
     assert decide(facts) == Decision(Step.REPORT, S.RUNNING, "started")
 
 
 @pytest.mark.parametrize("state", [S.ASSIGNED, S.ACCEPTED, S.PREPARING, S.READY, S.STARTING, S.RUNNING])
 @pytest.mark.parametrize("view", [None, CREATED, DONE, BROKEN])
-def test_what_does_not_run_is_shut_down_at_once(state: TaskState, view: ContainerView | None) -> None:
+def test_a_task_without_a_running_container_is_shut_down_at_once(state: TaskState, view: ContainerView | None) -> None:
     assert decide(TaskFacts(state, S.SHUTDOWN, view)) == Decision(Step.REPORT, S.SHUTDOWN, "shutdown")
 
 
@@ -85,7 +85,9 @@ def test_what_does_not_run_is_shut_down_at_once(state: TaskState, view: Containe
         (None, False, S.FAILED, "container vanished: removed by someone else"),
     ],
 )
-def test_how_an_end_is_judged(view: ContainerView | None, unhealthy: bool, state: TaskState, err: str) -> None:
+def test_the_exit_of_a_container_decides_the_final_state(
+    view: ContainerView | None, unhealthy: bool, state: TaskState, err: str
+) -> None:
     decision = decide(TaskFacts(S.RUNNING, S.RUNNING, view, unhealthy=unhealthy))
     assert (decision.step, decision.state, decision.err) == (Step.REPORT, state, err)
 
@@ -101,10 +103,10 @@ wishes = st.sampled_from([S.READY, S.RUNNING, S.COMPLETE, S.SHUTDOWN, S.REMOVE])
 
 
 @given(states, wishes, views, st.booleans(), st.booleans(), st.booleans())
-def test_from_anywhere_every_wish_comes_to_rest(
+def test_every_state_converges_for_every_desired_state(
     state: TaskState, desired: TaskState, view: ContainerView | None, networked: bool, announced: bool, unhealthy: bool
 ) -> None:
-    """Carrying out steps ends in WAIT soon, observed states only rise, and what rests agrees with the wish."""
+    """The steps soon end in WAIT, the observed state never goes back, and the result fits the desired state."""
     facts = TaskFacts(state, desired, view, networked=networked, announced=announced, unhealthy=unhealthy)
     for _ in range(20):
         decision = decide(facts)
@@ -129,7 +131,7 @@ def test_from_anywhere_every_wish_comes_to_rest(
 
 
 def carried_out(facts: TaskFacts, decision: Decision) -> TaskFacts:
-    """What an engine makes of a step."""
+    """The facts after a model engine has executed the step."""
     match decision.step:
         case Step.PREPARE:
             facts = replace(facts, container=facts.container or CREATED)

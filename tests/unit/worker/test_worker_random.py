@@ -1,7 +1,7 @@
-"""Seeded stories: tasks come, change and go while containers die, the engine falls over and the agent restarts.
+"""Seeded runs in which tasks are added, changed and removed while containers, the engine and the agent fail.
 
-Whatever happens, once it is quiet again the host holds exactly what was assigned, and on the way no rule was broken:
-observed states only rise, no container is started twice, none is told to stop while it still gets traffic.
+After the faults end, the host must hold exactly the assigned tasks. During the run, observed states never go back, no
+container starts twice, and no container is stopped while it still gets traffic.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Story:
         self.tasks: dict[str, Task] = {}  # as in the store
         self.rows: dict[str, EndpointRow] = {}
         self.faults: list[str] = []
-        self.connected = False  # whether a manager hears the reports
+        self.connected = False  # whether a manager receives the reports
         self.worker = self.new_worker()
 
     def new_worker(self) -> Worker:
@@ -52,7 +52,7 @@ class Story:
             report=self.report,
         )
 
-    # --- the parts beside the worker ----------------------------------------------------------------------------------
+    # --- fakes for the worker's dependencies --------------------------------------------------------------------------
 
     async def attach(self, network_id: str) -> str:
         return network_id
@@ -86,7 +86,7 @@ class Story:
             else:
                 self.tasks[task.id] = msgspec.structs.replace(task, status=update.status)
 
-    # --- what can happen ----------------------------------------------------------------------------------------------
+    # --- random events ------------------------------------------------------------------------------------------------
 
     async def act(self) -> None:
         actions: list[Callable[[], object]] = [
@@ -168,10 +168,10 @@ class Story:
         self.worker = self.new_worker()
         await self.worker.start()
 
-    # --- the end ------------------------------------------------------------------------------------------------------
+    # --- final checks -------------------------------------------------------------------------------------------------
 
     def wrong(self) -> list[str]:
-        """What is not as declared."""
+        """List the differences from the declared state."""
         found = []
         boxes = {self.engine.task_of(box): box for box in self.engine.boxes.values()}
         found += [f"{box.name} belongs to no task" for task_id, box in boxes.items() if task_id not in self.tasks]
@@ -191,7 +191,7 @@ class Story:
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_whatever_happens_the_host_comes_to_hold_what_was_assigned(seed: int, tmp_path: Path) -> None:
+async def test_the_host_converges_to_its_assignments_after_random_faults(seed: int, tmp_path: Path) -> None:
     story = Story(seed, tmp_path)
     await story.worker.start()
     try:
@@ -208,7 +208,7 @@ async def test_whatever_happens_the_host_comes_to_hold_what_was_assigned(seed: i
 
 
 async def quiet(story: Story) -> None:
-    """Wait until all is as declared."""
+    """Wait until the host matches the declared state. On timeout, the error lists the differences."""
     try:
         async with asyncio.timeout(10):
             while story.wrong():  # noqa: ASYNC110 - the condition spans engine, rows and reports

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -54,11 +55,11 @@ def real_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     try:
         docker = ["docker", "--host", f"unix://{home}/docker.sock"]
         init = [*docker, "swarm", "init", "--advertise-addr", ADDRESS, "--listen-addr", ADDRESS]
-        for _ in range(300):
-            if engine.poll() is not None:
-                pytest.fail(f"dockerd ended:\n{(home / 'log').read_text()[-2000:]}")
-            if subprocess.run([*docker, "version"], capture_output=True, check=False).returncode == 0:
-                break
+        deadline = time.monotonic() + 120
+        while subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=120).returncode != 0:
+            if engine.poll() is not None or time.monotonic() > deadline:
+                pytest.fail(f"dockerd did not start:\n{(home / 'log').read_text()[-2000:]}")
+            time.sleep(0.02)
         subprocess.run(init, capture_output=True, check=True, timeout=60)
         yield home / "docker.sock"
     finally:

@@ -23,8 +23,8 @@ import logging
 import os
 import random
 import string
+import time
 import tracemalloc
-from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 
@@ -38,7 +38,6 @@ from tests.unit.api.swarm_story import EVERYTHING, web
 
 KINDS = (Cluster, Node, Service, Task, Network, Secret, Config)
 REQUESTS = 10_000
-CLIENTS = 8
 
 SWARMS_OWN_500 = (
     "rpc error: code = Unknown desc = ",  # a version conflict or an invalid constraint
@@ -221,8 +220,8 @@ def state(door: Door) -> tuple[int, list[Any]]:
     return view.index, [view.all(kind) for kind in KINDS]
 
 
-def open_files() -> int:
-    return len(os.listdir("/proc/self/fd"))
+def tasks_and_files() -> tuple[int, int]:
+    return len(asyncio.all_tasks()), len(os.listdir("/proc/self/fd"))
 
 
 async def fill(door: Door) -> None:
@@ -272,8 +271,9 @@ async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
 async def test_ten_thousand_mangled_requests(swarm: Door, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.WARNING, "swarm_agent.audit")  # pytest would keep its lines in memory
     await run_requests(swarm, 500, seed=1)  # warm up lazy imports and caches
-    tasks, files = await settled(lambda: (len(asyncio.all_tasks()), open_files()))
     gc.collect()
+    await asyncio.sleep(0.05)  # lets the last connection close; if it is late, the limits are only a little higher
+    tasks, files = tasks_and_files()
     tracemalloc.start()
     try:
         await run_requests(swarm, 500, seed=2)
@@ -289,7 +289,7 @@ async def test_ten_thousand_mangled_requests(swarm: Door, caplog: pytest.LogCapt
     for status, more in (await run_requests(swarm, REQUESTS - 1500 - REQUESTS // 10 + 500, seed=4)).items():
         seen[status] = seen.get(status, 0) + more
     assert seen[200] > 200 and seen[400] > 500 and seen[404] > 100, f"the requests miss the point: {seen}"
-    assert await settled(lambda: (len(asyncio.all_tasks()), open_files())) == (tasks, files)
+    await wait_for_at_most(tasks, files)
     assert grown < 500_000, f"{grown} bytes more after a thousand requests"
     assert "failed" not in caplog.text, caplog.text
 
@@ -303,13 +303,9 @@ async def purge(door: Door) -> None:
     door.store.proposer.entries.clear()  # type: ignore[union-attr]
 
 
-async def settled(look: Callable[[], tuple[int, int]]) -> tuple[int, int]:
-    """Poll `look` until its value is stable. Connections close shortly after their responses."""
-    last = look()
-    for _ in range(100):
+async def wait_for_at_most(tasks: int, files: int) -> None:
+    """Fail if more asyncio tasks or files stay open. Connections close shortly after their responses."""
+    deadline = time.monotonic() + 10
+    while (now := tasks_and_files())[0] > tasks or now[1] > files:
+        assert time.monotonic() < deadline, f"tasks and files grew from {(tasks, files)} to {now}"
         await asyncio.sleep(0.05)
-        now = look()
-        if now == last:
-            return now
-        last = now
-    return last

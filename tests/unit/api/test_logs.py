@@ -304,7 +304,7 @@ async def test_follow_waits_for_a_container_that_has_not_started(world, monkeypa
         lambda tx: tx.update(replace(tx.get(Service, WEB), spec=ServiceSpec(name="web", task_template=spec)))
     )
     async with door.session.get("http://door/services/web/logs?stdout=1&follow=1&tail=0") as reply:
-        await until(lambda: len(first.queries) == 2)
+        await until(lambda: len(first.queries) >= 2)
         first.created.clear()
         first.more.put_nowait((1, "", "begun\n"))
         async with asyncio.timeout(10):

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import re
 import subprocess
 from collections.abc import AsyncIterator
+from dataclasses import dataclass
 from pathlib import Path
 from uuid import uuid4
 
@@ -24,34 +26,48 @@ def post(path: str, body: bytes, headers: bytes = b"Host: x\r\n") -> bytes:
     return head.encode() + headers + b"\r\n" + body
 
 
-async def send(socket: Path, *parts: bytes, end: bool = False) -> tuple[bytes, bool]:
-    """Send the parts one after the other. Return the response, and whether the server closed the connection."""
-    reader, writer = await asyncio.open_unix_connection(str(socket))
-    answer, closed = b"", False
+@dataclass
+class Received:
+    """What a server has sent so far, and whether it has closed the connection."""
 
-    async def listen(seconds: float) -> None:
-        nonlocal answer, closed
-        try:
-            async with asyncio.timeout(seconds):
-                while data := await reader.read(65536):
-                    answer += data
-            closed = True
-        except TimeoutError:
-            pass
+    answer: bytes = b""
+    closed: bool = False
 
-    for part in parts[:-1]:
-        writer.write(part)
-        await listen(0.1)
-    writer.write(parts[-1])
+    @property
+    def outcome(self) -> tuple[list[int], bool]:
+        return [int(status) for status in re.findall(rb"HTTP/1\.[01] (\d+) ", self.answer)], self.closed
+
+    async def collect(self, reader: asyncio.StreamReader) -> None:
+        while data := await reader.read(65536):
+            self.answer += data
+        self.closed = True
+
+
+async def send_to_both(real_path: Path, our_path: Path, *parts: bytes, end: bool = False) -> tuple[Received, Received]:
+    """Send the parts to both servers, one part after the other, and return what each server sent back."""
+    real, ours = Received(), Received()
+    readers, writers = zip(*[await asyncio.open_unix_connection(path) for path in (real_path, our_path)], strict=True)
+    reading = asyncio.gather(real.collect(readers[0]), ours.collect(readers[1]))
+    for number, part in enumerate(parts):
+        if number:
+            await asyncio.wait([reading], timeout=0.1)
+        for writer in writers:
+            writer.write(part)
     if end:
-        writer.write_eof()
-    await listen(0.5)
-    writer.close()
-    return answer, closed
-
-
-def statuses(answer: bytes) -> list[int]:
-    return [int(status) for status in re.findall(rb"HTTP/1\.[01] (\d+) ", answer)]
+        for writer in writers:
+            writer.write_eof()
+    await asyncio.wait([reading], timeout=0.5)  # time for an extra response or a close to show
+    with contextlib.suppress(TimeoutError):  # the caller reports the difference
+        async with asyncio.timeout(30):  # on a busy machine, either server may be late
+            while not reading.done() and not (ours.answer and ours.outcome == real.outcome):
+                await asyncio.wait([reading], timeout=0.02)
+    if reading.done():
+        reading.result()
+    reading.cancel()
+    await asyncio.gather(reading, return_exceptions=True)
+    for writer in writers:
+        writer.close()
+    return real, ours
 
 
 # --- cluster calls, compared with a real Swarm -----------------------------------------------------------------------
@@ -93,19 +109,17 @@ ENDED: dict[str, bytes] = {
 
 @pytest.mark.parametrize("case", WIRE)
 async def test_raw_requests_are_handled_as_in_swarm(case: str, real_swarm: Path, swarm: Door) -> None:
-    (real, real_closed), (ours, our_closed) = await asyncio.gather(
-        send(real_swarm, *WIRE[case]), send(swarm.path, *WIRE[case])
-    )
-    assert (statuses(ours), our_closed) == (statuses(real), real_closed)
+    real, ours = await send_to_both(real_swarm, swarm.path, *WIRE[case])
+    assert ours.answer and ours.outcome == real.outcome
     kept = re.compile(rb"^connection: (keep-alive|close)", re.IGNORECASE | re.MULTILINE)
-    if b"HTTP/1.0" not in WIRE[case][0] or not our_closed:  # HTTP/1.0 closes without a header
-        assert kept.findall(ours) == kept.findall(real)
+    if b"HTTP/1.0" not in WIRE[case][0] or not ours.closed:  # HTTP/1.0 closes without a header
+        assert kept.findall(ours.answer) == kept.findall(real.answer)
 
 
 @pytest.mark.parametrize("case", ENDED)
 async def test_a_half_closed_client_is_handled_as_in_swarm(case: str, real_swarm: Path, swarm: Door) -> None:
-    real, ours = await asyncio.gather(send(real_swarm, ENDED[case], end=True), send(swarm.path, ENDED[case], end=True))
-    assert (statuses(ours[0]), ours[1]) == (statuses(real[0]), real[1])
+    real, ours = await send_to_both(real_swarm, swarm.path, ENDED[case], end=True)
+    assert ours.outcome == real.outcome
 
 
 async def test_a_stream_continues_when_the_client_sends_more_or_half_closes(swarm: Door) -> None:
@@ -167,9 +181,14 @@ async def test_attach_options_in_the_body_do_not_reach_stdin(before_engine: Door
 
 async def test_a_refused_upgrade_closes_the_connection(before_engine: Door) -> None:
     """Otherwise the next request on this connection would go to the engine, which does not know this cluster."""
-    answer, closed = await send(before_engine.path, post("/exec/nope/start", b"{}", UPGRADE), NEXT)
-    assert statuses(answer) == [404] and closed
-    head, _, body = answer.partition(b"\r\n\r\n")
+    reader, writer = await asyncio.open_unix_connection(str(before_engine.path))
+    writer.write(post("/exec/nope/start", b"{}", UPGRADE))
+    async with asyncio.timeout(30):
+        head = await reader.readuntil(b"\r\n\r\n")
+        writer.write(NEXT)
+        body = await reader.read()  # returns when the connection is closed
+    writer.close()
+    assert head.startswith(b"HTTP/1.1 404 ") and b"HTTP/1." not in body
     assert b"Connection: close" in head and json.loads(body)["message"].startswith("No such exec instance")
 
 

@@ -37,20 +37,30 @@ class Door(Agent):
         ).encode()
 
 
+async def open_on_a_free_port() -> tuple[DnsService, int]:
+    """Start the DNS server. Try another port if this one is in use for UDP, or was taken after the probe."""
+    rows = [("node1", row("web", 1, "10.0.1.11", vip="10.0.1.5")), ("node1", row("db", 1, "10.0.2.11"))]
+    for _ in range(20):
+        with socket.socket() as free:
+            free.bind(("127.0.0.1", 0))
+            port = free.getsockname()[1]
+        service = DnsService(loopback_port=port)
+        service.update(NETWORKS, {}, rows)
+        await service.open()
+        if not service._bind_errors:
+            return service, port
+        await service.close()
+    raise AssertionError(f"the DNS server cannot bind: {service._bind_errors}")
+
+
 @pytest.fixture
 def server(monkeypatch):
     """Run the agent's DNS server in its own thread, like a separate process, and put its port in the settings."""
-    with socket.socket() as free:
-        free.bind(("127.0.0.1", 0))
-        port = free.getsockname()[1]
-    monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=port))
     loop = asyncio.new_event_loop()
-    thread = threading.Thread(target=loop.run_forever)
+    thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
-    service = DnsService(loopback_port=port)
-    rows = [("node1", row("web", 1, "10.0.1.11", vip="10.0.1.5")), ("node1", row("db", 1, "10.0.2.11"))]
-    loop.call_soon_threadsafe(service.update, NETWORKS, {}, rows)
-    asyncio.run_coroutine_threadsafe(service.open(), loop).result(10)
+    service, port = asyncio.run_coroutine_threadsafe(open_on_a_free_port(), loop).result(10)
+    monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=port))
     yield port
     asyncio.run_coroutine_threadsafe(service.close(), loop).result(10)
     loop.call_soon_threadsafe(loop.stop)

@@ -182,11 +182,12 @@ async def test_explain_agrees_with_the_scheduler_about_nodes(seed: int) -> None:
                disk=rng.choice(("ssd", "hdd")))
         for number in range(5)
     ]  # fmt: skip
-    memory = Resources(memory_bytes=rng.choice((0, 3, 9)) * GIB)
+    linux = [Platform(architecture="amd64", os="linux")]
+    memory = Resources(memory_bytes=rng.choice((0, 0, 3, 3, 3, 9)) * GIB)
     web = a_service(
         placement=Placement(
             constraints=rng.choice(([], ["node.labels.disk==ssd"])),
-            platforms=rng.choice(([], [Platform(architecture="amd64", os="linux")], [Platform(os="windows")])),
+            platforms=rng.choice(([], [], linux, linux, linux, [Platform(os="windows")])),
             max_replicas=rng.choice((0, 1, 2)),
         ),
         resources=ResourceRequirements(reservations=memory),
@@ -195,9 +196,14 @@ async def test_explain_agrees_with_the_scheduler_about_nodes(seed: int) -> None:
     waiting = a_task(web, "t")
     s = await swarm(*nodes, web, *placed, waiting)
     free = [name for name, found in objections(await s.explain("t")).items() if not found]
-    core = SchedulerCore()
-    core.apply(creations([*nodes, *placed, waiting]), 0)
-    decided = core.plan(10, 0)[0]
+
+    def schedule(*among: Node) -> Task:
+        core = SchedulerCore()
+        core.apply(creations([*among, *placed, waiting]), 0)
+        return core.plan(10, 0)[0]
+
+    assert sorted(free) == [node.description.hostname for node in nodes if schedule(node).node_id]
+    decided = schedule(*nodes)
     if decided.node_id:
         assert decided.node_id.removeprefix("id-") in free
     else:

@@ -250,8 +250,12 @@ async def test_changing_a_stack_secret_needs_versioning(swarm: Door, stack: Modu
     refused = await stack(password="other")
     assert "is in use by shop_web" in refused["msg"]
     await stack(password="one", versioned=True)
-    changed = await stack(password="two", versioned=True, prune=True)
-    assert "created secret shop_password_v2" in changed["actions"] and "s3cret" not in json.dumps(changed["diff"])
+    changed = await stack(password="s3cret-two", versioned=True, prune=True)
+    assert "created secret shop_password_v2" in changed["actions"]
+    assert "shop_password_v2" in json.dumps(changed["diff"])
+    assert "s3cret-two" not in json.dumps(changed) and base64.b64encode(b"s3cret-two").decode() not in json.dumps(
+        changed
+    )
     spec = next(item for item in await stored(swarm, "/services") if item["Spec"]["Name"] == "shop_web")["Spec"]
     [reference] = spec["TaskTemplate"]["ContainerSpec"]["Secrets"]
     assert (reference["SecretName"], reference["File"]["Name"]) == ("shop_password_v2", "password")

@@ -190,13 +190,17 @@ async def test_the_stream_fails_at_once_when_the_state_cannot_be_built(
 async def test_a_browser_disconnect_is_not_logged_as_an_error(
     browser: Browser, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    async def write(*_: object) -> None:
+    written: list[bytes] = []
+
+    async def write(_: web.StreamResponse, data: bytes) -> None:
+        written.append(data)
         raise aiohttp.ClientConnectionResetError("Cannot write to closing transport")
 
     await browser.ask("GET", f"/?token={browser.sign_in.invitation}")
     monkeypatch.setattr(web.StreamResponse, "write", write)
     with contextlib.suppress(aiohttp.ClientError):
         await browser.ask("GET", "/api/swarm-agent/v1/ui/state")
+    assert len(written) == 1  # the gateway stops at the first failed write
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 

@@ -109,19 +109,30 @@ def is_due(text: str, at: datetime.datetime) -> bool:
     return (in_week or in_month) if either else (in_week and in_month)
 
 
+def first_due(text: str, day: datetime.datetime) -> datetime.datetime:
+    """Return the first minute that the reference accepts, from the midnight `day` on."""
+    all_day = "* * " + text.split(maxsplit=2)[2]
+    while not is_due(all_day, day):
+        day += datetime.timedelta(days=1)
+    return next(at for n in range(DAY) if is_due(text, at := day + datetime.timedelta(minutes=n)))
+
+
 @pytest.mark.parametrize("seed", range(25))
 def test_schedules_match_the_minute_by_minute_reference(seed: int) -> None:
     rng = random.Random(seed)
     text = random_expression(rng)
     schedule = Schedule.parse(text)
-    start = datetime.datetime(2027, rng.randint(1, 12), rng.randint(1, 28), rng.randrange(24), tzinfo=datetime.UTC)
+    midnight = datetime.datetime(2027, rng.randint(1, 12), rng.randint(1, 28), tzinfo=datetime.UTC)
+    first = first_due(text, midnight)
+    assert schedule.next_after(int(midnight.timestamp()) * SECOND - MINUTE) == int(first.timestamp()) * SECOND
+    start = first - datetime.timedelta(minutes=rng.randrange(1, DAY))  # most random days have no due time
     begin = int(start.timestamp()) * SECOND
     due = [begin + n * MINUTE for n in range(1, DAY) if is_due(text, start + datetime.timedelta(minutes=n))]
     found, at = [], begin
     while (following := schedule.next_after(at)) is not None and following < begin + DAY * MINUTE:
         found.append(following)
         at = following
-    assert found == due
+    assert due and found == due
     for now in (begin + rng.randrange(DAY) * MINUTE for _ in range(10)):
         expected = max((at for at in due if at <= now), default=None)
         assert schedule.last_before(begin, now) == expected

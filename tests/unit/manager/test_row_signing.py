@@ -10,6 +10,7 @@ from swarm_agent.model.session import DataPath, Hello
 from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
 from tests.memory_store import memory_store
+from tests.sim.virtual_time import run
 from tests.unit.manager.dispatcher_world import Peer, World, simulate, task
 from tests.unit.node.two_managers import until
 
@@ -18,22 +19,25 @@ def cluster(store: Store) -> Cluster:
     return next(iter(store.view().all(Cluster)))
 
 
-async def test_once_all_nodes_are_ready_the_key_is_created_and_then_signatures_are_required() -> None:
-    store, ready = memory_store(), False
-    await store.update(lambda tx: tx.create(Cluster(id="c")))
-    signing = RowSigning(store, lambda: ready, grace=0.05)
-    await signing.start()
-    try:
-        await asyncio.sleep(0.2)
-        assert cluster(store).row_key == ""
-        ready = True
-        await until(lambda: cluster(store).row_key)
-        assert not cluster(store).rows_signed
-        key = cluster(store).row_key
-        await until(lambda: cluster(store).rows_signed)
-        assert cluster(store).row_key == key
-    finally:
-        await signing.stop()
+def test_once_all_nodes_are_ready_the_key_is_created_and_then_signatures_are_required() -> None:
+    async def main() -> None:
+        store, ready = memory_store(), False
+        await store.update(lambda tx: tx.create(Cluster(id="c")))
+        signing = RowSigning(store, lambda: ready, grace=0.05)
+        await signing.start()
+        try:
+            await asyncio.sleep(0.2)
+            assert cluster(store).row_key == ""
+            ready = True
+            await until(lambda: cluster(store).row_key)
+            assert not cluster(store).rows_signed
+            key = cluster(store).row_key
+            await until(lambda: cluster(store).rows_signed)
+            assert cluster(store).row_key == key
+        finally:
+            await signing.stop()
+
+    run(main())
 
 
 def test_signing_waits_for_an_old_agent_and_then_nodes_receive_signatures() -> None:

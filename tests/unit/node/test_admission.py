@@ -272,15 +272,20 @@ async def test_a_connection_costs_a_manager_little_memory(manager):
 
 
 async def test_a_connection_without_a_request_is_closed_and_an_active_one_stays_open(manager, monkeypatch):
-    monkeypatch.setattr(server, "HANDSHAKE_TIMEOUT", 0.2)
-    monkeypatch.setattr(server, "FIRST_REQUEST", 0.2)
+    # Both timers expire at once, but their checks are held back until the first request has been answered.
+    checks, close_silent = asyncio.Queue(), ManagementServer._close_silent
+    monkeypatch.setattr(ManagementServer, "_close_silent", lambda *args: checks.put_nowait(args))
+    monkeypatch.setattr(server, "HANDSHAKE_TIMEOUT", 0)
+    monkeypatch.setattr(server, "FIRST_REQUEST", 0)
     context = tls.root_only_context(manager.root.cert)
     host, port = manager.address.split(":")
     (silent, one), (asks, two) = [await asyncio.open_connection(host, int(port), ssl=context) for _ in range(2)]
     two.write(b"GET /v1/root HTTP/1.1\r\nHost: manager\r\n\r\n")
-    async with asyncio.timeout(5):
-        assert await silent.read() == b""
+    async with asyncio.timeout(30):
         assert b"200 OK" in await asks.readline()
+        for _ in range(2):
+            close_silent(*await checks.get())
+        assert await silent.read() == b""
     two.write(b"GET /v1/root HTTP/1.1\r\nHost: manager\r\n\r\n")
     assert (await asks.readuntil(b"200 OK")).endswith(b"200 OK")
     for writer in (one, two):

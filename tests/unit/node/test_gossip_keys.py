@@ -54,8 +54,11 @@ async def test_hosts_that_get_their_keys_late_lose_no_message(monkeypatch):
     store = memory_store()
     await store.update(lambda tx: tx.create(cluster(OLD)))
 
+    used = []  # the cluster's keys at the start of each delivered message
+
     def settled(keys):
-        return have_all((member.meta for member in nodes[0].members() if member.state.live), keys)
+        """Each step also waits for a message, so that a slow machine tests all three."""
+        return keys in used and have_all((member.meta for member in nodes[0].members() if member.state.live), keys)
 
     async def deliver(node, delay):
         """Simulate a session that delivers the keys `delay` seconds after they change."""
@@ -83,10 +86,12 @@ async def test_hosts_that_get_their_keys_late_lose_no_message(monkeypatch):
             while store.view().get(Cluster, "c").gossip_changed_at == rfc3339(START) or any(
                 keys != raw(store.view().get(Cluster, "c")) for keys in held.values()
             ):
+                current = raw(store.view().get(Cluster, "c"))
                 version = nodes[published % 3].publish("t", "k", str(published).encode())
                 for node in nodes:
                     node.mark_applied(node.snapshot())
                 assert await _applied(nodes, nodes[published % 3], version) == set()
+                used.append(current)
                 published += 1
         final = store.view().get(Cluster, "c")
         assert len(final.gossip_keys) == 1 and final.gossip_keys != [OLD]

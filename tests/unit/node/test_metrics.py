@@ -124,8 +124,8 @@ async def test_the_engines_own_metrics_are_relayed(tmp_path: Path, monkeypatch: 
         "nonsense": b"\xff" * 100,
         "hangs": b"",
     }
-    monkeypatch.setattr(metrics, "ENGINE_TIMEOUT", 0.05)
     for name, answer in answers.items():
+        monkeypatch.setattr(metrics, "ENGINE_TIMEOUT", 0.05 if name == "hangs" else 30)
 
         async def talk(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytes = answer) -> None:
             await reader.readuntil(b"\r\n\r\n")

@@ -3,6 +3,8 @@
 No other node knows the new address. The moved manager must be found first; only then can a leader store its address.
 """
 
+import asyncio
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -13,6 +15,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import ConfigSpec, RaftConfig
 from swarm_agent.node.management_client import LeaderClient
 from swarm_agent.node.manager_role import raft_settings
+from swarm_agent.raft.errors import RaftError
 from tests.unit.node.two_managers import PATIENCE, until
 
 
@@ -26,8 +29,19 @@ def told_by(manager):
     return {node.id: node.manager_status.addr for node in nodes if node.manager_status is not None}
 
 
-async def written_by(manager, name):
-    await manager.role.store.update(lambda tx: tx.create(Config(id=name, spec=ConfigSpec(name=name))))
+async def write(managers, change):
+    """Write through the current leader, which may change on a busy machine. `change` must be safe to repeat."""
+    async with asyncio.timeout(PATIENCE):
+        while True:
+            leader = next((each for each in managers if each.role.raft.is_leader), managers[0])
+            try:
+                return await leader.role.store.update(change)
+            except RaftError:
+                await asyncio.sleep(0.02)
+
+
+async def create_config(managers, name):
+    await write(managers, lambda tx: tx.get(Config, name) or tx.create(Config(id=name, spec=ConfigSpec(name=name))))
 
 
 @pytest.mark.timeout(180)
@@ -47,8 +61,7 @@ async def test_moved_managers_are_found_and_their_new_addresses_are_stored(two):
     await until(lambda: told_by(first) == told_by(second) == {"node1": first.address, "node2": second.address})
     assert {peer.addr for peer in first.role.managers()} == {first.address, second.address}
 
-    await until(lambda: any(each.role.is_leader for each in two))
-    await written_by(next(each for each in two if each.role.is_leader), "after")
+    await create_config(two, "after")
     for each in two:
         assert (await each.role.store.read()).get(Config, "after") is not None
 
@@ -66,7 +79,7 @@ async def test_a_member_may_change_only_its_own_address(two, path):
 
 @pytest.mark.timeout(180)
 async def test_raft_settings_apply_at_once_on_every_manager_and_after_a_restart(two):
-    first, second = two
+    _, second = two
     wanted = RaftConfig(
         snapshot_interval=40, keep_old_snapshots=1, log_entries_for_slow_followers=3, election_tick=30, heartbeat_tick=3
     )
@@ -75,10 +88,10 @@ async def test_raft_settings_apply_at_once_on_every_manager_and_after_a_restart(
         (cluster,) = tx.all(Cluster)
         tx.update(replace(cluster, spec=replace(cluster.spec, raft=wanted)))
 
-    await first.role.store.update(change)
+    await write(two, change)
     await until(lambda: all(each.role.raft.settings == raft_settings(wanted) for each in two))
     for n in range(100):
-        await written_by(first, f"c{n}")
+        await create_config(two, f"c{n}")
     await until(lambda: all(len(list(each.folder.raft.glob("*.snap"))) == 2 for each in two))
     await second.role.stop()
     await second.start()

@@ -176,10 +176,12 @@ def test_invalid_image_names(image: str) -> None:
     assert not valid_image(image)
 
 
-@given(st.text(alphabet="aB1-_.:/@ ", max_size=2000))
-def test_long_image_names_are_parsed_quickly(image: str) -> None:
-    valid_image(image)
-    valid_image("a" * 500 + image)
+@pytest.mark.parametrize("part", ["a", "aa.", "a-", "a--", "a_", "a__", "aa/", "a-a.", "B1."])
+def test_long_image_names_are_parsed_quickly(part: str) -> None:
+    """A pattern that backtracks exponentially would run into the test's timeout on the invalid name."""
+    image = part * (1000 // len(part)) + "a/a"
+    assert valid_image(image)
+    assert not valid_image(image + " ")
 
 
 @given(st.integers())

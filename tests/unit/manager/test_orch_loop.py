@@ -44,9 +44,11 @@ def test_marks_accumulate_while_a_plan_is_written() -> None:
 def test_a_key_is_never_planned_twice_at_once() -> None:
     running: set[str] = set()
     most: list[int] = []
+    twice: list[str] = []
 
     async def work(key: str) -> None:
-        assert key not in running
+        if key in running:
+            twice.append(key)  # the loop would catch a failed assertion
         running.add(key)
         most.append(len(running))
         await asyncio.sleep(0.01)
@@ -57,6 +59,7 @@ def test_a_key_is_never_planned_twice_at_once() -> None:
             loop.mark_all(str(number) for number in range(2 * WIDTH))
             await asyncio.sleep(0.003)
         await asyncio.sleep(1)
+        assert not twice
         assert max(most) == WIDTH and not running
 
     driven(work, main)

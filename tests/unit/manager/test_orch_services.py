@@ -80,10 +80,11 @@ def test_slots_are_numbered_from_one_and_the_lowest_free_is_used_again() -> None
             assert slots_of(w, service) == [1, 2, 3]
             await w.scale(service, 1)
             await w.until(lambda: len(w.tasks(service)) == 1)
-            left = w.tasks(service)[0].slot
+            (left,) = w.tasks(service)
             await w.scale(service, 4)
             await w.until(lambda: len(w.running(service)) == 4)
-            assert slots_of(w, service) == [1, 2, 3, 4] and left in (1, 2, 3)
+            assert slots_of(w, service) == [1, 2, 3, 4]
+            assert (left.id, left.slot) in [(task.id, task.slot) for task in w.running(service)]
 
     run(main())
 

@@ -58,7 +58,7 @@ def test_an_update_that_finds_no_node_is_rolled_back_if_configured() -> None:
             await nowhere(w, service, place_within="30s")
             await updated(w, service, "rollback_completed", 60)
             assert len(w.running(service, "good")) == 4
-            assert "found no node within 30 s: no suitable node" not in w.message(service)  # the rollback has ended
+            assert w.message(service) == "rollback completed"
 
     run(main())
 

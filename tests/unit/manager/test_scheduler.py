@@ -118,15 +118,24 @@ async def test_pending_tasks_in_the_store_become_assigned(store: Store) -> None:
     assert Counter(each.node_id for each in store.view().all(Task)) == {"a": 250, "b": 250}
 
 
-async def test_a_node_drained_while_an_assignment_is_written_gets_no_task(store: Store) -> None:
+async def test_a_node_drained_while_an_assignment_is_written_gets_no_task(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
     await create(store, node("a"))
-    wanted = task()
+    wanted, update = task(), store.update
 
-    def drain_and_create(tx: Any) -> None:
+    def drain(tx: Any) -> None:
         stored = tx.get(Node, "a")
         tx.update(replace(stored, spec=replace(stored.spec, availability="drain")))
 
-    await asyncio.gather(create(store, wanted), store.update(drain_and_create))
+    async def drain_first(assign: Any) -> Any:
+        """The scheduler has chosen the node. The drain is stored just before its write."""
+        monkeypatch.setattr(store, "update", update)
+        await update(drain)
+        return await update(assign)
+
+    monkeypatch.setattr(store, "update", drain_first)
+    await update(lambda tx: tx.create(wanted))
     await until(store, lambda view: view.get(Task, wanted.id).status.err)
     assert store.view().get(Task, wanted.id).status.state is TaskState.PENDING
 

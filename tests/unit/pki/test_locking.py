@@ -60,7 +60,6 @@ def folder(tmp_path):
 @pytest.mark.parametrize(("old", "new"), [(None, A), (A, B), (A, None)])
 def test_after_a_crash_during_a_lock_change_the_old_or_new_lock_opens_the_keys(tmp_path, monkeypatch, old, new):
     present = certificate()
-    survived = set()
     for crash in range(1, 20):
         folder = StateFolder(tmp_path / str(crash))
         keys = NodeKeys(folder, old)
@@ -88,8 +87,8 @@ def test_after_a_crash_during_a_lock_change_the_old_or_new_lock_opens_the_keys(t
         found = NodeKeys(folder, fitting[0])
         assert found.raft_keys() == raft
         assert NodeCertificate.load(folder.certificates, fitting[0]) == present
-        survived.add(done)
         if done:
+            assert crash > 1, "no crash was simulated"
             assert is_locked(folder) == (new is not None)
             return
     raise AssertionError("the change never ended")
@@ -153,9 +152,11 @@ def test_raft_keys_rotate_when_the_lock_is_new_or_the_key_is_old(folder):
 
 
 def test_repr_does_not_show_keys(folder):
-    present = certificate()
-    shown = f"{present!r} {NodeKeys(folder).raft_keys()!r} {Authority.create(NOW)!r}"
-    assert "PRIVATE" not in shown and present.key not in shown
+    present, root, raft = certificate(), Authority.create(NOW), NodeKeys(folder).raft_keys()
+    shown = f"{present!r} {root!r} {raft!r}"
+    # Line by line, because repr escapes the line breaks of a PEM key.
+    for secret in ("PRIVATE", *present.key.splitlines(), *root.key.splitlines(), *raft.keys, *map(repr, raft.raw)):
+        assert secret not in shown
 
 
 @pytest.mark.parametrize(("old", "new"), [(None, A), (A, B), (A, None)])

@@ -2,6 +2,7 @@
 
 import io
 
+import msgspec
 import pytest
 
 from swarm_agent.store import archive
@@ -38,7 +39,8 @@ def test_a_written_archive_can_be_read_back():
 
 
 def test_the_head_can_be_read_without_the_secret():
-    assert taken(made())[0].cluster_id == "c"
+    found, _ = archive.read(io.BytesIO(made()), b"")
+    assert found == head()
 
 
 def test_the_content_cannot_be_seen_in_the_file():
@@ -71,5 +73,6 @@ def test_trailing_data_is_refused():
 
 @pytest.mark.parametrize("kdf", [Kdf(b"s", n=1 << 30), Kdf(b"s", n=1 << 20, r=16)])
 def test_a_forged_head_cannot_ask_for_all_memory(kdf):
+    forged = msgspec.json.encode(head(kdf=kdf))
     with pytest.raises(ArchiveError, match="cost is too high"):
-        next(archive.write(head(kdf=kdf), PARTS, SECRET))
+        taken(archive.MAGIC + len(forged).to_bytes(4, "big") + forged)

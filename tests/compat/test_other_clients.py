@@ -112,8 +112,8 @@ def test_docker_py_sees_tasks_and_their_logs(client):
         assert {task["NodeID"] for task in tasks} == workers
         assert client.api.inspect_task(tasks[0]["ID"])["Spec"]["ContainerSpec"]["Env"] == ["A=b"]
         assert [port["PublishedPort"] for port in client.services.get("py").attrs["Endpoint"]["Ports"]] == [8086]
-        logged = eventually(lambda: sorted(b"".join(service.logs(stdout=True)).split()))
-        assert logged == [b"hidden", b"hidden", b"shown", b"shown"]
+        logged = eventually(lambda: len(words := b"".join(service.logs(stdout=True)).split()) >= 4 and words)
+        assert sorted(logged) == [b"hidden", b"hidden", b"shown", b"shown"]
         with pytest.raises(docker.errors.APIError, match="secret 'pykey' is in use by the following service: py"):
             secret.remove()
         eventually(lambda: goes_through(service, lambda: service.scale(1)))

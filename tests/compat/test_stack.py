@@ -170,4 +170,4 @@ def test_rm_removes_the_whole_stack(first, lab):
     for host in lab:
         label = "label=com.docker.swarm.service.name=shop_store"
         eventually(lambda host=host, label=label: not host.engine("ps", "-aq", "--filter", label).lines)
-    assert first.docker("stack", "ls", "-q", check=False).out in ("", "NAME      SERVICES")
+    assert first.docker("stack", "ls", "--format", "{{.Name}}").lines == []

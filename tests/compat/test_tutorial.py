@@ -302,9 +302,8 @@ def test_an_active_node_gets_tasks_again(host1):
 def test_a_chosen_port_answers_on_every_host(host1, hosts):
     host1.docker("service", "create", BRIEFLY, "--name", "web", "--replicas", "2", "--publish", "8080:80", "whoami")
     for host in hosts:
-        eventually(lambda host=host: http(host, 8080) is not None), f"{host.name} does not answer on 8080"
-    answers = {http(host, 8080)["container"] for host in hosts for _ in range(10)}
-    assert len(answers) == 2, "both tasks answer"
+        eventually(lambda host=host: host.http(8080))
+    eventually(lambda: len({host.http(8080)["container"] for host in hosts for _ in range(10)}) == 2)
     assert "*:8080->80/tcp" in host1.docker("service", "ls").out
 
 
@@ -312,7 +311,7 @@ def test_the_mesh_follows_the_tasks(host1, hosts):
     host1.docker("service", "scale", "web=1")
     [task] = running(host1, "web")
     for host in hosts:
-        eventually(lambda host=host: {http(host, 8080)["container"] for _ in range(5)} == {task_container(host1, task)})
+        eventually(lambda host=host: {host.http(8080)["container"] for _ in range(5)} == {task_container(host1, task)})
 
 
 def task_container(host1, task) -> str:

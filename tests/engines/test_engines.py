@@ -116,6 +116,7 @@ def test_an_image_that_one_host_built_runs_on_all(lab: Lab, first: Host) -> None
 
 @pytest.mark.row("plain container to its own host's port")
 def test_plain_containers_reach_the_port_of_their_own_host(lab: Lab, first: Host) -> None:
+    answers(lab, first)
     for host in lab:
         for _ in range(4):  # tasks here and elsewhere
             assert asks(host, "plain", f"{host.address}:{PORT}"), host.name
@@ -123,6 +124,7 @@ def test_plain_containers_reach_the_port_of_their_own_host(lab: Lab, first: Host
 
 @pytest.mark.row("names and VIPs")
 def test_names_lead_to_tasks_on_every_host(lab: Lab, first: Host) -> None:
+    eventually(lambda: all(asks(host, "in-front", f"web:{INSIDE}") for host in lab))
     for host in lab:
         for name in ("web", "tasks.web", vip(first, "web", "front")):
             for _ in range(4):
@@ -160,7 +162,7 @@ def test_isolation_needs_no_chains_of_the_engine(lab: Lab, first: Host) -> None:
     eventually(lambda: all(asks(host, "in-front", f"web:{INSIDE}") for host in lab))
 
 
-def neighbour_asks(lab: Lab, host: Host, address: str) -> bool:
+def neighbour_asks(lab: Lab, host: Host, address: str, port: int = INSIDE) -> bool:
     """Whether this machine, the hosts' neighbour, gets an answer from an address behind a host.
 
     The route applies only to this machine's address in this lab, because other labs use the same container addresses.
@@ -171,7 +173,7 @@ def neighbour_asks(lab: Lab, host: Host, address: str) -> bool:
     run(["ip", "route", "replace", f"{address}/32", "via", host.address, "table", table])
     run(["ip", "rule", "add", *rule])
     try:
-        url = f"http://{address}:{INSIDE}/"
+        url = f"http://{address}:{port}/"
         return run(["curl", "-s", "--noproxy", "*", "--interface", machine, "-m", "2", url], check=False).code == 0
     finally:
         run(["ip", "rule", "del", *rule])
@@ -180,6 +182,7 @@ def neighbour_asks(lab: Lab, host: Host, address: str) -> bool:
 
 def open_to_neighbours(lab: Lab, first: Host) -> list[str]:
     """Addresses of `web` and its network that answer a neighbour of the hosts, as "address through host"."""
+    eventually(lambda: neighbour_asks(lab, first, first.address, PORT))  # the same request reaches an open port
     found = []
     for host in lab:
         places = [vip(first, "web", "front")]

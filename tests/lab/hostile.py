@@ -222,10 +222,13 @@ class Member:
         def ask() -> None:
             address = self._liar.rng.choice(self._liar.hosts), GOSSIP
             ticket = self._liar.value(ImageTicket)
-            with contextlib.suppress(OSError, exchange.SourceError):
+            try:
                 with contextlib.closing(exchange.LayerClient(address, self._context, ticket)) as host:
                     host.contents()
                 self.sent["images stolen"] += 1
+            except (OSError, exchange.SourceError) as error:
+                if "the leader did not let node" in str(error):
+                    self.sent["image tickets refused"] += 1
 
         for _ in range(count // 10):
             await asyncio.gather(*(asyncio.to_thread(ask) for _ in range(10)))

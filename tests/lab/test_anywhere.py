@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import select
 import subprocess
 
 import pytest
@@ -85,8 +86,7 @@ def test_following_shows_new_lines_of_all_hosts_and_of_new_tasks(hosts, number):
         seen = [reader.stdout.readline() for _ in range(3)]
         assert all(line.endswith("| tick\n") and f"{name}.1." in line for line in seen), seen
         host.docker("service", "update", "--detach", "--replicas", "2", name)
-        while f"{name}.2." not in reader.stdout.readline():
-            pass
+        assert any(f"{name}.2." in line for line in reader.stdout)
     finally:
         reader.kill()
         reader.wait()
@@ -141,7 +141,9 @@ def test_other_container_commands_reach_a_remote_task(hosts, tmp_path):
     assert "sleep" in first.docker("top", task["id"]).out
     attached = follow(first, "attach", "--no-stdin", task["id"])
     try:
-        first.docker("exec", task["id"], "sh", "-c", "echo attached > /proc/1/fd/1")
+        # `attach` misses what is written before it has connected, so write until it has output.
+        write = ("exec", task["id"], "sh", "-c", "echo attached > /proc/1/fd/1")
+        eventually(lambda: first.docker(*write) and select.select([attached.stdout], [], [], 0.2)[0])
         assert attached.stdout.readline() == "attached\n"
     finally:
         attached.kill()

@@ -96,10 +96,14 @@ def test_an_attachment_lasts_as_long_as_its_container(hosts):
     eventually(lambda: first.docker("exec", "one", "ping", "-c1", "-W1", "two").out)
     refused = first.docker("network rm open", check=False)
     assert "in use by" in refused.err
+
+    def look_up(name: str) -> list[str]:
+        return first.docker("exec", "one", "nslookup", name, check=False).out.split()
+
+    eventually(lambda: before in look_up("two"))
     second.docker("rm -f two")
     eventually(lambda: len(places(first)) == 2)
-    lookup = ("exec", "one", "nslookup", "two")
-    eventually(lambda: before not in first.docker(*lookup, check=False).out)
+    eventually(lambda: before not in look_up("two") and "Name:" in look_up("three"))
 
 
 def test_connecting_and_disconnecting_a_running_container(hosts):
@@ -124,7 +128,8 @@ def test_a_container_connected_later_resolves_cluster_and_local_names(hosts):
     second.docker("run -d --name joiner --network side alpine sleep 1d")
     assert finds("pal") and not finds("web")
     second.docker("network connect open joiner")
-    assert finds("web") and finds("pal")
+    eventually(lambda: finds("web"))
+    assert finds("pal")
     second.docker("restart -t 0 joiner")
     eventually(lambda: finds("web"))
     assert finds("pal")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from dnslib import DNSRecord
 
 from swarm_agent.dns.forward import nameservers
 from tests.lab.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
@@ -24,6 +25,13 @@ print(json.dumps(found))
 """
 REVERSE = "import socket, sys; print(socket.gethostbyaddr(sys.argv[1])[0])"
 FETCH = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1], timeout=3).read().decode())"
+QUERY = """
+import socket, sys
+link = socket.socket(type=socket.SOCK_DGRAM)
+link.settimeout(30)
+link.sendto(bytes.fromhex(sys.argv[2]), (sys.argv[1], 53))
+print(link.recv(4096).hex())
+"""
 
 
 def python(host: Host, service: str, code: str, *arguments: str) -> str:
@@ -191,5 +199,9 @@ def test_dns_recovers_after_agent_restart_engine_restart_and_bridge_address_loss
 
 
 def test_an_unknown_name_fails_to_resolve(lab, host1):
-    """Clients give up after 5 s. In the lab, the host's resolvers, if any, may not respond."""
+    """The agent replies even if the host's resolvers do not. `look_up` cannot tell such a reply from a timeout."""
     assert isinstance(look_up(host1, "web", "nobody.invalid")["nobody.invalid"], int)
+    [container] = task_containers(host1, "web")
+    query = DNSRecord.question("nobody.invalid").pack().hex()
+    reply = python(host1, "web", QUERY, servers(host1, container)[0], query)
+    assert DNSRecord.parse(bytes.fromhex(reply)).rr == []

@@ -64,7 +64,7 @@ def test_a_hostile_member_does_not_disrupt_the_cluster(lab: Lab) -> None:
         assert attack.stdout and attack.returncode == 0
         sent = json.loads(attack.stdout.read())
     print(f"sent {sent}; new services ran after {', '.join(f'{seconds:.1f}' for seconds in sorted(starts))} s")
-    assert "images stolen" not in sent
+    assert "image tickets refused" in sent and "images stolen" not in sent
     assert starts and sum(sent[kind] for kind in ("gossip packets", "session messages", "requests")) >= MESSAGES * 0.9
 
     assert {task["id"] for task in running(first, "honest")} == honest

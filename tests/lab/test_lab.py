@@ -124,13 +124,14 @@ def test_a_one_way_cut_drops_only_what_the_host_sends(lab: Lab) -> None:
     first, second, *_ = lab
     second.exec("ip neigh flush all; ping -c1 -W1 host1")
     lab.cut("host1", "host2", one_way=True)
-    listen = "timeout 10 tcpdump -n -i eth0 -c1 icmp and src {} 2>/dev/null"
+    listen = "timeout 10 tcpdump -n -i eth0 -c1 icmp and src {}"
     heard = subprocess.Popen(
         ["docker", "exec", f"lab-{lab.home.identity}-host1", "sh", "-c", listen.format(second.address)],
         stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
         text=True,
     )
-    eventually(lambda: first.exec("pgrep tcpdump", check=False).code == 0)
+    assert heard.stderr and any("listening on" in line for line in heard.stderr)
     assert not reaches(second, first)
     assert "echo request" in heard.communicate(timeout=15)[0]
 
@@ -207,6 +208,7 @@ def test_the_two_releases_have_different_ids_and_stop_immediately(lab: Lab) -> N
     assert len(set(ids)) == 2
     host.engine("run --detach --name labtest redis:3.0.7")
     try:
+        eventually(lambda: "ready" in host.engine("logs labtest").out)  # until then, it ignores SIGTERM
         host.engine("stop --time 60 labtest")
         assert host.engine("inspect --format {{.State.ExitCode}} labtest").out == "0"
     finally:

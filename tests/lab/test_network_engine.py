@@ -25,7 +25,7 @@ from swarm_agent.network.plan.tables import NetworkTables
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing() or "-"), pytest.mark.timeout(180)]
 UNDERLAY = "10.98.0.1"
-CLIENT_NAMESPACE = "swe-client"
+CLIENT_NAMESPACE = f"swe-client{os.getpid()}"
 
 
 @dataclass

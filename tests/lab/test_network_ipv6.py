@@ -112,7 +112,7 @@ def test_damage_is_repaired(bed: Bed, tasks: list[Container], damage: str) -> No
 
 def test_conntrack_entries_of_a_lost_task_are_deleted(bed: Bed, tasks: list[Container]) -> None:
     first = bed.hosts[0]
-    call(bed, tasks[0], VIP6, count=20)
+    call(bed, tasks[0], VIP6, count=SAMPLE)
     assert tracked(first, VIP6, "fd00:2::3e") and tracked(first, VIP6, "fd00:2::3f")
     bed.update(alive=[first, bed.hosts[2]])
     assert not tracked(first, VIP6, "fd00:2::3e") and tracked(first, VIP6, "fd00:2::3f")

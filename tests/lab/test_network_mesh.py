@@ -394,16 +394,17 @@ def test_no_connection_is_lost_while_endpoints_change(bed: Bed) -> None:
         bed.update()
 
     rows(True, True)
-    count = max(300, 3000 // PATIENCE)  # enough for several changes, which are slower too
+    count = max(300, 3000 // PATIENCE)  # usually enough for several changes, which are slower too
+    changes = 0
+    answers: list[str] = []
     with ThreadPoolExecutor() as pool:
-        port = pool.submit(call, bed, bed.client, "10.99.0.1", 8080, count=count)
-        vip = pool.submit(call, bed, source, VIP, 80, count=count)
-        changes = 0
-        while not (port.done() and vip.done()):
-            rows(changes % 3 != 0, changes % 3 != 1)
-            changes += 1
-        answers = [*port.result(), *vip.result()]
-    assert changes > 3
+        while changes <= 3:
+            port = pool.submit(call, bed, bed.client, "10.99.0.1", 8080, count=count)
+            vip = pool.submit(call, bed, source, VIP, 80, count=count)
+            while not (port.done() and vip.done()):
+                rows(changes % 3 != 0, changes % 3 != 1)
+                changes += 1
+            answers += [*port.result(), *vip.result()]
     assert [answer for answer in answers if answer.startswith("error")] == []
     assert {answer.split()[0] for answer in answers} == {"c2", "c3", "d2", "d3"}
 

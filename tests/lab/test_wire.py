@@ -26,6 +26,18 @@ CLIENT, ENTRY, TASK_HOST = "10.99.0.100", "10.99.0.1", "10.99.0.2"
 TASK = "10.0.0.22"
 OVERLAYS = ipaddress.IPv4Network("10.0.0.0/16")
 MESH_VNI = 4096
+FORGET = f"""
+from swarm_agent.network.kernel.conntrack import drop
+from swarm_agent.network.plan.state import RepliesFrom
+errors = drop([RepliesFrom("{TASK}")])
+assert not errors, errors
+"""
+# A raw socket, because the task's server has bound port 53.
+LATE_REPLY = f"""
+import socket, struct
+link = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_UDP)
+link.sendto(struct.pack(">HHHH", 53, 4444, 12, 0) + b"late", ("{CLIENT}", 0))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -115,15 +127,10 @@ def test_a_connection_that_ends_with_its_endpoint_leaks_nothing(bed: Bed) -> Non
     """Late packets of a connection whose tracking entry was dropped must not leave a host untranslated."""
     place(bed, ["ingress"])
     with Wire(bed) as wire:
-        assert bed.ask(bed.client, ENTRY, 8080) == [f"c2 {CLIENT}"]
-        for host in bed.hosts:
-            host.run("conntrack -D -r 10.0.0.22", check=False)
-        # The task keeps sending on a connection that the hosts no longer track.
-        late = (
-            "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('10.0.0.22', 5300)); "
-            f"s.sendto(b'late', ('{CLIENT}', 4444))"
-        )
-        bed.inside("c2", late)
+        assert bed.ask(bed.client, ENTRY, 5353, kind="udp", source=4444) == [f"c2 {CLIENT}"]
+        for host in bed.hosts[:2]:
+            bed.inside(host.name, FORGET)
+        bed.inside("c2", LATE_REPLY)
     assert_clean(wire)
 
 

@@ -508,6 +508,7 @@ async def test_a_clean_engine_restart_does_not_complete_a_job(engine: PrivateEng
     task = make_task(command=OBEDIENT, job_iteration=Version())
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
+    await _eventually(lambda: "listens" in engine.docker("exec", task.name, "ls", "/tmp"), "the trap is set")
     engine.stop()
     engine.start()
     status = await bench.seen.state(task, TaskState.FAILED)
@@ -535,10 +536,13 @@ async def test_with_live_restore_tasks_outlive_the_engine(engine: PrivateEngine,
 
 async def test_a_frozen_engine_delays_but_does_not_fail(engine: PrivateEngine, bench: Bench) -> None:
     task = make_task()
+    await _eventually(lambda: bench.worker._host.up.is_set(), "the worker is connected")
     engine.send(signal.SIGSTOP)
     try:
         bench.assign(task)
-        await asyncio.sleep(0)
+        await bench.seen.state(task, TaskState.PREPARING)
+        await asyncio.sleep(0.2)  # the worker's first request gets no answer
+        assert bench.seen.statuses[task.id].state is TaskState.PREPARING
     finally:
         engine.send(signal.SIGCONT)
     await bench.seen.state(task, TaskState.RUNNING)

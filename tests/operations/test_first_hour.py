@@ -17,7 +17,7 @@ from typing import Any
 
 import pytest
 
-from tests.lab.clusterkit import http, nodes, running
+from tests.lab.clusterkit import nodes, running
 from tests.lab.labkit import ROOT, Host, Lab, eventually, run
 from tests.lab.upgrading import Load, containers, next_version, python_of
 
@@ -156,4 +156,4 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
         "upgrade", "-e", "swarm_upgrade_serial=50%", "-e", f"swarm_agent_archive={next_version(tmp_path, second)}"
     )
     assert containers(lab) == tasks and started(lab) == before, told
-    assert all(http(host, 30080) for host in lab if host.state == "running")
+    eventually(lambda: all(host.http(30080) for host in lab if host.state == "running"))

@@ -14,7 +14,7 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
 
-from tests.lab.clusterkit import cluster, http, outside, running, with_agents
+from tests.lab.clusterkit import cluster, outside, running, with_agents
 from tests.lab.labkit import Host, Lab, eventually
 from tests.unit.collection.conftest import run_module
 
@@ -106,7 +106,8 @@ def test_services(call: Call, first: Host) -> None:
     }
     call("swarm_service", check=True, **given)
     made = call("swarm_service", **given)
-    assert (made["running"], made["desired"]) == (2, 2) and http(first, 8085)
+    assert (made["running"], made["desired"]) == (2, 2)
+    eventually(lambda: first.http(8085))
     assert call("swarm_service", **given)["changed"] is False
     scaled = call("swarm_service", name="web", state="scaled", replicas=3)
     assert scaled["running"] == 3 and call("swarm_service", name="web", state="scaled", replicas=3)["changed"] is False
@@ -114,9 +115,9 @@ def test_services(call: Call, first: Host) -> None:
     call("swarm_service", name="web", state="restarted")
     assert not before & {task["id"] for task in running(first, "web")}
     call("swarm_service", name="web", env={"COLOUR": "red"})
-    assert http(first, 8085)["env"].get("COLOUR") == "red"
+    assert eventually(lambda: first.http(8085))["env"].get("COLOUR") == "red"
     rolled = call("swarm_service", name="web", state="rolled_back")
-    assert rolled["changed"] and "COLOUR" not in http(first, 8085)["env"]
+    assert rolled["changed"] and "COLOUR" not in eventually(lambda: first.http(8085))["env"]
     assert call("swarm_service", name="web", state="rolled_back")["changed"] is False
     broken = call("swarm_service", name="web", image="redis:broken", wait_timeout=60, fails=True)
     assert "the update was paused" in broken["msg"]
@@ -176,7 +177,8 @@ def test_stacks_are_compatible_with_docker_stack_deploy(call: Call, first: Host,
 
     assert call("swarm_stack", **given, check=True)["changed"] is True
     call("swarm_stack", **given)
-    assert call("swarm_stack", **given)["changed"] is False and http(first, 8086)["env"]["B"] == "2"
+    assert call("swarm_stack", **given)["changed"] is False
+    assert eventually(lambda: first.http(8086))["env"]["B"] == "2"
     said = first.docker("stack", "deploy", "--detach=true", "-c", str(tmp_path / "shop.yml"), "shop", check=False)
     # Our label identifies a secret's content. Docker would drop the label, but that does not change the services.
     assert said.code == 0, said

@@ -62,7 +62,8 @@ def test_services(first: Host, tmp_path: Path) -> None:
     told = verb("services", "-e", f"@{file}", "--check", "--diff")
     assert changes(told) == 5 and "s3cret" not in told and first.docker("service ls -q").out == ""
     done = verb("services", "-e", f"@{file}", "--diff")
-    assert changes(done) == 5 and "s3cret" not in done and http(first, 8087)
+    assert changes(done) == 5 and "s3cret" not in done
+    eventually(lambda: first.http(8087))
     assert changes(verb("services", "-e", f"@{file}", "--diff")) == 0
 
 
@@ -157,7 +158,8 @@ def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab
     refused = verb("reset", "--limit", "host3", check=False)
     assert "swarm_reset_confirm=yes" in refused and changes(refused) == 0
     verb("reset", "--limit", "host3", "-e", "swarm_reset_confirm=yes")
-    assert third.exec("ls /opt/swarm-agent /var/lib/swarm-agent /usr/local/bin/swarmctl", check=False).code != 0
+    left = third.exec("ls -d /opt/swarm-agent /var/lib/swarm-agent /usr/local/bin/swarmctl", check=False)
+    assert left.lines == [] and left.err.count("No such file") == 3, left
 
     try:
         third.exec(SWARM.replace("ADDRESS", third.address), timeout=120)

@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -16,6 +17,8 @@ from swarm_agent.store.store import Store
 
 KEY = b"k" * 32
 QUICK = RaftSettings(tick=0.01, segment_size=64 * 1024)
+# No election timeout passes during a test. It would end a handover that waits for a slow disk, and reset `active`.
+PATIENT = RaftSettings(tick=0.01, segment_size=64 * 1024, election_ticks=30_000)
 
 
 class Cluster:
@@ -111,6 +114,7 @@ def knows_its_removal(node):
 
 
 async def test_members_join_as_learners_and_become_voters(cluster):
+    cluster.settings = PATIENT
     first = await three(cluster)
     await cluster.create(1, "web")
     await cluster.until(lambda: all(cluster.names(member) == ["web"] for member in (1, 2, 3)))
@@ -159,10 +163,12 @@ async def test_an_isolated_leader_steps_down_and_its_pending_write_fails(cluster
 
 
 async def test_leadership_is_handed_over_on_request_without_an_election_timeout(cluster):
+    cluster.settings = PATIENT
     first = await three(cluster)
     changes = []
     first.on_leadership(changes.append)
-    await first.members.transfer_leadership(3)
+    async with asyncio.timeout(30):  # a tenth of the election timeout
+        await first.members.transfer_leadership(3)
     assert (await cluster.leader()).id == 3
     assert changes == [True, False]
     await cluster.create(3, "web")
@@ -182,6 +188,7 @@ async def test_a_removed_member_learns_it_and_disturbs_nobody(cluster):
 
 
 async def test_a_leader_can_remove_itself_after_handing_over(cluster):
+    cluster.settings = PATIENT
     first = await three(cluster)
     await first.members.transfer_leadership(2)
     leader = await cluster.leader()
@@ -203,7 +210,8 @@ async def test_impossible_changes_are_refused(cluster):
 
 
 async def test_a_member_far_behind_gets_a_snapshot_and_then_the_rest(tmp_path):
-    settings = RaftSettings(tick=0.01, segment_size=16384, snapshot_interval=30, keep_entries=5)
+    # The leader needs member 2 for its quorum, and must not step down while that member restarts.
+    settings = replace(PATIENT, segment_size=16384, snapshot_interval=30, keep_entries=5)
     cluster = Cluster(tmp_path, settings)
     first = await cluster.start(1, bootstrap="host1")
     await cluster.leader()

@@ -105,6 +105,7 @@ async def test_a_snapshot_is_due_when_the_log_is_larger_than_the_last_one(tmp_pa
     made = set()
     for n in range(200):
         await create(store, f"s{n}")
+        await until(lambda: not node._tasks)  # a snapshot that is still being written would delay the next one
         made.update(files(path, ".snap"))
     await node.stop()
     taken = sorted(int(name.split("-")[0], 16) for name in made)

@@ -7,6 +7,8 @@ from collections.abc import Callable
 
 from dnslib import RR, A, DNSRecord
 
+from tests.unit.ports import free_tcp_and_udp_port
+
 Reply = Callable[[bytes], bytes | None]
 
 
@@ -38,9 +40,8 @@ class Resolver(asyncio.DatagramProtocol):
 
     async def start(self, address: str, port: int = 0) -> int:
         """Serve UDP and TCP; returns the port."""
-        loop = asyncio.get_running_loop()
+        loop, port = asyncio.get_running_loop(), port or free_tcp_and_udp_port()
         await loop.create_datagram_endpoint(lambda: self, local_addr=(address, port))
-        port = self._transport.get_extra_info("sockname")[1]
         self._server = await asyncio.start_server(self._stream, address, port)
         return port
 

@@ -15,6 +15,7 @@ from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
 from tests.sim.gossip_watch import watch_members
+from tests.unit.ports import free_tcp_and_udp_port
 
 KEY = bytes(32)
 ANY = ("127.0.0.1", 0)
@@ -160,7 +161,7 @@ async def test_keys_are_replaced_at_run_time(make: Callable[..., object]) -> Non
     assert a.stats().get("refused_undecryptable", 0) == b.stats().get("refused_undecryptable", 0) == 0
     stranger = GossipNode("s", ANY, ANY, "lab", [KEY])
     await stranger.start()
-    assert await stranger.join([a.address], timeout=2) == 0
+    assert await stranger.join([a.address], timeout=30) == 0  # returns when a has refused the stream
     await stranger.stop()
     assert a.stats()["streams_refused_undecryptable"] == 1
     assert "s" not in states(a)
@@ -174,9 +175,7 @@ async def test_a_node_of_another_cluster_cannot_join(make: Callable[..., object]
 
 
 async def test_a_seed_that_starts_later_is_found(make: Callable[..., object]) -> None:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind(ANY)
-        address = probe.getsockname()
+    address = ("127.0.0.1", free_tcp_and_udp_port())
     config = GossipConfig(seed_interval=0.2)
     a = GossipNode("a", ANY, ANY, "lab", [KEY], config=config)
     await a.start()
@@ -258,7 +257,9 @@ async def test_a_blocked_loop_accuses_nobody(make: Callable[..., object]) -> Non
     watch_members(a, lambda member, old: events.append((member, old)))
     watch_members(b, lambda member, old: events.append((member, old)))
     for _ in range(3):
-        time.sleep(1.0)  # noqa: ASYNC251 - on purpose: both nodes' timers are late, and replies wait in the sockets
+        # A node notices a pause only if a timer is late, and each pause stretches its timers.
+        seconds = max(1.0, a.core.next_deadline() - time.monotonic() + 2 * a.core.context.config.stall)
+        time.sleep(seconds)  # noqa: ASYNC251 - on purpose: the timers are late, and replies wait in the sockets
         await asyncio.sleep(0.3)
     assert events == []
     assert a.stats()["pauses"] >= 3
@@ -269,7 +270,8 @@ async def test_a_member_whose_host_accepts_connections_but_does_not_reply_gets_m
 ) -> None:
     """Its process is paused: the kernel accepts connections, and packets wait unread in the socket."""
     a = await make("a")
-    with socket.create_server(ANY) as listener, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mute:
+    address = ("127.0.0.1", free_tcp_and_udp_port())
+    with socket.create_server(address) as listener, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mute:
         mute.bind(listener.getsockname())
         core, config = a.core, a.core.context.config
         core.membership.alive(m.Alive("stopped", 1, *listener.getsockname(), 1, b""))
@@ -284,7 +286,7 @@ async def test_a_member_whose_host_refuses_connections_gets_time_to_restart(
     """Its agent is down: no process listens, so the kernel refuses the connection."""
     a = await make("a")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as gone:
-        gone.bind(ANY)
+        gone.bind(("127.0.0.1", free_tcp_and_udp_port()))
         core, config = a.core, a.core.context.config
         core.membership.alive(m.Alive("restarting", 1, *gone.getsockname(), 1, b""))
         peer = core.context.members.get("restarting")

@@ -220,8 +220,9 @@ def check_converged(world: World) -> str:
                 return f"{service.id[:4]} is on {where}"
         else:
             replicas = (service.spec.mode.replicated.replicas if service.spec.mode.replicated else 1) or 0
-            if sorted(task.slot for task in live) != list(range(1, replicas + 1)) and len(live) != replicas:
-                return f"{service.id[:4]} has {len(live)} tasks, {replicas} wanted"
+            slots = sorted(task.slot for task in live)  # a scale-down may leave gaps
+            if not len(slots) == len(set(slots)) == replicas:
+                return f"{service.id[:4]} has tasks in slots {slots}, {replicas} slots with one task each wanted"
         image = service.spec.task_template.container_spec
         for task in live:
             if task.status.state is not S.RUNNING or task.desired_state is not S.RUNNING or task.node_id not in up:

@@ -92,18 +92,20 @@ async def test_a_query_fails_at_once_without_a_reachable_resolver(outside):
     assert await asked(forwarder) == RCODE.SERVFAIL
 
 
-async def test_silent_resolvers_cause_servfail_and_then_a_shorter_timeout(outside):
-    forwarder, clock, resolvers = await outside(silent, silent)
+async def test_silent_resolvers_cause_servfail_and_then_a_shorter_timeout(outside, monkeypatch):
+    forwarder, _, resolvers = await outside(silent, silent)
     loop = asyncio.get_running_loop()
     for number in range(forward.SUSPECT):
         assert await asked(forwarder, f"n{number}.example") == RCODE.SERVFAIL
     began = loop.time()
     assert await asked(forwarder, "late.example") == RCODE.SERVFAIL
     assert loop.time() - began < forward.DEADLINE  # checks which timeout applies, not the speed
+    assert forwarder._suspect(FIRST) and forwarder._suspect(SECOND)
+    monkeypatch.setattr(forward, "SHORT_DEADLINE", forward.DEADLINE)  # a busy machine needs time for the answer
     for resolver in resolvers:
         resolver.reply = saying("192.0.2.9")
     assert await asked(forwarder, "back.example") == ["192.0.2.9"]
-    assert clock.now == 1000.0
+    assert not (forwarder._suspect(FIRST) and forwarder._suspect(SECOND))  # an answer ends the cooldown early
 
 
 async def test_a_silent_resolver_is_asked_last_for_a_while(outside):

@@ -205,9 +205,12 @@ def test_bytes_from_an_outsider_change_only_a_counter(data: bytes) -> None:
 def test_garbage_sealed_with_the_right_key_changes_no_member_and_does_not_raise(data: bytes) -> None:
     core = node()
     before = picture(core)
-    core.receive(0.1, ("10.6.6.6", 1), sealer().seal(data))
-    core.receive(0.1, ("10.6.6.6", 1), sealer().seal(m.pack(m.begin(HEADER), [data]))[:-1])
+    sender, as_message = sealer(), m.pack(m.begin(HEADER), [data])
+    for payload in (data, as_message, as_message[:-1]):
+        core.receive(0.1, ("10.6.6.6", 1), sender.seal(payload))
     assert picture(core)[0] == before[0]
+    refused = {name for name in core.stats() if name.startswith("refused_")}
+    assert refused == {"refused_malformed"}  # every packet reached the decoder
 
 
 numbers = st.integers(0, 2**63 - 1) | st.integers(0, 20)

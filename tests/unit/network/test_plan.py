@@ -171,6 +171,9 @@ def test_the_plan_is_empty_outside_a_cluster() -> None:
 
 
 def test_host_numbers_are_unique_and_stable_when_hosts_join() -> None:
+    before = host_indexes(["10.1.0.5", "10.1.0.9"])
+    after = host_indexes(["10.1.0.2", "10.1.0.7", "10.2.0.5", *before])
+    assert {address: after[address] for address in before} == before
     assert host_indexes(["10.1.0.5", "10.2.0.5", "10.1.0.6"]) == {"10.1.0.5": 5, "10.1.0.6": 6, "10.2.0.5": 7}
     assert host_indexes(["10.1.0.0"]) == {"10.1.0.0": 1}
     assert host_indexes(["10.1.255.255", "10.2.255.255"]) == {"10.1.255.255": 65535, "10.2.255.255": 1}

@@ -91,7 +91,7 @@ class GossipCore:
         return self.context.timers.next()
 
     def tick(self, now: float) -> None:
-        self._wake(now)
+        self.wake(now)
         self.context.timers.fire()
 
     def set_wall_clock(self, milliseconds: int) -> None:
@@ -103,7 +103,8 @@ class GossipCore:
         effects, self.context.effects = self.context.effects, []
         return effects
 
-    def _wake(self, now: float) -> None:
+    def wake(self, now: float) -> None:
+        """Update the time. Call this before a command that takes no time, or its timers are set in the past."""
         pause = self.context.timers.wake(now)
         if pause:
             self.context.counters["pauses"] += 1
@@ -114,7 +115,7 @@ class GossipCore:
 
     def receive(self, now: float, address: Address, datagram: bytes) -> None:
         """Handle one datagram. Never raises. Unusable ones are counted."""
-        self._wake(now)
+        self.wake(now)
         context = self.context
         counters = context.counters
         counters["packets_received"] += 1
@@ -169,7 +170,7 @@ class GossipCore:
 
     def serve(self, now: float, payload: bytes) -> bytes:
         """Handle one message of a TCP connection that a peer opened. Returns the answer or b"". Raises Malformed."""
-        self._wake(now)
+        self.wake(now)
         header, messages = self._unpack(payload, m.STREAM_FRAME)
         answer: list[m.Message] = []
         for message in messages:
@@ -188,7 +189,7 @@ class GossipCore:
 
     def stream_reply(self, now: float, request: OpenExchange, payload: bytes) -> bytes:
         """Handle the answer to a stream that we opened. Returns what to write before closing, or b""."""
-        self._wake(now)
+        self.wake(now)
         header, messages = self._unpack(payload, m.STREAM_FRAME)
         final: list[m.Message] = []
         if request.kind is StreamKind.PING:
@@ -207,7 +208,7 @@ class GossipCore:
 
     def stream_connected(self, now: float, request: OpenExchange) -> None:
         """The peer's host accepted the connection. Its process may still be unresponsive."""
-        self._wake(now)
+        self.wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
             peer.last_accepted = self.context.timers.now
@@ -215,14 +216,14 @@ class GossipCore:
 
     def stream_refused(self, now: float, request: OpenExchange) -> None:
         """The peer's host refused the connection: its agent is not running. Call stream_failed() next."""
-        self._wake(now)
+        self.wake(now)
         peer = self.context.members.get_live(request.peer)
         if peer is not None:
             peer.last_refused = self.context.timers.now
             self.membership.extend_suspicion(peer)
 
     def stream_failed(self, now: float, request: OpenExchange) -> None:
-        self._wake(now)
+        self.wake(now)
         self.context.counters["streams_failed"] += 1
         self._stream_ended(request, False, False)
 
@@ -234,12 +235,12 @@ class GossipCore:
 
     def join(self, now: float, address: Address) -> None:
         """Start a full exchange with the node at that address."""
-        self._wake(now)
+        self.wake(now)
         if address != self.context.me.address:
             self.sync.begin(address)
 
     def leave(self, now: float) -> None:
-        self._wake(now)
+        self.wake(now)
         self.membership.leave()
 
     @property

@@ -168,6 +168,7 @@ class GossipNode:
         limit = self.core.context.config.meta_limit
         if len(meta) > limit:
             raise GossipError(f"meta has {len(meta)} bytes, the limit is {limit}")
+        self.core.wake(time.monotonic())
         self.core.membership.set_meta(meta)
         self._pump()
 
@@ -185,6 +186,7 @@ class GossipNode:
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
         """Create or replace a row of this node. Raises RowTooLarge."""
+        self.core.wake(time.monotonic())
         version = self.core.rows.publish(table, key, value)
         self._pump()
         return version
@@ -199,6 +201,7 @@ class GossipNode:
         Peers keep the previous process's rows until then, so that endpoints do not disappear during a restart. Without
         this call, those rows expire after GossipConfig.takeover_grace.
         """
+        self.core.wake(time.monotonic())
         version = self.core.rows.baseline()
         self._pump()
         return version
@@ -217,6 +220,7 @@ class GossipNode:
 
     def mark_applied(self, token: dict[str, RowVersion]) -> None:
         """Notify the rows' owners that this host's kernel and DNS have applied that snapshot."""
+        self.core.wake(time.monotonic())
         self.core.rows.acks.mark(token)
         self._pump()
 
@@ -225,6 +229,7 @@ class GossipNode:
 
         Members that die or leave meanwhile do not count.
         """
+        self.core.wake(time.monotonic())
         acks = self.core.rows.acks
         acks.wait(version.sequence)
         self._pump()

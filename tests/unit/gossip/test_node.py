@@ -14,6 +14,7 @@ from swarm_agent.gossip import GossipConfig, GossipNode, Member, RowTooLarge, St
 from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
+from swarm_agent.gossip.timers import ROUNDING
 from tests.sim.gossip_watch import watch_members
 from tests.unit.ports import free_tcp_and_udp_port
 
@@ -263,6 +264,21 @@ async def test_a_blocked_loop_accuses_nobody(make: Callable[..., object]) -> Non
         await asyncio.sleep(0.3)
     assert events == []
     assert a.stats()["pauses"] >= 3
+
+
+async def test_a_command_updates_the_clock_of_an_idle_node(make: Callable[..., object]) -> None:
+    """Otherwise the command's timer is set in the past. The node takes that for a pause and delays its packets."""
+    a = await make("a")
+    timers = a.core.context.timers
+    for command in (
+        lambda: a.publish("t", "k", b"v"),
+        a.baseline,
+        lambda: a.set_meta(b"m"),
+        lambda: a.mark_applied({}),
+    ):
+        before = time.monotonic()
+        command()
+        assert timers.now + timers.offset >= before - ROUNDING
 
 
 async def test_a_member_whose_host_accepts_connections_but_does_not_reply_gets_more_time(

@@ -169,9 +169,8 @@ def test_external_damage_is_repaired_and_logged(lab: Lab, host1: Host) -> None:
             log = host.exec(
                 "journalctl", "-u", "swarm-agent", "--no-pager", "-o", "cat", f"--after-cursor={mark}"
             ).lines
-            assert any("another program changed the data plane; restored:" in line and told in line for line in log), (
-                log
-            )
+            repairs = [line for line in log if "another program changed the data plane; restored:" in line]
+            assert any(told in line for line in repairs), "\n".join(log)
             return True
 
         eventually(repaired)

@@ -536,13 +536,16 @@ def test_damage_is_repaired_during_continuous_updates(bed: Bed, remote: Containe
 @pytest.mark.parametrize("damage", ["iptables -t raw -F SWARM-RAW", "ip neigh flush dev swmesh nud permanent", "true"])
 def test_a_repair_is_reported_when_new_tables_arrive_before_the_check(bed: Bed, damage: str) -> None:
     host = bed.hosts[0]
-    address = host.own.pop("net1")
-    bed.update([host])
-    before = int(host.command("repairs"))
-    host.own["net1"] = address
-    host.run(damage)
-    bed.update([host])  # a new network makes the agent read everything
-    assert (int(host.command("repairs")) > before) == (damage != "true")
+    complete = host.own
+    try:
+        # The agent reads everything when a network is removed, and when one is added.
+        for host.own in ({name: own for name, own in complete.items() if name != "net1"}, complete):
+            before = int(host.command("repairs"))
+            host.run(damage)
+            bed.update([host])
+            assert eventually(lambda n=before: (int(host.command("repairs")) > n) == (damage != "true"), timeout=5)
+    finally:
+        host.own = complete
 
 
 def missing_parts(host: Host) -> list[str]:

@@ -253,8 +253,9 @@ class NetworkManager:
         engine_failures += await self._bridges.change(removals)
         if removals:  # a bridge that we recreated after an external deletion may remain
             self._kernel.known = None
-            more, left, _ = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks)
-            operations, kernel_failures = [*operations, *more], [*kernel_failures, *left]
+            applied = None if engine_failures or kernel_failures else wanted
+            more, left, lost = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks, applied)
+            operations, kernel_failures, damaged = [*operations, *more], [*kernel_failures, *left], damaged or lost
 
         failures = (*engine_failures, *map(str, kernel_failures), *stale_failures)
         self._rows, self._planned = rows, wanted

@@ -1,4 +1,4 @@
-# What people type. Everything works from a clean clone with Python 3.11 or newer, git, make and root.
+# Everything works from a clean clone with Python 3.11 or newer, git, make and root.
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
@@ -18,6 +18,9 @@ FAST   := $(addprefix tests/unit/,cli control dns manager model network raft sto
 .PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks
 .DEFAULT_GOAL := help
 
+# The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
+unexport PYTHONDONTWRITEBYTECODE
+
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
 
@@ -33,13 +36,13 @@ up: hosts ## three hosts on this machine, a cluster on them, a demo service on e
 	tests/lab/lab images
 	$(BIN)/ansible-playbook -i inventories/lab.yml playbooks/demo.yml
 
-hosts: $(VENV)/.made ## the bare hosts of `up`, and the engine below them
+hosts: $(VENV)/.made ## only the bare hosts of `up`, and this machine's engine
 	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE)
 
-down: ## remove the hosts and everything that `up` made
+down: ## remove the hosts and everything that `up` created
 	tests/lab/lab down
 
-status: ## what runs
+status: ## show the lab's hosts
 	tests/lab/lab status
 
 check: $(VENV)/.made ## a minute: style, types, layers and the fast tests
@@ -57,7 +60,7 @@ lint: $(VENV)/.made ## style, types, layers, playbooks
 	tests/ansible-lint
 	cd collections/swarm/cluster && PATH=$(CURDIR)/$(BIN):$$PATH && antsibull-changelog lint && antsibull-docs lint-collection-docs --plugin-docs .
 
-test-unit: $(VENV)/.made ## seconds: everything that needs no hosts
+test-unit: $(VENV)/.made ## minutes: unit tests and simulations
 	$(BIN)/pytest -q -n auto --dist worksteal tests/unit tests/sim
 
 test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest Python, from packages of Debian
@@ -69,20 +72,20 @@ test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI,
 	$(BIN)/pytest -q tests/lab/test_rolling_load.py
 
 test-oldest: export LAB_NAME = oldest
-test-oldest: $(VENV)/.made ## minutes: what users rely on, on the oldest engine, beside its Swarm, and its upgrade to the newest
+test-oldest: $(VENV)/.made ## minutes: the oldest engine: main features, comparison with its Swarm, upgrade to the newest
 	tests/lab/lab up --engine 20.10
 	$(BIN)/pytest -q tests/beside
 	$(BIN)/pytest -q tests/compat/test_other_clients.py
 	$(BIN)/pytest -q tests/engines
 	tests/lab/lab down
 
-engines: $(VENV)/.made ## half an hour: the same on every engine, into docs/guide/compatibility.md
+engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
 	$(BIN)/python -m tests.engines.matrix
 
 dist: $(VENV)/.made ## the collection with playbooks, roles and agents as one tarball, for hosts and controllers without an index
 	$(BIN)/python collections/package.py
 
-lock: $(VENV)/.made ## agent/requirements.txt anew: the agent's packages and their hashes
+lock: $(VENV)/.made ## regenerate agent/requirements.txt, the agent's packages and their hashes
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv==$(UV)
 	sed -i '2,$$d' agent/requirements.txt
 	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
@@ -103,7 +106,7 @@ test-beside: $(VENV)/.made ## minutes, and part of test-oldest: every command of
 	tests/lab/lab up --engine 20.10
 	$(BIN)/pytest -q tests/beside
 
-sanity: $(VENV)/.made ## what ansible-test says of the collection, and its own way of running unit tests
+sanity: $(VENV)/.made ## minutes: ansible-test's sanity and unit tests of the collection
 	tests/ansible-test sanity
 	tests/ansible-test units
 
@@ -119,16 +122,16 @@ molecule: $(VENV)/.made ## half an hour: all scenarios on virtual machines, one 
 sim: $(VENV)/.made ## a long sweep: make sim SEEDS=10000
 	SEEDS=$(SEEDS) $(BIN)/pytest -q tests/sim
 
-linearizability: $(VENV)/.made ## a long sweep of accidents on three and five managers: make linearizability SWEEPS=10
+linearizability: $(VENV)/.made ## a long sweep of faults on three and five managers: make linearizability SWEEPS=10
 	SWEEPS=$(SWEEPS) SEED=$(SEED) $(BIN)/pytest -q -s tests/lab/test_linearizability.py
 
-# The tests have hosts of their own, so a cluster of `make up` stays as it is.
-# The hosts come before the unit tests, many of which talk to the engine below the hosts and are skipped without it.
-# `test-oldest` mostly waits, so the three after it run beside it, one after the other.
+# The tests use their own lab, so they do not affect the cluster of `make up`.
+# `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
+# `test-oldest` mostly waits, so the unit tests run at the same time.
 test: export LAB_NAME = test
-test: $(VENV)/.made ## all tests that need no virtual machine, in less than an hour on 2 cores
-	$(MAKE) -j2 hosts lint
-	$(MAKE) -j2 test-oldest test-unit test-pythons sanity
+test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
+	$(MAKE) -j3 hosts lint sanity
+	$(MAKE) -j2 test-oldest test-unit test-pythons
 	$(MAKE) test-lab
 	tests/lab/lab down
 
@@ -169,6 +172,6 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 	mkdir -p .cache/fuzz
 	$(BIN)/python tests/fuzz/gossip_packets.py .cache/fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=3000 -artifact_prefix=.cache/
 
-clean: down ## also the tests' hosts, the caches and the environment
+clean: down ## like `down`, and also remove the tests' hosts, the caches and the environment
 	LAB_NAME=test tests/lab/lab down
 	rm -rf $(VENV) .cache .lab

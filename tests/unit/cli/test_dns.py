@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 import threading
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from swarm_agent.cli.main import build_parser
 from swarm_agent.dns.service import DnsService
 from swarm_agent.node.settings import Settings
 from tests.unit.dns.tables import NETWORKS, row
+from tests.unit.ports import free_port
 
 
 class Door(Agent):
@@ -38,19 +38,12 @@ class Door(Agent):
 
 
 async def open_on_a_free_port() -> tuple[DnsService, int]:
-    """Start the DNS server. Try another port if this one is in use for UDP, or was taken after the probe."""
     rows = [("node1", row("web", 1, "10.0.1.11", vip="10.0.1.5")), ("node1", row("db", 1, "10.0.2.11"))]
-    for _ in range(20):
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            port = free.getsockname()[1]
-        service = DnsService(loopback_port=port)
-        service.update(NETWORKS, {}, rows)
-        await service.open()
-        if not service._bind_errors:
-            return service, port
-        await service.close()
-    raise AssertionError(f"the DNS server cannot bind: {service._bind_errors}")
+    port = free_port()
+    service = DnsService(loopback_port=port)
+    service.update(NETWORKS, {}, rows)
+    await service.open()
+    return service, port
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from dnslib import RR, A, DNSRecord
 
-from tests.unit.ports import free_tcp_and_udp_port
+from tests.unit.ports import free_port
 
 Reply = Callable[[bytes], bytes | None]
 
@@ -40,7 +40,7 @@ class Resolver(asyncio.DatagramProtocol):
 
     async def start(self, address: str, port: int = 0) -> int:
         """Serve UDP and TCP; returns the port."""
-        loop, port = asyncio.get_running_loop(), port or free_tcp_and_udp_port()
+        loop, port = asyncio.get_running_loop(), port or free_port()
         await loop.create_datagram_endpoint(lambda: self, local_addr=(address, port))
         self._server = await asyncio.start_server(self._stream, address, port)
         return port

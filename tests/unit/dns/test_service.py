@@ -12,7 +12,7 @@ from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
 from tests.unit.dns.sockets import Resolver, ask, ask_stream, saying
-from tests.unit.ports import free_tcp_and_udp_port
+from tests.unit.ports import free_port
 
 OWN = {"n1": "127.71.1.2/24", "n2": "127.71.2.2/24"}
 
@@ -53,7 +53,7 @@ def others():
 @pytest.fixture
 async def dns(outside, tmp_path, others):
     (tmp_path / "resolv.conf").write_text("nameserver 127.71.1.2\nnameserver 127.71.9.9\n")
-    loopback_port = free_tcp_and_udp_port()
+    loopback_port = free_port()
     service = DnsService(
         port=outside.port, loopback_port=loopback_port, resolv_conf=tmp_path / "resolv.conf", others=others.get
     )

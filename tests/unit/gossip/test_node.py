@@ -16,7 +16,7 @@ from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
 from swarm_agent.gossip.timers import ROUNDING
 from tests.sim.gossip_watch import watch_members
-from tests.unit.ports import free_tcp_and_udp_port
+from tests.unit.ports import free_port
 
 KEY = bytes(32)
 ANY = ("127.0.0.1", 0)
@@ -176,7 +176,7 @@ async def test_a_node_of_another_cluster_cannot_join(make: Callable[..., object]
 
 
 async def test_a_seed_that_starts_later_is_found(make: Callable[..., object]) -> None:
-    address = ("127.0.0.1", free_tcp_and_udp_port())
+    address = ("127.0.0.1", free_port())
     config = GossipConfig(seed_interval=0.2)
     a = GossipNode("a", ANY, ANY, "lab", [KEY], config=config)
     await a.start()
@@ -286,7 +286,7 @@ async def test_a_member_whose_host_accepts_connections_but_does_not_reply_gets_m
 ) -> None:
     """Its process is paused: the kernel accepts connections, and packets wait unread in the socket."""
     a = await make("a")
-    address = ("127.0.0.1", free_tcp_and_udp_port())
+    address = ("127.0.0.1", free_port())
     with socket.create_server(address) as listener, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as mute:
         mute.bind(listener.getsockname())
         core, config = a.core, a.core.context.config
@@ -302,7 +302,7 @@ async def test_a_member_whose_host_refuses_connections_gets_time_to_restart(
     """Its agent is down: no process listens, so the kernel refuses the connection."""
     a = await make("a")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as gone:
-        gone.bind(("127.0.0.1", free_tcp_and_udp_port()))
+        gone.bind(("127.0.0.1", free_port()))
         core, config = a.core, a.core.context.config
         core.membership.alive(m.Alive("restarting", 1, *gone.getsockname(), 1, b""))
         peer = core.context.members.get("restarting")

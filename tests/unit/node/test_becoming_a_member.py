@@ -15,8 +15,9 @@ from swarm_agent.model.requests import JoinRequest
 from swarm_agent.node import cluster_node, join
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.tokens import new_token
-from tests.unit.node.two_managers import free_port, until
+from tests.unit.node.two_managers import until
 from tests.unit.node.whole_node import init_request
+from tests.unit.ports import free_port
 
 ELSEWHERE = "203.0.113.7"  # for documentation (RFC 5737): this host cannot reach it
 

@@ -14,7 +14,7 @@ from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
-from tests.unit.node.two_managers import free_port
+from tests.unit.ports import free_port
 
 NOW = datetime.datetime.now(datetime.UTC)
 HOST = "127.0.0.1"

@@ -11,7 +11,7 @@ from swarm_agent.model.session import ManagerPeer, Welcome
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.settings import Settings
 from swarm_agent.node.state import SavedState
-from tests.unit.node.two_managers import free_port
+from tests.unit.ports import free_port
 
 
 class NoKernel:

@@ -7,8 +7,9 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import OrchestrationConfig, SwarmSpec
 from swarm_agent.node.keys import is_locked
-from tests.unit.node.two_managers import free_port, until
+from tests.unit.node.two_managers import until
 from tests.unit.node.whole_node import init_request
+from tests.unit.ports import free_port
 
 DEFAULT_LISTEN = "0.0.0.0:2377"  # the CLI's default
 

@@ -1,12 +1,8 @@
 """Two real managers on loopback, over real TLS. Both are needed for a quorum."""
 
 import asyncio
-import contextlib
 import datetime
-import itertools
-import os
 import random
-import socket
 
 import msgspec
 import pytest
@@ -24,29 +20,10 @@ from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from tests.unit.ports import free_port
 
 NOW = datetime.datetime.now(datetime.UTC)
 PATIENCE = 60
-
-
-def _own_ports():
-    """Ports that no other pytest worker uses. They are below the range from which the kernel assigns ports."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    ports = list(range(20000 + worker, 30000, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))))
-    random.SystemRandom().shuffle(ports)  # another pytest run may share the machine
-    return itertools.cycle(ports)
-
-
-_PORTS = _own_ports()
-
-
-def free_port():
-    """A port that is free on all addresses and stays free until the caller uses it."""
-    for port in itertools.islice(_PORTS, 100):
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("", port))
-            return port
-    raise AssertionError("no free port")
 
 
 async def listen(server, certificate):

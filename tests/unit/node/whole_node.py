@@ -9,7 +9,7 @@ from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.settings import Settings
 from swarm_agent.worker.engine import Engine
-from tests.unit.node.two_managers import free_port
+from tests.unit.ports import free_port
 
 
 class NoEngine(Engine):

@@ -5,6 +5,12 @@ security_fixes:
   - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
   - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
 bugfixes:
+  - agent - a manager that was killed between a write and its sync could later acknowledge the unsynced entry.
+  - agent - an idle host sent new endpoints to the other hosts 0.2 s late.
+  - agent - with a custom gossip port, the leader still told nodes to gossip with port 7946.
+  - agent - a superscript digit in a network's MTU option stopped updates of the data plane.
+  - agent - a DNS query for a name of more than 255 bytes logged a traceback. It now gets FORMERR.
+  - agent - two simultaneous snapshot requests for one manager left a file open.
   - agent - a repair of the data plane was not logged or counted as one when tasks changed at the same moment.
   - swarm_service, swarm_stack - a new digest under the same tag was ignored.
   - swarm_stack - overrides lost C(environment) and C(labels) when the files mixed lists and mappings. Nested defaults

@@ -143,7 +143,7 @@ async def restart(path: Path, objects: int) -> dict[str, float]:
     began, used = time.perf_counter(), time.process_time()
     node, store = await start(path)
     took, processor = time.perf_counter() - began, time.process_time() - used
-    found = sum(store.view().count(kind) for kind in (Service, Task))
+    found = sum(len(store.view().all(kind)) for kind in (Service, Task))
     assert found == objects, f"{found} of {objects} objects came back"
     held = resident() - before
     await node.stop()

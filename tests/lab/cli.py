@@ -80,7 +80,7 @@ def down(home: Home, _: argparse.Namespace) -> None:
     found = hosts.remove_all(home)
     stopped = engine.stop(home)
     home.forget(keep="engine." if engine.owned(home) else "")
-    print("removed the lab" if found else "no hosts were left", "and stopped the engine" if stopped else "")
+    print("removed the lab" if found else "found no hosts to remove", "and stopped the engine" if stopped else "")
 
 
 def status(home: Home, arguments: argparse.Namespace) -> int:
@@ -92,12 +92,12 @@ def status(home: Home, arguments: argparse.Namespace) -> int:
         told = [dataclasses.asdict(row) for row in rows]
         print(json.dumps({"subnet": state.subnet, "hosts": told, "registry": "registry" in present}, indent=1))
     elif rows:
-        print(f"{'HOST':8}{'STATE':10}{'ADDRESS':17}{'ENGINE':8}{'AGENT':8}HEARS NOTHING FROM")
+        print(f"{'HOST':8}{'STATE':10}{'ADDRESS':17}{'ENGINE':8}{'AGENT':8}CUT FROM")
         for row in rows:
             served = [f"{'up' if up else '-':8}" for up in (row.engine, row.agent)]
             print(f"{row.host:8}{row.state:10}{row.address:17}{''.join(served)}{', '.join(row.cut_from)}".rstrip())
     else:
-        print("no lab here; make one with `tests/lab/lab up`")
+        print("the lab does not exist: create it with `tests/lab/lab up`")
     return 0 if rows and all(row.state == "running" for row in rows) else 3
 
 
@@ -139,13 +139,13 @@ def images(home: Home, arguments: argparse.Namespace) -> None:
     """Load the tiny images into the engines of hosts."""
     state = home.load()
     if not state.hosts:
-        raise LabError("no lab here; make one with `tests/lab/lab up`")
+        raise LabError("the lab does not exist: create it with `tests/lab/lab up`")
     chosen = arguments.host or list(state.hosts)
     for host in chosen:
         _check(host, state.hosts)
     archives = tiny.build(home, state.image, arguments.only or tiny.RECIPES)
     for host, names in tiny.load_all(home, chosen, archives, _tell).items():
-        print(f"{host}: {', '.join(names) or 'has them all'}")
+        print(f"{host}: {', '.join(names) or 'all images are already loaded'}")
 
 
 def archives(home: Home, arguments: argparse.Namespace) -> None:
@@ -184,7 +184,9 @@ def _tell(text: str) -> None:
 
 def _check(name: str, known: dict[str, str]) -> None:
     if name not in known:
-        raise LabError(f"no host '{name}'; there are: {', '.join(known) or 'none, run `tests/lab/lab up`'}")
+        raise LabError(
+            f"host '{name}' does not exist; available hosts: {', '.join(known) or 'none, run `tests/lab/lab up`'}"
+        )
 
 
 def _ansible_playbook(root: Path) -> str:
@@ -192,11 +194,11 @@ def _ansible_playbook(root: Path) -> str:
     for place in places:
         if (place / "ansible-playbook").is_file():
             return str(place / "ansible-playbook")
-    raise LabError("no ansible-playbook in .venv, beside this Python or on PATH; `make venv` installs it")
+    raise LabError("ansible-playbook is not in .venv, next to this Python or on PATH: run `make venv`")
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="lab", description="Hosts on this machine, to try and test a cluster on.")
+    parser = argparse.ArgumentParser(prog="lab", description="Manage local hosts for testing a cluster.")
     verbs = parser.add_subparsers(required=True, metavar="VERB")
 
     def add(name: str, verb: object, help_text: str) -> argparse.ArgumentParser:
@@ -204,38 +206,38 @@ def _parser() -> argparse.ArgumentParser:
         sub.set_defaults(verb=verb)
         return sub
 
-    sub = add("up", up, "make the hosts, or adopt those there are, and wait until they are ready")
-    sub.add_argument("--hosts", type=int, default=3, metavar="N", help="how many (3)")
-    sub.add_argument("--managers", type=int, default=1, metavar="N", help="how many are managers in the inventory (1)")
+    sub = add("up", up, "create the hosts or reuse existing ones, and wait until they are ready")
+    sub.add_argument("--hosts", type=int, default=3, metavar="N", help="number of hosts (default: 3)")
+    sub.add_argument("--managers", type=int, default=1, metavar="N", help="number of managers (default: 1)")
     sub.add_argument(
-        "--engine", choices=ENGINES, help=f"their Docker engine (that of the hosts there are, or {NEWEST})"
+        "--engine", choices=ENGINES, help=f"Docker engine version (default: that of the existing hosts, or {NEWEST})"
     )
-    sub.add_argument("--subnet", default="", metavar="CIDR", help="a /24 for them (one that is free)")
-    add("down", down, "remove everything the lab made; the image stays cached")
-    sub = add("status", status, "what runs, where, and which links are cut")
+    sub.add_argument("--subnet", default="", metavar="CIDR", help="/24 subnet for the hosts (default: a free one)")
+    add("down", down, "remove everything the lab created; the image stays cached")
+    sub = add("status", status, "show host states, addresses and cut links")
     sub.add_argument("--json", action="store_true")
     sub = add("exec", execute, "run a command on a host")
     sub.add_argument("host")
-    sub.add_argument("command", nargs="+", metavar="CMD", help="after --")
+    sub.add_argument("command", nargs="+", metavar="CMD", help="the command, after --")
     sub = add("cut", cut, "drop all frames between a host and another, or all others")
     sub.add_argument("host")
     sub.add_argument("other", nargs="?")
-    sub.add_argument("--one-way", action="store_true", help="only what HOST sends")
-    add("heal", heal, "mend all links")
+    sub.add_argument("--one-way", action="store_true", help="drop only the frames that HOST sends")
+    add("heal", heal, "restore all links")
     for name, help_text in (
-        ("freeze", "stop all processes of hosts in their tracks"),
-        ("thaw", "let frozen hosts go on"),
-        ("kill", "power hosts off at once"),
+        ("freeze", "pause all processes on hosts"),
+        ("thaw", "resume frozen hosts"),
+        ("kill", "power hosts off immediately"),
         ("start", "power hosts on again, with their disks, and wait until they are ready"),
     ):
         add(name, power(name), help_text).add_argument("host", nargs="+")
-    sub = add("images", images, "load the tiny images on hosts whose engine runs")
-    sub.add_argument("host", nargs="*", help="all when none is named")
-    sub.add_argument("--only", action="append", metavar="IMAGE", help=f"of {', '.join(tiny.RECIPES)}; may be repeated")
+    sub = add("images", images, "load the tiny images on hosts with a running engine")
+    sub.add_argument("host", nargs="*", help="hosts to load (default: all)")
+    sub.add_argument("--only", action="append", metavar="IMAGE", help=f"one of {', '.join(tiny.RECIPES)}; repeatable")
     sub = add("archives", archives, "print the paths of tiny images as archives for `docker load`")
-    sub.add_argument("--base", required=True, metavar="TAG", help="the lab's host image that they are taken from")
+    sub.add_argument("--base", required=True, metavar="TAG", help="lab host image to build them from")
     sub.add_argument("image", nargs="+")
-    sub = add("registry", registry_verb, "run a registry that hosts reach as registry.lab:5000, push tiny images to it")
+    sub = add("registry", registry_verb, "start or stop the registry at registry.lab:5000, or push tiny images to it")
     sub.add_argument("action", choices=["up", "down", "push"])
-    sub.add_argument("image", nargs="*", help="for push; all when none is named")
+    sub.add_argument("image", nargs="*", help="images to push (default: all)")
     return parser

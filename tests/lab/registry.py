@@ -39,7 +39,7 @@ def start(home: Home) -> str:
     with home.locked():
         state = home.load()
         if not state.hosts:
-            raise LabError("no lab here; make one with `tests/lab/lab up`")
+            raise LabError("the lab does not exist: create it with `tests/lab/lab up`")
         arguments = [
             *("--hostname", "registry", "--network", network_name(home.identity)),
             *("--ip", registry_address(state.network), "--entrypoint", "/usr/bin/docker-registry"),
@@ -108,7 +108,7 @@ def _ask(
 def _connection(home: Home) -> Iterator[http.client.HTTPConnection]:
     state = home.load()
     if not state.subnet:
-        raise LabError("no lab here; make one with `tests/lab/lab up`")
+        raise LabError("the lab does not exist: create it with `tests/lab/lab up`")
     connection = http.client.HTTPConnection(registry_address(state.network), REGISTRY_PORT, timeout=20)
     try:
         yield connection

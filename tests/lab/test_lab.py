@@ -255,10 +255,10 @@ def test_status_reports_stopped_hosts_and_cut_links(lab: Lab) -> None:
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
-        (["kill", "host99"], "no 'host99' in this lab"),
-        (["cut", "host1", "nosuch"], "no host 'nosuch'; there are: host1"),
-        (["images", "--only", "nosuch"], "no recipe for image 'nosuch:latest'; there are: alpine:latest"),
-        (["up", "--hosts", "0"], "a lab has 1 to 100 hosts, not 0"),
+        (["kill", "host99"], "host 'host99' does not exist"),
+        (["cut", "host1", "nosuch"], "host 'nosuch' does not exist; available hosts: host1"),
+        (["images", "--only", "nosuch"], "no recipe for image 'nosuch:latest'; available images: alpine:latest"),
+        (["up", "--hosts", "0"], "a lab must have 1 to 100 hosts, not 0"),
     ],
 )
 def test_errors_for_invalid_arguments_explain_what_is_valid(lab: Lab, arguments: list[str], says: str) -> None:

@@ -95,7 +95,7 @@ def full_name(name: str) -> str:
     """Expand `alpine` to `alpine:latest`. Raises LabError with the list of known images if there is no recipe."""
     name = name if ":" in name else f"{name}:latest"
     if name not in RECIPES:
-        raise LabError(f"no recipe for image '{name}'; there are: {', '.join(RECIPES)}")
+        raise LabError(f"no recipe for image '{name}'; available images: {', '.join(RECIPES)}")
     return name
 
 
@@ -108,7 +108,7 @@ def load(host: str, engine_socket: Path, archives: Iterable[Archive], tell: Call
     """Load missing images into a host's engine and return their names. `tell` gets a message before each load."""
     engine = ["docker", "--host", f"unix://{engine_socket}"]
     if attempt([*engine, "version"]).returncode != 0:
-        raise LabError(f"{host} runs no engine ({engine_socket} is silent); site.yml starts it, load the images then")
+        raise LabError(f"cannot reach the engine of {host} at {engine_socket}: run site.yml, then load the images")
     loaded = []
     for archive in archives:
         present = attempt([*engine, "image", "inspect", "--format", "{{.Id}}", archive.name])

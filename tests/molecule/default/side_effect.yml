@@ -1,13 +1,13 @@
 ---
 # Runs a service on all hosts, then powers the leader off. verify.yml checks the result.
-- name: Run a service
+- name: Deploy a test service
   ansible.builtin.import_playbook: ../shared/deploy.yml
 
-- name: Let the leader lose its power
+- name: Simulate a power failure on the leader
   hosts: localhost
   gather_facts: false
   tasks:
-    - name: Pull the plug of host1
+    - name: Power off host1
       ansible.builtin.include_role:
         name: lab
         tasks_from: qemu_power

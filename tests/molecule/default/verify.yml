@@ -1,35 +1,35 @@
 ---
-- name: Verify that the cluster does without the host
+- name: Verify that the cluster works without the failed host
   hosts: host2
   gather_facts: false
   tasks:
-    - name: Look at leader, tasks, published port, names and clients' addresses
+    - name: Check the leader, tasks, published port, DNS names and client addresses
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py without host1"
         executable: /usr/bin/python3
       changed_when: false
       register: verify_without
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ verify_without.stdout_lines }}"
 
-- name: Verify that the hosts that are left balance by IPVS
+- name: Verify that the remaining hosts balance load with IPVS
   hosts: host2:host3
   gather_facts: false
   tasks:
-    - name: Look at what the agent told the kernel, and what the kernel has
+    - name: Compare the agent's IPVS configuration with the kernel state
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py mesh"
         executable: /usr/bin/python3
       changed_when: false
       register: verify_mesh
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ verify_mesh.stdout_lines }}"
 
-- name: Give the host its power back
+- name: Power on the failed host
   hosts: localhost
   gather_facts: false
   tasks:
@@ -42,32 +42,32 @@
         lab_power: "on"
         lab_directory: "{{ lookup('ansible.builtin.env', 'MOLECULE_EPHEMERAL_DIRECTORY') }}/vms"
 
-- name: Verify that the host comes back by itself
+- name: Verify that the host rejoins automatically
   hosts: host2
   gather_facts: false
   tasks:
-    - name: Look at members, and at work on the host
+    - name: Check the cluster members and the tasks on the host
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py returned host1"
         executable: /usr/bin/python3
       changed_when: false
       register: verify_returned
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ verify_returned.stdout_lines }}"
 
-- name: Verify that all hosts balance by IPVS
+- name: Verify that all hosts balance load with IPVS
   hosts: managers
   gather_facts: false
   tasks:
-    - name: Look at what the agent told the kernel, and what the kernel has
+    - name: Compare the agent's IPVS configuration with the kernel state
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py mesh"
         executable: /usr/bin/python3
       changed_when: false
       register: verify_mesh_all
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ verify_mesh_all.stdout_lines }}"

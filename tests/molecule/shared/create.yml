@@ -1,9 +1,9 @@
 ---
-- name: Make virtual machines
+- name: Create the virtual machines
   hosts: localhost
   gather_facts: false
   tasks:
-    - name: Have them up, and known to the scenario
+    - name: Start the virtual machines and write the inventory
       ansible.builtin.include_role:
         name: lab
       vars:

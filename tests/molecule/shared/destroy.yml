@@ -3,7 +3,7 @@
   hosts: localhost
   gather_facts: false
   tasks:
-    - name: Pull their plugs and remove their disks
+    - name: Power off the virtual machines and delete their disks
       ansible.builtin.include_role:
         name: lab
       vars:

@@ -1,19 +1,19 @@
 ---
-- name: Run a service
+- name: Deploy a test service
   ansible.builtin.import_playbook: ../shared/deploy.yml
 
-- name: Note the containers
+- name: Record the containers before the upgrade
   hosts: managers[0]
   gather_facts: false
   tasks:
-    - name: Look at nodes, tasks and the published port
+    - name: Check the nodes, tasks and published port
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py remember"
         executable: /usr/bin/python3
       changed_when: false
       register: upgrade_before
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ upgrade_before.stdout_lines }}"
 
@@ -36,7 +36,7 @@
         dest: "{{ upgrade_copy }}/"
         mode: preserve
 
-    - name: Change them
+    - name: Modify the copied sources
       ansible.builtin.copy:
         content: "# The next version.\n"
         dest: "{{ upgrade_copy }}/swarm_agent/next_version.py"
@@ -52,7 +52,7 @@
       changed_when: true
       register: upgrade_built
 
-    - name: Name it for the hosts
+    - name: Select the new archive for the hosts
       ansible.builtin.add_host:
         name: "{{ item }}"
         swarm_agent_archive: "{{ (upgrade_built.stdout | from_json).archive }}"
@@ -67,23 +67,23 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Look for the file that only the new version has
+    - name: Check for the file that only the new version has
       ansible.builtin.command: find -L /opt/swarm-agent/current -name next_version.py
       register: upgrade_found
       failed_when: upgrade_found.stdout == ''
       changed_when: false
 
-- name: Verify that all is there and no container was restarted
+- name: Verify that the cluster is intact and no container restarted
   hosts: managers[0]
   gather_facts: false
   tasks:
-    - name: Look at nodes, tasks and the published port
+    - name: Check the nodes, tasks and published port
       ansible.builtin.script:
         cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py same 3"
         executable: /usr/bin/python3
       changed_when: false
       register: upgrade_after
 
-    - name: Say what was seen
+    - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ upgrade_after.stdout_lines }}"

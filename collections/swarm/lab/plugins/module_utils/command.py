@@ -31,7 +31,7 @@ def run(
     done = attempt(argv, stdin=stdin, env=env, timeout=timeout)
     if done.returncode != 0:
         said = (done.stderr or done.stdout).strip() or "nothing printed"
-        raise LabError(f"'{' '.join(argv)}' failed with code {done.returncode}: {said}")
+        raise LabError(f"'{' '.join(argv)}' failed with exit code {done.returncode}: {said}")
     return done.stdout
 
 
@@ -55,9 +55,9 @@ def attempt(
             check=False,
         )
     except FileNotFoundError as error:
-        raise LabError(f"'{argv[0]}' is not installed on this machine; `tests/lab/lab up` installs it") from error
+        raise LabError(f"'{argv[0]}' is not installed on this machine: run `tests/lab/lab up`") from error
     except subprocess.TimeoutExpired as error:
-        raise LabError(f"'{' '.join(argv)}' gave no answer within {timeout:.0f} s") from error
+        raise LabError(f"'{' '.join(argv)}' timed out after {timeout:.0f} s") from error
 
 
 def run_to_file(argv: Sequence[str], path: Path, *, timeout: float = 60) -> None:
@@ -74,4 +74,4 @@ def run_to_file(argv: Sequence[str], path: Path, *, timeout: float = 60) -> None
         )
     if done.returncode != 0:
         said = done.stderr.decode(errors="replace").strip() or "nothing printed"
-        raise LabError(f"'{' '.join(argv)}' failed with code {done.returncode}: {said}")
+        raise LabError(f"'{' '.join(argv)}' failed with exit code {done.returncode}: {said}")

@@ -44,7 +44,7 @@ def docker(*arguments: str, stdin: str | None = None, timeout: float = 120) -> s
         return run(cli(*arguments), stdin=stdin, timeout=timeout)
     except LabError as error:
         if "Cannot connect to the Docker daemon" in str(error):
-            raise LabError(f"no engine answers at {SOCKET} on this machine; `tests/lab/lab up` starts one") from error
+            raise LabError(f"cannot reach the Docker engine at {SOCKET}: run `tests/lab/lab up` to start it") from error
         raise
 
 
@@ -71,7 +71,7 @@ def start(home: Home) -> bool:
     if _engine_starts():
         # Installing the package may have started an engine that is not ready yet. A second engine would conflict with
         # it over the same files.
-        _wait_until(answers, "the engine that runs on this machine to answer")
+        _wait_until(answers, "the local Docker engine to respond")
         return False
     home.directory.mkdir(parents=True, exist_ok=True)
     _remember_forwarding(home)
@@ -92,7 +92,7 @@ def stop(home: Home) -> bool:
         _unit_mark(home).unlink()
     elif (pid := _plain_engine(home)) is not None:
         os.kill(pid, signal.SIGTERM)
-        _wait_until(lambda: _program(pid) != "dockerd", "the machine's engine to stop")
+        _wait_until(lambda: _program(pid) != "dockerd", "the local Docker engine to stop")
     _restore_forwarding(home)
     return True
 
@@ -138,7 +138,7 @@ def _start_plain(home: Home) -> None:
     while not answers():
         if process.poll() is not None or time.monotonic() > deadline:
             last = "\n".join(log.read_text(errors="replace").splitlines()[-8:])
-            raise LabError(f"dockerd did not come up on this machine; the end of {log} says:\n{last}")
+            raise LabError(f"dockerd did not start on this machine. Last lines of {log}:\n{last}")
         time.sleep(0.2)
 
 
@@ -212,5 +212,5 @@ def _wait_until(condition: Callable[[], bool], what: str, seconds: float = _STAR
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
-            raise LabError(f"waited {seconds:.0f} s for {what}")
+            raise LabError(f"timed out after {seconds:.0f} s waiting for {what}")
         time.sleep(0.1)

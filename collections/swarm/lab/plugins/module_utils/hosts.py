@@ -100,8 +100,8 @@ def machine(home: Home, name: str) -> Machine:
     """Return one container of this lab. For an unknown name, raises LabError with the existing names."""
     known = machines(home)
     if name not in known:
-        there = ", ".join(sorted(known)) or "nothing yet, run `tests/lab/lab up`"
-        raise LabError(f"no '{name}' in this lab; it has: {there}")
+        there = ", ".join(sorted(known)) or "none, run `tests/lab/lab up`"
+        raise LabError(f"host '{name}' does not exist; available hosts: {there}")
     return known[name]
 
 
@@ -250,7 +250,7 @@ def socket_target(home: Home, name: str, kind: str) -> Path:
         return home.socket(name, kind).readlink()
     except OSError as error:
         raise LabError(
-            f"{name} has no {kind} in {home.directory}: it does not run, see `tests/lab/lab status`"
+            f"{name} is not running ({kind} is missing in {home.directory}): check `tests/lab/lab status`"
         ) from error
 
 
@@ -343,9 +343,9 @@ def _wait_ready(home: Home, name: str, address: str) -> None:
             jobs = attempt(command_in(home, name, ["systemctl", "list-jobs", "--no-pager"])).stdout.strip()
             logs = docker_attempt("logs", "--tail", "5", container_name(home.identity, name))
             raise LabError(
-                f"{name} ({address}) was not ready within {_READY_SECONDS} s: systemd is '{systemd or 'silent'}'. "
-                f"Its waiting jobs: {jobs or 'none'}. "
-                f"Its first process said: {(logs.stdout + logs.stderr).strip() or 'nothing'}"
+                f"{name} ({address}) was not ready within {_READY_SECONDS} s: systemd is '{systemd or 'unknown'}'. "
+                f"Pending jobs: {jobs or 'none'}. "
+                f"Container log: {(logs.stdout + logs.stderr).strip() or 'empty'}"
             )
         time.sleep(0.2)
 

@@ -31,13 +31,13 @@ def choose_subnet(identity: str, taken: Iterable[ipaddress.IPv4Network]) -> ipad
         candidate = ipaddress.IPv4Network((f"10.{64 + (seed + step) % 64}.{(seed >> 8) % 256}.0", 24))
         if not any(candidate.overlaps(network) for network in blocked):
             return candidate
-    raise LabError("no free /24 in 10.64.0.0/10 for the lab's network; name one with --subnet")
+    raise LabError("10.64.0.0/10 has no free /24 for the lab network: specify one with --subnet")
 
 
 def host_names(count: int) -> list[str]:
     """host1..hostN. Raises LabError when N is out of range."""
     if not 1 <= count <= MAX_HOSTS:
-        raise LabError(f"a lab has 1 to {MAX_HOSTS} hosts, not {count}")
+        raise LabError(f"a lab must have 1 to {MAX_HOSTS} hosts, not {count}")
     return [f"host{number}" for number in range(1, count + 1)]
 
 

@@ -80,9 +80,9 @@ def ensure(cache: Path, recipe: Recipe) -> bool:
     if wanted.present:
         return False
     if platform.machine() != "x86_64":
-        raise LabError(f"lab VMs are made on x86_64 machines only, this one is {platform.machine()}")
+        raise LabError(f"lab VMs require an x86_64 machine, but this one is {platform.machine()}")
     if os.geteuid() != 0:
-        raise LabError("the VMs' disk is built as root, once; run this one time as root, then as whom you like")
+        raise LabError("building the VM disk image requires root: run this once as root, then as any user")
     cache.mkdir(parents=True, exist_ok=True)
     for old in cache.glob(f"vm-{recipe.engine}-*"):
         shutil.rmtree(old)

@@ -220,7 +220,7 @@ def plan(fleet: Fleet, settings: Settings) -> Plan:
 def settle(fleet: Fleet, image: VmImage, count: int, memory: int, subnet: str) -> Settings:
     """Choose the fleet's settings. The stored subnet and ports are kept if they still fit the request and are free."""
     if not 1 <= count <= _MAX_VMS:
-        raise LabError(f"a lab has 1 to {_MAX_VMS} VMs, not {count}")
+        raise LabError(f"a lab must have 1 to {_MAX_VMS} VMs, not {count}")
     known = fleet.load()
     chosen = subnet or (known.subnet if known else str(choose_subnet(fleet.identity, [])))
     port = known.port if known and _mine_or_free(fleet, known.port) else _free_port(fleet)
@@ -266,7 +266,7 @@ def power(fleet: Fleet, names: Sequence[str], *, on: bool) -> list[str]:
         for name in names:
             if settings is None or name not in settings.names:
                 there = ", ".join(settings.names) if settings else "none"
-                raise LabError(f"no VM '{name}' in {fleet.directory}; it has: {there}")
+                raise LabError(f"VM '{name}' does not exist in {fleet.directory}; available VMs: {there}")
         assert settings is not None
         different = [name for name in names if (fleet.pid(name) is not None) != on]
         if on:
@@ -316,9 +316,9 @@ def _wait_ready(fleet: Fleet, settings: Settings, name: str, chosen: Accelerator
     while not (_host_key(fleet, name) and _greets(settings.ssh_port(name))):
         gone = fleet.pid(name) is None
         if gone or silence.too_long(log.stat().st_size if log.exists() else 0, time.monotonic()):
-            last = "\n".join(log.read_text(errors="replace").splitlines()[-12:]) if log.exists() else "nothing"
-            what = "ended by itself" if gone else f"is not ready and said nothing for {silence.limit} s"
-            raise LabError(f"{name} ({chosen.name}) {what}; its serial line ({log}) said last:\n{last}")
+            last = "\n".join(log.read_text(errors="replace").splitlines()[-12:]) if log.exists() else "(no log)"
+            what = "exited unexpectedly" if gone else f"is not ready and printed no output for {silence.limit} s"
+            raise LabError(f"{name} ({chosen.name}) {what}. Last lines of its serial console ({log}):\n{last}")
         time.sleep(0.25)
 
 
@@ -356,7 +356,7 @@ def _end(folder: Path) -> None:
     pid = pid_of(folder)
     if pid is not None:
         os.kill(pid, signal.SIGKILL)
-        _until(lambda: not _arguments(pid), f"process {pid} to end")
+        _until(lambda: not _arguments(pid), f"process {pid} to exit")
     (folder / "pid").unlink(missing_ok=True)
 
 
@@ -389,7 +389,7 @@ def _free_port(fleet: Fleet) -> int:
         port = _FIRST_PORT + (seed + step) % _PORT_BLOCKS * _PORTS_PER_BLOCK
         if _is_free(port):
             return port
-    raise LabError(f"no free block of ports on 127.0.0.1 from {_FIRST_PORT} on for the VMs of {fleet.directory}")
+    raise LabError(f"127.0.0.1 has no free port range from {_FIRST_PORT} up for {fleet.directory}: stop unused VMs")
 
 
 def _is_free(port: int) -> bool:
@@ -410,5 +410,5 @@ def _until(condition: Callable[[], bool], what: str, seconds: float = 30) -> Non
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
-            raise LabError(f"waited {seconds:.0f} s for {what}")
+            raise LabError(f"timed out after {seconds:.0f} s waiting for {what}")
         time.sleep(0.05)

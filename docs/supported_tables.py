@@ -19,7 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.supported import (  
     DISTRIBUTIONS,
     ENGINES,
     PYTHONS,
-    fitting,
+    usable_distributions,
 )
 
 MARKED = re.compile(r"(<!-- docs/supported_tables\.py -->\n).*?(<!-- end -->\n)", re.DOTALL)
@@ -34,7 +34,8 @@ def summary() -> str:
     """Return the text for README.md."""
     oldest, *_, newest = PYTHONS
     return (
-        f"Hosts need {listed(fitting(), 'or')}, or another Linux with systemd and Python {oldest} to {newest}.\n"
+        f"Hosts need {listed(usable_distributions(), 'or')}, "
+        f"or another Linux with systemd and Python {oldest} to {newest}.\n"
         f"Installed Docker Engines ({ENGINES[0]} or newer) are kept; hosts without one get one.\n"
         f"The controller needs Python {oldest} to {newest}.\n"
     )

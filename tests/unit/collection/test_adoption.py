@@ -76,7 +76,7 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
 def test_missing_references_are_reported() -> None:
     spec = {"Name": "web", "TaskTemplate": {"Networks": [{"Target": "a"}], "ContainerSpec": {"Image": "w"}}}
-    _spec, missing = adoption.localized(spec, {"network": {}, "secret": {}, "config": {}})
+    _spec, missing = adoption.resolve_ids(spec, {"network": {}, "secret": {}, "config": {}})
     assert missing == ["network a"]
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.asking import ssh_command
+from ansible_collections.swarm.cluster.plugins.module_utils.ssh import ssh_command
 from ansible_collections.swarm.cluster.plugins.module_utils.stopwatch import Stopwatch
 
 from tests.unit.api.kit import Door, make_node

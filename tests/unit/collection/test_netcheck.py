@@ -45,7 +45,7 @@ def healthy(*names: str) -> dict[str, Any]:
 
 
 def checks(reports: dict[str, Any]) -> list[tuple[str, list[str]]]:
-    return [(finding["check"], finding["hosts"]) for finding in netcheck.judge(reports, ["a"])]
+    return [(finding["check"], finding["hosts"]) for finding in netcheck.evaluate(reports, ["a"])]
 
 
 def test_the_vxlan_probe_is_a_vxlan_frame() -> None:
@@ -89,7 +89,7 @@ def test_a_blocked_port_is_reported_with_direction_and_fix() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["vxlan"] = False
     reports["b"]["tcp"]["a"]["2377"] = "no answer"
-    findings = netcheck.judge(reports, ["a"])
+    findings = netcheck.evaluate(reports, ["a"])
     assert [finding["hosts"] for finding in findings] == [["a", "b"], ["b", "a"]]
     assert findings[0]["fix"] == "on b, and in every filter on the way, let 4789/udp in from 192.0.2.1"
     assert findings[1]["found"] == "from b to a: 2377/tcp (no answer)"
@@ -116,7 +116,7 @@ def test_a_worker_need_not_be_reached_on_the_managers_port() -> None:
 def test_a_path_that_drops_large_packets_is_reported() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["mtu"] = 1400
-    [finding] = netcheck.judge(reports, ["a"])
+    [finding] = netcheck.evaluate(reports, ["a"])
     assert finding["check"] == "mtu" and "com.docker.network.driver.mtu=1350" in finding["fix"]
 
 
@@ -133,7 +133,7 @@ def test_clock_skew_is_detected_from_one_way_times(ahead: float, word: str) -> N
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["one_way"] = 0.010 + ahead
     reports["a"]["heard"]["b"]["one_way"] = 0.010 - ahead
-    [finding] = netcheck.judge(reports, ["a"])
+    [finding] = netcheck.evaluate(reports, ["a"])
     assert finding["found"] == f"b is 5.0 s {word} a"
 
 
@@ -153,7 +153,7 @@ def test_a_duplicate_machine_id_is_reported() -> None:
 def test_nat_between_hosts_is_reported() -> None:
     reports = healthy("a", "b")
     reports["b"]["heard"]["a"]["sources"] = ["203.0.113.7"]
-    [finding] = netcheck.judge(reports, ["a"])
+    [finding] = netcheck.evaluate(reports, ["a"])
     assert finding["found"] == "b sees a as 203.0.113.7, not as 192.0.2.1"
 
 

@@ -13,7 +13,7 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import client
 from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
-from ansible_collections.swarm.cluster.plugins.module_utils.place import removal_problem
+from ansible_collections.swarm.cluster.plugins.module_utils.local_node import removal_problem
 
 from tests.unit.api.kit import CLUSTER_ID, Door, make_node
 

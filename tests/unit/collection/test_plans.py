@@ -344,32 +344,32 @@ def service(replicas: int, update: str = "", message: str = "") -> dict[str, Any
     ],
 )
 def test_verdicts(found: dict[str, Any], tasks: list[dict[str, Any]], kind: str) -> None:
-    assert rollout.judge(found, tasks, NODES).kind == kind
+    assert rollout.evaluate(found, tasks, NODES).kind == kind
 
 
 def test_a_global_service_without_tasks_is_not_done_at_once() -> None:
     """Right after its creation, it looks like a service that no node fits."""
     new = {"Spec": {"Name": "web", "Mode": {"Global": {}}, "UpdateConfig": {"Monitor": 1}}}
-    verdict = rollout.judge(new, [], NODES)
+    verdict = rollout.evaluate(new, [], NODES)
     assert (verdict.kind, verdict.hold) == (rollout.STEADY, rollout.MONITOR)
 
 
 def test_a_verdict_includes_task_errors() -> None:
     tasks = [task("a", "running"), task("b", "rejected", error="No such image: web:2")]
-    text = rollout.judge(service(2, "paused", "task b failed"), tasks, NODES).text
+    text = rollout.evaluate(service(2, "paused", "task b failed"), tasks, NODES).text
     assert "1 of 2 tasks running; the update was paused (task b failed)" in text
     assert "task rejected on n1: No such image: web:2" in text
 
 
 def test_a_job_is_done_when_it_reaches_its_total_completions() -> None:
     job = {"Spec": {"Name": "job", "Mode": {"ReplicatedJob": {"TotalCompletions": 2}}}, "JobStatus": {}}
-    assert rollout.judge(job, [task("a", "complete"), task("b", "running")], NODES).kind == rollout.PROGRESS
-    assert rollout.judge(job, [task("a", "complete"), task("b", "complete")], NODES).kind == rollout.DONE
+    assert rollout.evaluate(job, [task("a", "complete"), task("b", "running")], NODES).kind == rollout.PROGRESS
+    assert rollout.evaluate(job, [task("a", "complete"), task("b", "complete")], NODES).kind == rollout.DONE
 
 
 @given(st.integers(min_value=0, max_value=10**16))
 def test_durations_round_trip(nanoseconds: int) -> None:
-    assert values.duration(values.spoken(nanoseconds)) == nanoseconds
+    assert values.duration(values.format_duration(nanoseconds)) == nanoseconds
 
 
 @given(st.integers(min_value=0, max_value=2**50))

@@ -8,7 +8,12 @@ import sys
 import tomllib
 from pathlib import Path
 
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import DISTRIBUTIONS, ENGINES, PYTHONS, fitting
+from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
+    DISTRIBUTIONS,
+    ENGINES,
+    PYTHONS,
+    usable_distributions,
+)
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES as LAB_ENGINES
 from packaging.requirements import Requirement
 
@@ -49,4 +54,4 @@ def test_the_roles_name_the_distributions_of_the_table() -> None:
 
 
 def test_distributions_whose_python_is_too_old_are_not_recommended() -> None:
-    assert fitting() == ["Debian 12", "Debian 13", "Ubuntu 24.04"]
+    assert usable_distributions() == ["Debian 12", "Debian 13", "Ubuntu 24.04"]

@@ -38,14 +38,14 @@ def homes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 def test_root_and_the_user_who_connects_have_the_context(homes: Path) -> None:
     """Each user owns the file in their home directory, and a second run changes nothing."""
-    assert len(contexts.keep("swarm", present=True, check=True)) == 2
+    assert len(contexts.ensure("swarm", present=True, check=True)) == 2
     assert list(homes.rglob("meta.json")) == []
-    done = contexts.keep("swarm", present=True, check=False)
+    done = contexts.ensure("swarm", present=True, check=False)
     assert done == ["created the Docker context swarm of root", "created the Docker context swarm of nobody"]
     files = {path.relative_to(homes).parts[0]: path.stat().st_uid for path in homes.rglob("meta.json")}
     assert files == {"root": 0, "nobody": (homes / "nobody").stat().st_uid}
-    assert contexts.keep("swarm", present=True, check=False) == [] and os.geteuid() == 0
-    assert len(contexts.keep("swarm", present=False, check=False)) == 2
+    assert contexts.ensure("swarm", present=True, check=False) == [] and os.geteuid() == 0
+    assert len(contexts.ensure("swarm", present=False, check=False)) == 2
     assert list(homes.rglob("meta.json")) == []
 
 

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import judge, report_text
+from ansible_collections.swarm.cluster.plugins.module_utils.netcheck import evaluate, report_text
 
 
 class FilterModule:
@@ -13,4 +13,4 @@ class FilterModule:
 
     def filters(self):
         """Return the filters by name."""
-        return {"netcheck_findings": judge, "netcheck_text": report_text}
+        return {"netcheck_findings": evaluate, "netcheck_text": report_text}

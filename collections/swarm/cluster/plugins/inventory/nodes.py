@@ -79,9 +79,9 @@ import subprocess
 
 from ansible.errors import AnsibleParserError
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
-from ansible_collections.swarm.cluster.plugins.module_utils.asking import ASK, ssh_command
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.ssh import LIST_NODES_SCRIPT, ssh_command
 
 
 class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
@@ -128,7 +128,9 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         command = ssh_command(
             manager, self.get_option("socket"), self.get_option("ssh_args"), self.get_option("become"), timeout
         )
-        done = subprocess.run(command, input=ASK, capture_output=True, text=True, timeout=2 * timeout, check=False)
+        done = subprocess.run(
+            command, input=LIST_NODES_SCRIPT, capture_output=True, text=True, timeout=2 * timeout, check=False
+        )
         if done.returncode:
             raise ClientError((done.stderr.strip() or f"ssh ended with code {done.returncode}").splitlines()[-1])
         return json.loads(done.stdout)

@@ -4,7 +4,7 @@
 """Exports a cluster's objects for import into another cluster, with names instead of ids. Only `export` does I/O.
 
 An export holds networks, configs with content, secrets without content (the API never returns it), and services that
-refer to them by name. `localized` inserts the target cluster's ids. Both clusters use the same API, so each spec is
+refer to them by name. `resolve_ids` inserts the target cluster's ids. Both clusters use the same API, so each spec is
 copied whole, without a table of fields.
 """
 
@@ -81,7 +81,7 @@ def portable(spec, networks):
     return spec
 
 
-def localized(spec, ids):
+def resolve_ids(spec, ids):
     """Insert the target cluster's ids into a portable spec.
 
     `ids` maps "network", "secret" and "config" to ids by name. Returns the spec and a list of missing objects.
@@ -106,10 +106,10 @@ def localized(spec, ids):
 
 def same_service(found, wanted):
     """Whether two specs describe the same service. Ignores empty values, the replica count and ForceUpdate."""
-    return _essence(found) == _essence(wanted)
+    return _normalize(found) == _normalize(wanted)
 
 
-def _essence(spec):
+def _normalize(spec):
     spec = copy.deepcopy(spec)
     task = spec.get("TaskTemplate") or {}
     task.pop("ForceUpdate", None)
@@ -126,7 +126,7 @@ def _essence(spec):
     return deep_canonical(spec)
 
 
-def chosen(services, names):
+def select_services(services, names):
     """Select services by name, or all if `names` is None. Returns them and the unknown names."""
     if names is None:
         return services, []

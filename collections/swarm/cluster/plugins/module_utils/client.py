@@ -19,7 +19,7 @@ SOCKET = "/run/swarm-agent/docker.sock"
 CONFLICT = "update out of sequence"
 OUTSIDE = 'Use "docker swarm init" or "docker swarm join"'
 TRANSIENT_ERRORS = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
-PATIENCE = 15  # seconds to retry a GET during an election
+RETRY_SECONDS = 15  # seconds to retry a GET during an election
 CONNECTION_SPEC = {
     "socket": {"type": "path", "default": SOCKET},
     "timeout": {"type": "int", "default": 60},
@@ -53,7 +53,7 @@ class ApiError(ClientError):
         return self.status == 503 and OUTSIDE in self.reason
 
     @property
-    def passing(self):
+    def transient(self):
         """Whether the error is transient: the managers are electing a leader, or this manager is starting."""
         return self.status in (500, 503) and any(text in self.reason for text in TRANSIENT_ERRORS)
 
@@ -78,12 +78,12 @@ class Client:
 
     def get(self, path, **query):
         """Send a GET request and return the decoded response. Retries during an election."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + RETRY_SECONDS
         while True:
             try:
                 return self.call("GET", path, query)
             except ApiError as error:
-                if not error.passing or time.monotonic() > deadline:
+                if not error.transient or time.monotonic() > deadline:
                     raise
             time.sleep(0.2)
 

@@ -78,7 +78,7 @@ def acting_as(user):
         os.setegid(gid)
 
 
-def keep(name, present, check):
+def ensure(name, present, check):
     """Create or remove the cluster's context for all `users`. Returns a sentence for each change."""
     actions = []
     for user in users() if name else []:

@@ -16,7 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     ClientError,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.waiting import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 
 ATTEMPTS = 10
 

@@ -38,7 +38,7 @@ def membership_plan(hosts, managers, settings=None):
             for name, wanted in (settings or {}).items()
             if not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
         ],
-        "problem": _state_problem(states) or _silence_problem(silent, ruling) or _cluster_problem(inside, ruling),
+        "problem": _state_problem(states) or _unreachable_problem(silent, ruling) or _cluster_problem(inside, ruling),
     }
 
 
@@ -52,7 +52,7 @@ def _is_as_wanted(node, manager, wanted):
     )
 
 
-def _silence_problem(silent, ruling):
+def _unreachable_problem(silent, ruling):
     """Report managers that did not answer, unless another host is an active manager."""
     if not silent or ruling:
         return ""

@@ -74,7 +74,7 @@ def skew(one, other):
     return None if there is None or back is None else (there - back) / 2
 
 
-def lacking(source, target, managers):
+def blocked_ports(source, target, managers):
     """List the ports on which the source's probes did not reach the target, as port/protocol."""
     heard = target["heard"].get(source["name"], {})
     tcp = source["tcp"].get(target["name"], {})
@@ -93,7 +93,7 @@ def expected_mtu(source, target):
     return max([size for size in MTU_SIZES if size <= min(source["mtu"], target["mtu"])], default=0)
 
 
-def judge(reports, managers):
+def evaluate(reports, managers):
     """Find problems between hosts, given their reports by name. Each finding has check, hosts, found and fix."""
     findings = []
 
@@ -117,7 +117,7 @@ def judge(reports, managers):
             if source == target:
                 continue
             sender, receiver = reports[source], reports[target]
-            lost = lacking(sender, receiver, managers)
+            lost = blocked_ports(sender, receiver, managers)
             if lost:
                 told = {f"{port}/tcp": text for port, text in sender["tcp"].get(target, {}).items()}
                 found = ", ".join(f"{port} ({told.get(port, 'nothing arrives')})" for port in lost)
@@ -150,7 +150,7 @@ def matrix(reports, managers):
             if source == target:
                 cells.append("-")
                 continue
-            lost = lacking(reports[source], reports[target], managers)
+            lost = blocked_ports(reports[source], reports[target], managers)
             mtu = usable_mtu(reports[source], reports[target])
             cells.append("no " + " ".join(lost) if lost else f"ok, mtu {mtu}")
         rows.append([source, *cells])
@@ -176,7 +176,7 @@ def notes(reports):
 def report_text(reports, managers):
     """Matrix, findings and notes as lines."""
     lines = matrix(reports, managers)
-    for finding in judge(reports, managers):
+    for finding in evaluate(reports, managers):
         lines += ["", f"{finding['check']}: {finding['found']}", f"    fix: {finding['fix']}"]
     for note in notes(reports):
         lines += ["", note]

@@ -11,7 +11,12 @@ from __future__ import annotations
 
 import ipaddress
 
-from ansible_collections.swarm.cluster.plugins.module_utils.supported import ENGINES, PYTHONS, fitting, number
+from ansible_collections.swarm.cluster.plugins.module_utils.supported import (
+    ENGINES,
+    PYTHONS,
+    number,
+    usable_distributions,
+)
 
 MIN_MEMORY = 400 * 2**20
 MIN_DISK = 1024 * 2**20
@@ -80,7 +85,7 @@ def version_findings(facts):
     found = []
     oldest, *_between, newest = PYTHONS
     if not number(oldest) <= number(facts["python"]) <= number(newest):
-        fix = f"set ansible_python_interpreter to one of these, or use {' or '.join(fitting())}"
+        fix = f"set ansible_python_interpreter to one of these, or use {' or '.join(usable_distributions())}"
         found.append(finding("python", f"Python {facts['python']}", f"Python {oldest} to {newest}", fix))
     if facts["engine_version"] and number(facts["engine_version"]) < number(ENGINES[0]):
         fix = "upgrade the engine: https://docs.docker.com/engine/install"

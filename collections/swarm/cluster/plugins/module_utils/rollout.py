@@ -43,14 +43,14 @@ def monitor(spec):
     return read(spec, "UpdateConfig.Monitor") or MONITOR
 
 
-def judge(service, tasks, nodes):
+def evaluate(service, tasks, nodes):
     """Return the service's verdict. `tasks` are the tasks with its newest spec, and `nodes` are all nodes."""
     spec, mode = service["Spec"], mode_of(service["Spec"])
     up = {node["ID"] for node in nodes if read(node, "Status.State") != "down"}
     status = service.get("UpdateStatus") or {}
     state = status.get("State", "")
     if mode.endswith("-job"):
-        return _judge_job(service, tasks, nodes, mode)
+        return _evaluate_job(service, tasks, nodes, mode)
     running = sorted(
         task["ID"]
         for task in tasks
@@ -75,7 +75,7 @@ def judge(service, tasks, nodes):
     return Verdict(STEADY, text, hold=monitor(spec), **common)
 
 
-def _judge_job(service, tasks, nodes, mode):
+def _evaluate_job(service, tasks, nodes, mode):
     iteration = read(service, "JobStatus.JobIteration.Index") or 0
     current = [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
     complete = sum(task["Status"]["State"] == "complete" for task in current)

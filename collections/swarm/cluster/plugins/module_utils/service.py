@@ -177,7 +177,7 @@ class Services:
         counted = self.client.get("/services", filters={"id": {service["ID"]: True}}, status=True)
         service["ServiceStatus"] = (counted[0].get("ServiceStatus") or {}) if counted else {}
         tasks = self.client.get("/tasks", filters={"service": {service["ID"]: True}, "_up-to-date": {"true": True}})
-        return service, rollout.judge(service, tasks, self.client.get("/nodes"))
+        return service, rollout.evaluate(service, tasks, self.client.get("/nodes"))
 
     def wait(self, name, fresh, timeout, rolled_back=False):
         """Wait for a successful verdict and return it. After a change (`fresh`), tasks must outlast the monitor window.

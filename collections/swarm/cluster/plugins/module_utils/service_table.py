@@ -15,9 +15,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.values import (
     SECOND,
     cpus,
     duration,
+    format_duration,
     format_size,
     size,
-    spoken,
     texts,
 )
 
@@ -43,7 +43,7 @@ def _number(name, describe, place="", empty=0, **more):
 
 
 def _time(name, describe, place, empty=0, **more):
-    return Field(name, f"{describe}, {_DURATION_HELP}", "str", place, duration, empty, show=spoken, **more)
+    return Field(name, f"{describe}, {_DURATION_HELP}", "str", place, duration, empty, show=format_duration, **more)
 
 
 def _pairs(name, describe, place=""):

@@ -18,7 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.compose import NAMESPACE
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import labels_of
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, force, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
 

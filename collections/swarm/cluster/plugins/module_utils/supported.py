@@ -42,6 +42,6 @@ def number(version):
     return int(major), int(minor)
 
 
-def fitting():
+def usable_distributions():
     """Names of the distributions whose default python3 is supported."""
     return [row.name for row in DISTRIBUTIONS if row.python in PYTHONS]

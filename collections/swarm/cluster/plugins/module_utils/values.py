@@ -23,7 +23,7 @@ def duration(text):
     return sum(round(float(number) * UNITS[unit]) for number, unit in parts)
 
 
-def spoken(nanoseconds):
+def format_duration(nanoseconds):
     """Format a duration: 90 seconds become "1m30s"."""
     rest, words = int(nanoseconds or 0), []
     for unit in ("h", "m", "s", "ms", "us", "ns"):

@@ -151,10 +151,10 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import contexts
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
-from ansible_collections.swarm.cluster.plugins.module_utils.standing import OUTSIDE, returned, standing
+from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
-from ansible_collections.swarm.cluster.plugins.module_utils.waiting import TimedOut, until
 
 SERVICE = "swarm-agent.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
@@ -200,20 +200,20 @@ def plan(version, previous, installed, activated, files, state):
     return actions
 
 
-def place(client):
-    """Return the host's state in its cluster. An agent that does not answer counts as OUTSIDE, so it may restart."""
+def state_before_restart(client):
+    """Return the host's state in its cluster. An agent that does not answer counts as INACTIVE, so it may restart."""
     try:
-        return standing(client)
+        return read_state(client)
     except ClientError:
-        return OUTSIDE
+        return INACTIVE
 
 
 def wait_for_return(module, client, before):
     """Wait until the host is back in its cluster. The module fails on timeout."""
-    if before == OUTSIDE:
+    if before == INACTIVE:
         return
     try:
-        until(lambda: returned(client, before), module.params["wait_timeout"])
+        until(lambda: check_recovery(client, before), module.params["wait_timeout"])
     except TimedOut as error:
         module.fail_json(
             msg=f"The agent restarted, but this host is not back in its cluster within {module.params['wait_timeout']} "
@@ -233,7 +233,7 @@ def remove(module, home, unit):
     folders = [home.path, module.params["state_dir"]]
     gone = [path for path in (*files, *folders) if path and os.path.lexists(path)]
     actions += [f"removed {path}" for path in gone]
-    actions += contexts.keep(module.params["context"], False, module.check_mode)
+    actions += contexts.ensure(module.params["context"], False, module.check_mode)
     if module.check_mode:
         return actions
     page.apply(actions)
@@ -294,7 +294,7 @@ def main():
     actions = plan(version, previous, installed, activated, files, state)
     page = PageUnit(module, module.params["page_unit"])
     actions += page.plan(previous != version)
-    created = contexts.keep(module.params["context"], True, check=True)
+    created = contexts.ensure(module.params["context"], True, check=True)
     diff = [{"before": file.found, "after": file.text, "before_header": file.path, "after_header": file.path}
             for file in files if file.differs]  # fmt: skip
     if previous != version:
@@ -307,13 +307,13 @@ def main():
     if module.check_mode or not actions:
         module.exit_json(**result)
     client = Client(module.params["settings"].get("socket", SOCKET))
-    before = place(client) if f"restarted {SERVICE}" in actions else OUTSIDE
+    before = state_before_restart(client) if f"restarted {SERVICE}" in actions else INACTIVE
     if not installed:
         if not module.params["remote_archive"]:
             # Nothing has changed yet. The action plugin copies the archive and calls again.
             module.exit_json(**{**result, "changed": False, "needs_archive": True})
         home.install(version, module.params["remote_archive"], module.params["checksum"])
-    if module.params["defer_restart"] and before != OUTSIDE:
+    if module.params["defer_restart"] and before != INACTIVE:
         module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
     if not activated:
         home.activate(version)
@@ -326,7 +326,7 @@ def main():
     for verb in ("start", "restart"):
         if f"{verb}ed {SERVICE}" in actions:
             unit.do(verb)
-    contexts.keep(module.params["context"], True, check=False)
+    contexts.ensure(module.params["context"], True, check=False)
     page.apply(actions)
     wait_for_return(module, client, before)
     home.prune(module.params["keep"])

@@ -229,10 +229,10 @@ actions:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read
-from ansible_collections.swarm.cluster.plugins.module_utils.place import PLACE_SPEC, Place
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
-from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, spoken, texts
+from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, format_duration, texts
 
 
 def external_cas(wanted):
@@ -262,8 +262,8 @@ SETTINGS = (
     Option("snapshot_interval", "Raft.SnapshotInterval", default=10000),
     Option("keep_old_snapshots", "Raft.KeepOldSnapshots", default=0),
     Option("log_entries_for_slow_followers", "Raft.LogEntriesForSlowFollowers", default=500),
-    Option("heartbeat", "Dispatcher.HeartbeatPeriod", duration, 5 * SECOND, show=spoken),
-    Option("cert_expiry", "CAConfig.NodeCertExpiry", duration, 90 * 86400 * SECOND, show=spoken),
+    Option("heartbeat", "Dispatcher.HeartbeatPeriod", duration, 5 * SECOND, show=format_duration),
+    Option("cert_expiry", "CAConfig.NodeCertExpiry", duration, 90 * 86400 * SECOND, show=format_duration),
     Option("external_cas", "CAConfig.ExternalCAs", external_cas, [], same_cas, lambda v: [e.get("URL") for e in v]),
     Option("election_tick", "Raft.ElectionTick", default=10),
     Option("heartbeat_tick", "Raft.HeartbeatTick", default=1),
@@ -274,7 +274,7 @@ SETTINGS = (
 )
 
 
-class Cluster(Place):
+class Cluster(LocalNode):
     """The host's cluster, with one method per state."""
 
     def present(self):
@@ -285,7 +285,7 @@ class Cluster(Place):
             if self.check:
                 return
             self.client.post("/swarm/unlock", {"UnlockKey": self.params["unlock_key"]})
-        swarm = self.settled()
+        swarm = self.wait_while_pending()
         if self.state(swarm) == "inactive":
             settings = plan(SETTINGS, self.params, {})
             self.membership(
@@ -379,7 +379,7 @@ def main():
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
-            **PLACE_SPEC,
+            **MEMBERSHIP_SPEC,
             "state": {"type": "str", "choices": ["present", "joined", "left"], "default": "present"},
             "data_path_port": {"type": "int"},
             "default_addr_pool": {"type": "list", "elements": "str"},

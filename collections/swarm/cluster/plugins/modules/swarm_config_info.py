@@ -50,7 +50,7 @@ configs:
 
 import base64
 
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def text(config):
@@ -67,7 +67,7 @@ def configs(client, _params):
 
 
 def main():
-    answer("configs", configs, order=lambda config: config["Spec"]["Name"])
+    run_info_module("configs", configs, order=lambda config: config["Spec"]["Name"])
 
 
 if __name__ == "__main__":

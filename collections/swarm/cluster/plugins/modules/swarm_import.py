@@ -88,7 +88,7 @@ conflicts:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.adoption import chosen, localized, same_service
+from ansible_collections.swarm.cluster.plugins.module_utils.adoption import resolve_ids, same_service, select_services
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
@@ -105,7 +105,7 @@ class Import(Declaration):
 
     def work(self):
         """Networks, configs and secrets first, then the services that refer to them."""
-        services, unknown = chosen(self.export.get("services") or [], self.params["services"])
+        services, unknown = select_services(self.export.get("services") or [], self.params["services"])
         self.skipped += [f"there is no service {name} in what was exported" for name in unknown]
         for network in self.export.get("networks") or []:
             self._network(network)
@@ -169,7 +169,7 @@ class Import(Declaration):
 
     def _service(self, wanted, ids):
         name = wanted["Name"]
-        spec, missing = localized(wanted, ids)
+        spec, missing = resolve_ids(wanted, ids)
         if missing:
             hint = ": give its value in secrets" if any(item.startswith("secret") for item in missing) else ""
             self.skipped.append(f"service {name} lacks {', '.join(missing)}{hint}")

@@ -57,7 +57,7 @@ networks:
       IPAM: {Driver: default, Config: [{Subnet: 10.20.0.0/24, Gateway: 10.20.0.1}]}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def names(network):
@@ -79,7 +79,7 @@ def main():
         "scope": {"type": "str", "choices": ["swarm", "local"], "default": "swarm"},
         "verbose": {"type": "bool", "default": False},
     }
-    answer("networks", networks, names, extra, order=lambda network: network["Name"])
+    run_info_module("networks", networks, names, extra, order=lambda network: network["Name"])
 
 
 if __name__ == "__main__":

@@ -163,8 +163,12 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
+    MEMBERSHIP_SPEC,
+    LocalNode,
+    removal_problem,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan
-from ansible_collections.swarm.cluster.plugins.module_utils.place import PLACE_SPEC, Place, removal_problem
 from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 
 OPTIONS = (
@@ -194,7 +198,7 @@ def left_running(tasks, services):
     ]
 
 
-class NodeState(Place):
+class NodeState(LocalNode):
     """One node, with one method per state."""
 
     def __init__(self, module):
@@ -316,7 +320,7 @@ def main():
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
-            **PLACE_SPEC,
+            **MEMBERSHIP_SPEC,
             "name": {"type": "str"},
             "state": {"type": "str", "choices": ["present", "absent", "joined", "left"], "default": "present"},
             "role": {"type": "str", "choices": ["manager", "worker"]},

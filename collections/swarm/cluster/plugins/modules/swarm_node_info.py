@@ -45,7 +45,7 @@ nodes:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def nodes(client, _params):
@@ -59,7 +59,7 @@ def names(node):
 
 
 def main():
-    answer("nodes", nodes, names, order=lambda node: (node["Summary"]["hostname"], node["ID"]))
+    run_info_module("nodes", nodes, names, order=lambda node: (node["Summary"]["hostname"], node["ID"]))
 
 
 if __name__ == "__main__":

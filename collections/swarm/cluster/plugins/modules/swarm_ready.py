@@ -71,7 +71,7 @@ problems:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
-from ansible_collections.swarm.cluster.plugins.module_utils.waiting import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 
 
 def look(client, params):

@@ -40,7 +40,7 @@ secrets:
       Spec: {Name: db_password, Labels: {}}
 """
 
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def secrets(client, _params):
@@ -49,7 +49,7 @@ def secrets(client, _params):
 
 
 def main():
-    answer("secrets", secrets, order=lambda secret: secret["Spec"]["Name"])
+    run_info_module("secrets", secrets, order=lambda secret: secret["Spec"]["Name"])
 
 
 if __name__ == "__main__":

@@ -52,7 +52,7 @@ services:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import service_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def services(client, _params):
@@ -61,7 +61,7 @@ def services(client, _params):
 
 
 def main():
-    answer("services", services, order=lambda item: item["Spec"]["Name"])
+    run_info_module("services", services, order=lambda item: item["Spec"]["Name"])
 
 
 if __name__ == "__main__":

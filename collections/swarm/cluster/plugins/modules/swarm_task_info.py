@@ -62,7 +62,7 @@ tasks:
 """
 
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import task_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.reading import answer
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import run_info_module
 
 
 def names(task):
@@ -88,7 +88,7 @@ def main():
         "node": {"type": "str"},
         "desired_state": {"type": "str", "choices": ["running", "shutdown", "accepted"]},
     }
-    answer("tasks", tasks, names, extra, order=lambda task: task["Summary"]["name"])
+    run_info_module("tasks", tasks, names, extra, order=lambda task: task["Summary"]["name"])
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 
 # Options for creating or joining a cluster.
-PLACE_SPEC = {
+MEMBERSHIP_SPEC = {
     "advertise_addr": {"type": "str"},
     "listen_addr": {"type": "str", "default": "0.0.0.0:2377"},
     "data_path_addr": {"type": "str"},
@@ -45,7 +45,7 @@ def removal_problem(nodes, node_id):
     return ""
 
 
-class Place(Declaration):
+class LocalNode(Declaration):
     """Reads and changes the host's cluster membership."""
 
     def swarm(self):
@@ -61,7 +61,7 @@ class Place(Declaration):
         """inactive, pending, active, locked or error."""
         return swarm.get("LocalNodeState") or "inactive"
 
-    def settled(self, leaving=False):
+    def wait_while_pending(self, leaving=False):
         """Wait until the host is not pending, and return its Swarm info. Raises ClientError if it is stuck."""
 
         def ask():
@@ -87,7 +87,7 @@ class Place(Declaration):
 
     def join(self, token):
         """Join a cluster unless the host is already a member. Tries the managers in turn."""
-        swarm = self.settled()
+        swarm = self.wait_while_pending()
         if self.state(swarm) == "active":
             self.check_cluster(swarm)
             return
@@ -100,10 +100,10 @@ class Place(Declaration):
         failures = []
         for remote in remotes:
             try:
-                self._ask_to_join(remote, token)
+                self._request_join(remote, token)
             except ApiError as error:
                 # 503: the manager is unreachable, or the join is still running. Other errors apply to all managers.
-                if error.status != 503 or self._arrived(self.params["wait_timeout"] / len(remotes)):
+                if error.status != 503 or self._wait_for_join(self.params["wait_timeout"] / len(remotes)):
                     if error.status != 503:
                         raise
                     return
@@ -113,7 +113,7 @@ class Place(Declaration):
             return
         raise ClientError("no manager accepted this host. " + "; ".join(failures))
 
-    def _ask_to_join(self, remote, token):
+    def _request_join(self, remote, token):
         """Join through one manager. Retries during an election, which the previous manager's join may cause."""
         request = {**self.addresses(), "RemoteAddrs": [remote], "JoinToken": token}
         deadline = time.monotonic() + self.params["wait_timeout"]
@@ -122,7 +122,7 @@ class Place(Declaration):
                 return self.client.post("/swarm/join", request)
             except ApiError as error:
                 # Do not retry a 503: the request timed out, but the join continues.
-                if not error.passing or error.status != 500 or time.monotonic() > deadline:
+                if not error.transient or error.status != 500 or time.monotonic() > deadline:
                     raise
             time.sleep(0.5)
 
@@ -153,7 +153,7 @@ class Place(Declaration):
             "Availability": self.params["availability"] or "active",
         }
 
-    def _arrived(self, patience):
+    def _wait_for_join(self, patience):
         """Wait for a join that outlasted its request, and return whether it succeeded. If no manager answers within
         `patience` seconds, cancel the join so that the next manager can be tried."""
         deadline = time.monotonic() + patience
@@ -162,7 +162,7 @@ class Place(Declaration):
                 self.client.post("/swarm/leave", force=1)
                 return False
             time.sleep(0.5)
-        return self.state(self.settled()) == "active"
+        return self.state(self.wait_while_pending()) == "active"
 
     def _until(self, ask):
         def told():

@@ -8,10 +8,10 @@ from __future__ import annotations
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
 
-OUTSIDE = ("inactive", [])
+INACTIVE = ("inactive", [])
 
 
-def standing(client):
+def read_state(client):
     """Return the host's state (inactive, pending, active, locked or error) and the cluster's problems.
 
     Only managers know the problems, so the list is empty on a worker. It is None if the managers have no quorum. Raises
@@ -27,10 +27,10 @@ def standing(client):
         return state, None
 
 
-def returned(client, before):
-    """Return (whether the host is as healthy as `before`, remaining problems), for waiting.until."""
+def check_recovery(client, before):
+    """Return (whether the host is as healthy as `before`, remaining problems), for polling.until."""
     try:
-        state, found = standing(client)
+        state, found = read_state(client)
     except ClientError as error:
         return False, str(error)
     if state not in (before[0], "active"):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 
 # Runs on the host and needs only the standard library.
-ASK = """
+LIST_NODES_SCRIPT = """
 import http.client, json, socket, sys
 path, timeout = sys.argv[1], float(sys.argv[2])
 class Unix(http.client.HTTPConnection):
@@ -27,7 +27,7 @@ print(body)
 
 
 def ssh_command(manager, socket, ssh_args, become, timeout):
-    """Build the ssh command that runs ASK on a manager. Raises ValueError for an invalid address."""
+    """Build the ssh command that runs LIST_NODES_SCRIPT on a manager. Raises ValueError for an invalid address."""
     user_host, _colon, port = manager.removeprefix("ssh://").partition(":")
     if not user_host or (port and not port.isdecimal()):
         raise ValueError(f"{manager!r} is not ssh://[USER@]HOST[:PORT] or unix:///PATH")

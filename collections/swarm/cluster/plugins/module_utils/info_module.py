@@ -30,12 +30,12 @@ def has_labels(labels, wanted):
     return all(key in labels and value in (None, labels[key]) for key, value in (wanted or {}).items())
 
 
-def chosen(items, names, wanted, call_names):
-    """Select items that have all `wanted` labels and one of `names`, if given. `call_names` lists an item's names."""
+def filter_items(items, names, wanted, get_names):
+    """Select items that have all `wanted` labels and one of `names`, if given. `get_names` lists an item's names."""
     return [
         item
         for item in items
-        if (not names or set(names) & set(call_names(item))) and has_labels(labels_of(item), wanted)
+        if (not names or set(names) & set(get_names(item))) and has_labels(labels_of(item), wanted)
     ]
 
 
@@ -44,7 +44,7 @@ def spec_names(item):
     return [item["ID"], item["Spec"].get("Name", "")]
 
 
-def answer(key, read, call_names=spec_names, extra_spec=None, order=None):
+def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None):
     """Run an _info module: fetch objects with `read(client, params)`, filter them, and return them under `key`.
 
     In check mode, the list is empty if there is no cluster yet.
@@ -55,11 +55,11 @@ def answer(key, read, call_names=spec_names, extra_spec=None, order=None):
     params = module.params
     client = Client(params["socket"], params["timeout"])
     try:
-        items = chosen(read(client, params), params["name"], params["labels"], call_names)
+        items = filter_items(read(client, params), params["name"], params["labels"], get_names)
     except (Unreachable, ApiError) as error:
         if not (module.check_mode and getattr(error, "outside", True)):
             module.fail_json(msg=str(error))
         items = []
     except ClientError as error:
         module.fail_json(msg=str(error))
-    module.exit_json(changed=False, **{key: sorted(items, key=order or call_names)})
+    module.exit_json(changed=False, **{key: sorted(items, key=order or get_names)})

@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import standing
+from ansible_collections.swarm.cluster.plugins.module_utils import host_state
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, Unreachable
 
 from tests.unit.api.kit import Door
@@ -31,11 +31,11 @@ def manager(name: str, reachability: str = "reachable") -> dict[str, Any]:
 
 
 async def test_a_host_outside_of_any_cluster_has_nothing_to_wait_for(door: Door) -> None:
-    assert await asyncio.to_thread(standing.standing, Client(str(door.path))) == standing.OUTSIDE
+    assert await asyncio.to_thread(host_state.read_state, Client(str(door.path))) == host_state.INACTIVE
 
 
 async def test_a_manager_of_a_healthy_cluster_has_no_problems(swarm: Door) -> None:
-    assert await asyncio.to_thread(standing.standing, Client(str(swarm.path))) == ("active", [])
+    assert await asyncio.to_thread(host_state.read_state, Client(str(swarm.path))) == ("active", [])
 
 
 GONE = ["manager b is unreachable"]
@@ -56,10 +56,10 @@ GONE = ["manager b is unreachable"]
 def test_a_manager_is_back_when_nothing_is_worse_than_before(
     before: list[str] | None, agent: Agent, back: bool
 ) -> None:
-    assert standing.returned(agent, ("active", before))[0] == back
+    assert host_state.check_recovery(agent, ("active", before))[0] == back
 
 
 def test_an_agent_that_does_not_answer_yet_is_not_back() -> None:
     agent = Agent([])
     agent.answers["/info"] = Unreachable("nothing listens there")
-    assert standing.returned(agent, ("active", [])) == (False, "nothing listens there")
+    assert host_state.check_recovery(agent, ("active", [])) == (False, "nothing listens there")

@@ -17,7 +17,7 @@ from urllib.parse import quote, urlencode
 
 SOCKET = "/run/swarm-agent/docker.sock"
 CONFLICT = "update out of sequence"
-OUTSIDE = 'Use "docker swarm init" or "docker swarm join"'
+NO_CLUSTER = 'Use "docker swarm init" or "docker swarm join"'
 TRANSIENT_ERRORS = ("Manager is being prepared or has trouble connecting", "The swarm does not have a leader")
 RETRY_SECONDS = 15  # seconds to retry a GET during an election
 CONNECTION_SPEC = {
@@ -32,6 +32,8 @@ class ClientError(Exception):
 
 class Unreachable(ClientError):
     """Nothing listens on the socket."""
+
+    no_cluster = True  # a host without an agent is in no cluster
 
 
 class ApiError(ClientError):
@@ -48,9 +50,9 @@ class ApiError(ClientError):
         return self.status in (409, 500) and CONFLICT in self.reason
 
     @property
-    def outside(self):
+    def no_cluster(self):
         """True when the host is in no cluster."""
-        return self.status == 503 and OUTSIDE in self.reason
+        return self.status == 503 and NO_CLUSTER in self.reason
 
     @property
     def transient(self):

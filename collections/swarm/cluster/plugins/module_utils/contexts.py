@@ -13,6 +13,7 @@ import pwd
 import shutil
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 
 CONFIG = "~/.docker"
 ENDPOINT = f"unix://{SOCKET}"
@@ -49,11 +50,7 @@ class Context:
         if content is None:
             shutil.rmtree(self.folder)
             return
-        os.makedirs(self.folder, mode=0o755, exist_ok=True)
-        temporary = f"{self.path}.{os.getpid()}"
-        with open(temporary, "w") as file:
-            json.dump(content, file)
-        os.replace(temporary, self.path)
+        write_atomically(self.path, json.dumps(content))
 
 
 def users():

@@ -39,7 +39,7 @@ class Declaration:
         try:
             return self.client.get(path, **query)
         except (Unreachable, ApiError) as error:
-            if self.check and getattr(error, "outside", True):
+            if self.check and error.no_cluster:
                 return nothing
             raise
 

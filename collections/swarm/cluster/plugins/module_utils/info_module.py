@@ -57,7 +57,7 @@ def run_info_module(key, read, get_names=spec_names, extra_spec=None, order=None
     try:
         items = filter_items(read(client, params), params["name"], params["labels"], get_names)
     except (Unreachable, ApiError) as error:
-        if not (module.check_mode and getattr(error, "outside", True)):
+        if not (module.check_mode and error.no_cluster):
             module.fail_json(msg=str(error))
         items = []
     except ClientError as error:

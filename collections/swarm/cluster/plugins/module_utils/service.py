@@ -86,7 +86,7 @@ class Services:
         try:
             found = self.client.get("/services", filters=by_name(name))
         except (Unreachable, ApiError) as error:
-            if self.check and getattr(error, "outside", True):
+            if self.check and error.no_cluster:
                 return None
             raise
         return next((service for service in found if service["Spec"]["Name"] == name), None)
@@ -134,7 +134,7 @@ class Services:
             return self.client.get(f"/networks/{name}", scope="swarm")["Id"]
         except (ApiError, Unreachable) as error:
             # In check mode, an earlier task might have created the network.
-            if self.check and (getattr(error, "outside", True) or error.status == 404):
+            if self.check and (error.no_cluster or error.status == 404):
                 return name
             raise
 
@@ -142,7 +142,7 @@ class Services:
         try:
             listed = self.client.get(path, filters=by_name(entry["name"]))
         except (ApiError, Unreachable) as error:
-            if not self.check or not getattr(error, "outside", True):
+            if not self.check or not error.no_cluster:
                 raise
             listed = []
         found = [item for item in listed if item["Spec"]["Name"] == entry["name"]]

@@ -151,6 +151,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import contexts
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
@@ -176,13 +177,7 @@ class TextFile:
 
     def write(self):
         """Replace the file atomically."""
-        os.makedirs(os.path.dirname(self.path), mode=0o755, exist_ok=True)
-        temporary = f"{self.path}.{os.getpid()}"
-        with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, self.mode), "w") as file:
-            file.write(self.text)
-            os.fchmod(file.fileno(), self.mode)
-        # Not atomic_move: it gives the new file the mode of the old one, or of the umask.
-        os.replace(temporary, self.path)
+        write_atomically(self.path, self.text, self.mode)
 
 
 def plan(version, previous, installed, activated, files, state):

@@ -129,10 +129,10 @@ actions:
 import datetime
 import ipaddress
 import os
-import tempfile
 import traceback
 
 from ansible.module_utils.basic import AnsibleModule, missing_required_lib
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 
 try:
     from cryptography import x509
@@ -170,17 +170,6 @@ def read_cert(path):
         return None
     except ValueError as error:
         raise ValueError(f"{path} contains no PEM certificate: {error}") from None
-
-
-def write(path, data, mode):
-    """Replace a file atomically. Its permissions are set before the data is written."""
-    folder = os.path.dirname(os.path.abspath(path))
-    os.makedirs(folder, mode=0o755, exist_ok=True)
-    handle, temporary = tempfile.mkstemp(dir=folder)
-    with os.fdopen(handle, "wb") as file:
-        os.fchmod(file.fileno(), mode)
-        file.write(data)
-    os.replace(temporary, path)
 
 
 def key_usage(signs):
@@ -297,7 +286,7 @@ def declare(module, now):
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
         if not module.check_mode:
-            write(params["key"], pem, 0o600)
+            write_atomically(params["key"], pem, 0o600)
     reason = reissue_reason(params, cert, key, root, now)
     if reason and params["kind"] == "root" and cert is not None:
         raise ValueError(
@@ -309,7 +298,7 @@ def declare(module, now):
         after["certificate"] = subject(params).rfc4514_string()
         if not module.check_mode:
             cert = make(params, key, root, root_key, now)
-            write(params["cert"], cert.public_bytes(serialization.Encoding.PEM), 0o644)
+            write_atomically(params["cert"], cert.public_bytes(serialization.Encoding.PEM), 0o644)
     return {
         "changed": bool(actions),
         "actions": actions,

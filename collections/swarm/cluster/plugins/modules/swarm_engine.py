@@ -93,28 +93,18 @@ options:
   sample: {live-restore: true}
 """
 
-import os
 import re
 import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.hostfacts import ENGINE_SOCKET, needed_commands
 from ansible_collections.swarm.cluster.plugins.module_utils.packages import PROGRAMS, Packages, engine_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
 RELOAD_SECONDS = 30
-
-
-def write(path, text):
-    """Replace the file atomically."""
-    os.makedirs(os.path.dirname(path), mode=0o755, exist_ok=True)
-    temporary = f"{path}.{os.getpid()}"
-    with open(temporary, "w") as file:
-        file.write(text)
-        os.fchmod(file.fileno(), 0o644)
-    os.replace(temporary, path)
 
 
 def read(module, path):
@@ -229,7 +219,7 @@ def main():
     }
     if not module.check_mode:
         if keys:
-            write(path, engineconfig.render(after))
+            write_atomically(path, engineconfig.render(after), 0o644)
         # Enable live-restore before this module or a package restarts the engine.
         if state["active"] and (keys or brought or verb == "restart"):
             reload_options(module, unit, bool(after.get("live-restore")))

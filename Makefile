@@ -127,11 +127,11 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
 # `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
-# `test-oldest` mostly waits, so the unit tests run at the same time.
+# `test-oldest` mostly waits, so the other three targets run at the same time, one after the other.
 test: export LAB_NAME = test
 test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j3 hosts lint sanity
-	$(MAKE) -j2 test-oldest test-unit test-pythons
+	$(MAKE) -j2 hosts lint
+	$(MAKE) -j2 test-oldest test-unit test-pythons sanity
 	$(MAKE) test-lab
 	tests/lab/lab down
 

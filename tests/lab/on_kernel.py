@@ -29,6 +29,7 @@ NEEDED = ("swarm-agent", "pytest", "pytest-asyncio", "pytest-timeout", "hypothes
 TREE = ("agent", "tests", "pyproject.toml")
 TESTS = (
     "test_network_mesh.py",
+    "test_network_repair.py",
     "test_data_path_guard.py",
     "test_wire.py",
     "test_encrypted_network.py",

@@ -108,6 +108,7 @@ def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
     yield Operator(tmp_path, lab, ["host1", "host2", "host3"])
     run(["ip", "address", "del", f"{PUBLIC}.1/24", "dev", bridge])
     lab.restore()
+    bare(lab)  # otherwise later tests find a cluster whose deleted hosts are going down
     for host in lab:
         host.engine("rm --force before", check=False)
         host.exec(f"ip address del {public(host)}/24 dev eth0", check=False)
@@ -115,7 +116,7 @@ def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
 
 
 def bare(lab: Lab) -> None:
-    """Remove any agent and cluster that an earlier test left on the hosts."""
+    """Remove any agent and cluster from the hosts."""
     for host in lab:
         host.exec(
             "docker --host unix:///run/swarm-agent/docker.sock swarm leave --force;"

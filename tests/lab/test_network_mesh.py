@@ -52,6 +52,31 @@ def test_large_payloads_pass_the_tunnel(bed: Bed, remote: Container) -> None:
     assert call(bed, bed.client, "10.99.0.1", payload=5_000_000) == ["c2 10.99.0.100 5000000"]
 
 
+STRAY_SEGMENT = """
+import socket, struct
+link = socket.create_connection(("{address}", 8080), timeout={patience})
+link.recv(100)
+sniffer = socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP); sniffer.settimeout({patience})
+link.sendall(b"one"); assert link.recv(100) == b"one"
+theirs, ours, _, acknowledged = struct.unpack_from(">HHII", sniffer.recv(100), 20)
+link.setsockopt(socket.IPPROTO_TCP, 19, 1); link.setsockopt(socket.IPPROTO_TCP, 20, 1)  # TCP_REPAIR, receive queue
+expected = link.getsockopt(socket.IPPROTO_TCP, 21) & 0xFFFFFFFF  # TCP_QUEUE_SEQ
+link.setsockopt(socket.IPPROTO_TCP, 19, -1)
+segment = struct.pack(">HHIIHHHH", ours, theirs, (acknowledged + 2**30) % 2**32, expected, 0x5010, 500, 0, 0)
+covered = socket.inet_aton(link.getsockname()[0]) + socket.inet_aton("{address}") + struct.pack(">HH", 6, 20) + segment
+checksum = -int.from_bytes(covered, "big") % 0xFFFF
+sniffer.sendto(segment[:16] + struct.pack(">HH", checksum, 0), ("{address}", 0))
+for word in (b"two", b"three"):
+    link.sendall(word); assert link.recv(100) == word
+"""
+"""Sends one segment far outside the window of an open connection, then checks that the connection still works."""
+
+
+def test_a_segment_outside_the_window_does_not_reset_a_connection(bed: Bed, remote: Container) -> None:
+    """A host that does not translate such a segment takes it as its own, and answers with a reset."""
+    bed.inside("client", STRAY_SEGMENT.format(address="10.99.0.3", patience=5 * PATIENCE))
+
+
 def test_one_client_port_may_talk_to_two_entry_hosts_at_once(bed: Bed, remote: Container) -> None:
     code = """
 import os, socket

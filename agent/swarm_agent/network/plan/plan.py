@@ -255,6 +255,8 @@ def _sysctls(links: list[str]) -> dict[str, str]:
     host may have no route to the clients. send_redirects is 0 because a redirect would make containers bypass a VIP.
     The kernel ORs the link's value with that of "all", so both are set."""
     values = {"net/ipv4/ip_forward": "1", "net/ipv4/conf/all/send_redirects": "0"}
+    # Otherwise a TCP segment outside the window is not translated, and this host answers it with a reset.
+    values["net/netfilter/nf_conntrack_tcp_be_liberal"] = "1"
     for link in links:
         conf = f"net/ipv4/conf/{link}"
         filtered = "0" if link == MESH_LINK else "2"

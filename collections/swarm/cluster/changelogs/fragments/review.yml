@@ -5,6 +5,8 @@ security_fixes:
   - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
   - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
 bugfixes:
+  - agent - a TCP segment outside the window could reset a connection to a published port. The agent now sets
+    C(net.netfilter.nf_conntrack_tcp_be_liberal=1).
   - agent - a manager that was killed between a write and its sync could later acknowledge the unsynced entry.
   - agent - an idle host sent new endpoints to the other hosts 0.2 s late.
   - agent - with a custom gossip port, the leader still told nodes to gossip with port 7946.

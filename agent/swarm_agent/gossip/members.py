@@ -43,6 +43,7 @@ class Peer:
     last_accepted: float = -1e9  # when its host last accepted a TCP connection from us
     last_refused: float = -1e9  # when its host last refused one
     last_corrected: float = -1e9  # when we last corrected it
+    differs: tuple[int, float] | None = None  # our digest that differs from this member's, and since when
     index: int = -1  # position in the list of live members, or -1
     flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0

@@ -30,7 +30,6 @@ class AntiEntropy:
     def __init__(self, context: GossipContext, rows: Rows) -> None:
         self.context = context
         self.rows = rows
-        self._differs: dict[str, tuple[int, float]] = {}  # peer: (our digest, since when it differs)
         self._running = 0
         self._last = context.timers.now - context.config.sync_gap
 
@@ -43,14 +42,13 @@ class AntiEntropy:
         context = self.context
         own = context.digest.value
         if digest == own:
-            self._differs.pop(peer.id, None)
+            peer.differs = None
             return
         now = context.timers.now
-        seen = self._differs.get(peer.id)
-        if seen is None or seen[0] != own:
-            self._differs[peer.id] = (own, now)
-        elif now - seen[1] >= context.config.sync_patience and self._free():
-            del self._differs[peer.id]
+        if peer.differs is None or peer.differs[0] != own:
+            peer.differs = (own, now)
+        elif now - peer.differs[1] >= context.config.sync_patience and self._free():
+            peer.differs = None
             context.counters["digest_syncs"] += 1
             self.begin(peer.address, peer.id)
 

@@ -14,13 +14,13 @@
   tasks:
     - name: Check that the host is in the cluster
       ansible.builtin.assert:
-        that: node_meant.id | length > 0
+        that: target_node.id | length > 0
         fail_msg: "{{ swarm_node }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
         quiet: true
 
     - name: Set the availability and wait
       swarm.cluster.swarm_node:
-        name: "{{ node_meant.id }}"
+        name: "{{ target_node.id }}"
         availability: "{{ swarm_availability }}"
         wait_timeout: "{{ swarm_drain_timeout | int }}"
 

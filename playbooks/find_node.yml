@@ -1,6 +1,6 @@
 ---
 # Other playbooks import this one. `swarm_node` is an inventory name, a hostname or a node id. If the host is in the
-# inventory, it is added to the group swarm_meant. The fact node_meant on swarm_answering[0] holds the node's id.
+# inventory, it is added to the group swarm_target. The fact target_node on swarm_answering[0] holds the node's id.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
 
@@ -52,11 +52,11 @@
 
     - name: Find the node by name or id
       ansible.builtin.set_fact:
-        node_meant: "{{ node_all.nodes | swarm.cluster.named_node(swarm_node, node_hosts) }}"
+        target_node: "{{ node_all.nodes | swarm.cluster.named_node(swarm_node, node_hosts) }}"
 
     - name: Check that the host or node exists
       ansible.builtin.assert:
-        that: node_meant.id ~ node_meant.host != ''
+        that: target_node.id ~ target_node.host != ''
         fail_msg: >-
           {{ swarm_node }} is neither a host of the inventory nor a node of the cluster. The nodes are
           {{ node_all.nodes | map(attribute='Summary.hostname') | join(', ') }}.
@@ -64,7 +64,7 @@
 
     - name: Remember its host
       ansible.builtin.add_host:
-        name: "{{ node_meant.host }}"
-        groups: [swarm_meant]
+        name: "{{ target_node.host }}"
+        groups: [swarm_target]
       changed_when: false
-      when: node_meant.host | length > 0
+      when: target_node.host | length > 0

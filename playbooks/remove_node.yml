@@ -6,13 +6,13 @@
   ansible.builtin.import_playbook: find_node.yml
 
 - name: Drain the node
-  hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_meant'] | default([])) | first | default('nobody') }}"
+  hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_target'] | default([])) | first | default('nobody') }}"
   become: true
   gather_facts: false
   roles:
     - role: swarm
   vars:
-    remove_name: "{{ hostvars[groups['swarm_answering'][0]].node_meant.id }}"
+    remove_name: "{{ hostvars[groups['swarm_answering'][0]].target_node.id }}"
   tasks:
     - name: Read the node
       swarm.cluster.swarm_node_info:
@@ -33,7 +33,7 @@
       when: remove_found.nodes | selectattr('Summary.role', 'eq', 'manager') | length > 0
 
 - name: Remove the host from the cluster
-  hosts: "{{ 'swarm_meant' if 'swarm_meant' in groups else 'all:!all' }}"
+  hosts: "{{ 'swarm_target' if 'swarm_target' in groups else 'all:!all' }}"
   become: true
   gather_facts: false
   tasks:
@@ -44,12 +44,12 @@
       register: remove_left
 
 - name: Delete the node
-  hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_meant'] | default([])) | first | default('nobody') }}"
+  hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_target'] | default([])) | first | default('nobody') }}"
   become: true
   gather_facts: false
   vars:
-    remove_name: "{{ hostvars[groups['swarm_answering'][0]].node_meant.id }}"
-    remove_host: "{{ hostvars[groups['swarm_answering'][0]].node_meant.host }}"
+    remove_name: "{{ hostvars[groups['swarm_answering'][0]].target_node.id }}"
+    remove_host: "{{ hostvars[groups['swarm_answering'][0]].target_node.host }}"
     remove_gone: "{{ (hostvars[remove_host] if remove_host else {}).remove_left | default({'unreachable': true}) }}"
   tasks:
     - name: Delete the node's record

@@ -1,13 +1,13 @@
 ---
 # The systemd units. They are variables, because a template lookup copies all variables for each host.
 agent_unit: |
-  # Written by the role agent.
+  # Managed by the Ansible role agent.
   [Unit]
-  Description=This host's part of the cluster
+  Description=Cluster agent
   Documentation=file:{{ swarm_agent_home }}
   After=docker.service network-online.target
   Wants=docker.service network-online.target
-  # No number of failures is a reason to give up: a host without its agent is lost to the cluster.
+  # Always restart the agent. The cluster cannot use a host without it.
   StartLimitIntervalSec=0
 
   [Service]
@@ -17,29 +17,29 @@ agent_unit: |
   ExecStart={{ swarm_agent_home }}/current/bin/swarm-agent
   Restart=always
   RestartSec=200ms
-  # Slow machines exist: an emulated one takes a minute to import the agent, and killing it then starts that anew.
+  # On a slow machine, such as an emulated one, the start can take minutes.
   TimeoutStartSec=10min
-  # Containers are the engine's; only the agent itself is stopped.
+  # Stop only the agent. Containers belong to the engine.
   KillMode=process
   RuntimeDirectory=swarm-agent
   RuntimeDirectoryMode=0755
-  # Secrets of running tasks live here: a restart of the agent must not take them away.
+  # Keep the secrets of running tasks when the agent restarts.
   RuntimeDirectoryPreserve=yes
   StateDirectory=swarm-agent
   StateDirectoryMode=0700
-  # The agent is what brings a host back: it goes last when memory is short.
+  # When memory is short, the kernel kills other processes first.
   OOMScoreAdjust=-500
   LimitNOFILE=65536
   # The journal would drop lines of the audit log above 10,000 in 30 seconds.
   LogRateLimitIntervalSec=0
   MemoryMax=50%
-  # Keys are in its memory.
+  # A core dump would contain keys.
   LimitCORE=0
-  # It trusts the cluster's own root only, but its HTTP library would load all of the system's: 2 MiB.
+  # The agent trusts only the cluster's root. Its HTTP library would load the system's roots, which take 2 MiB.
   Environment=SSL_CERT_FILE=/dev/null
 
-  # What the agent needs of root's power: networks and their settings in /proc/sys, containers' network namespaces and
-  # resolv.conf files, owners of secrets' files, port 53.
+  # The agent configures networks and /proc/sys, enters containers' network namespaces, writes their resolv.conf,
+  # sets the owners of secret files, and listens on port 53.
   CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SYS_ADMIN CAP_SYS_PTRACE
   CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE
   NoNewPrivileges=yes
@@ -66,7 +66,7 @@ agent_unit: |
   WantedBy=multi-user.target
 
 agent_page_unit: |
-  # Written by the role agent.
+  # Managed by the Ansible role agent.
   [Unit]
   Description=Web page of the cluster
   Documentation=file:{{ swarm_agent_home }}
@@ -79,10 +79,10 @@ agent_page_unit: |
   Restart=always
   RestartSec=2s
   MemoryMax=256M
-  # Its own certificate, while there is none in /etc/swarm-agent.
+  # Holds a self-signed certificate if /etc/swarm-agent has none.
   StateDirectory=swarm-page
   StateDirectoryMode=0700
-  # It needs the agent's socket and a port, and nothing of the agent's keys.
+  # The page needs the agent's socket and a port, but not the agent's keys.
   InaccessiblePaths=-/var/lib/swarm-agent
   CapabilityBoundingSet=CAP_NET_BIND_SERVICE
   NoNewPrivileges=yes

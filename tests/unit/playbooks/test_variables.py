@@ -37,7 +37,7 @@ def test_new_names_cause_no_warning(fleet: Fleet) -> None:
 
 def test_playbooks_and_roles_use_no_variable_that_is_not_in_the_table() -> None:
     known = yaml.safe_load((ROOT / "roles/swarm/vars/main.yml").read_text())["swarm_variables"]
-    own = {"swarm_answering", "swarm_meant", "swarm_host", "swarm_variables", "swarm_checked", "swarm_findings"}
+    own = {"swarm_answering", "swarm_target", "swarm_host", "swarm_variables", "swarm_checked", "swarm_findings"}
     files = [*(ROOT / "playbooks").rglob("*.yml"), *ROOT.glob("roles/[!l]*/**/*.yml")]
     used = {name for path in files for name in re.findall(r"\bswarm_\w+", path.read_text())}
     modules = {path.stem for path in (ROOT / "collections/swarm/cluster/plugins/modules").glob("*.py")}

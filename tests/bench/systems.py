@@ -140,6 +140,15 @@ engine's process also holds them, so they disappear only when it exits.
 """
 
 
+BRIDGE_NETFILTER = """
+for setting in /proc/sys/net/bridge/bridge-nf-call-ip*tables; do [ ! -e $setting ] || echo {} > $setting; done
+"""
+"""Sets whether bridged packets pass the firewall. They do not on a freshly booted host: from version 27.3 on, the
+engine loads br_netfilter only for networks that need it, such as Swarm's docker_gwbridge. A lab host inherits the
+module from this machine, or from the other system's turn. So each system starts with 0; its engine may change that.
+"""
+
+
 def switch(lab: Lab, system: System) -> None:
     """Stop the other system and start this one, on hosts that are in no cluster."""
     lab.restore()
@@ -148,6 +157,7 @@ def switch(lab: Lab, system: System) -> None:
     in_all(
         lab,
         SPACES
+        + BRIDGE_NETFILTER.format(0)
         + f"""
         [ -e {DAEMON_JSON}.kept ] || cp {DAEMON_JSON} {DAEMON_JSON}.kept
         systemctl {verb} -q swarm-agent
@@ -187,6 +197,7 @@ def restore(lab: Lab) -> None:
     in_all(
         lab,
         SPACES
+        + BRIDGE_NETFILTER.format(1)
         + f"""
         [ ! -e {DAEMON_JSON}.kept ] || {{ mv {DAEMON_JSON}.kept {DAEMON_JSON}; systemctl reset-failed docker; \
             systemctl restart docker; }}

@@ -212,7 +212,7 @@ class Bed:
             make_network("dual", 4099, encrypted="dual" in encrypted, subnets=dual),
         ]
         self.hosts = [self._host(number) for number in range(1, hosts + 1)]
-        self.client = self._machine("client", "10.99.0.100")
+        self.client = self.machine("client", "10.99.0.100")
 
     def __enter__(self) -> Self:
         return self
@@ -231,7 +231,8 @@ class Bed:
         for command in commands:
             run(f"ip netns exec {self.prefix}{name} {command}")
 
-    def _machine(self, name: str, address: str) -> str:
+    def machine(self, name: str, address: str) -> str:
+        """Connect a new namespace to the switch and return its name."""
         namespace = self.prefix + name
         run(f"ip netns add {namespace}")
         run(f"ip -n {namespace} link add eth0 type veth peer name {name} netns {self.prefix}switch")
@@ -241,7 +242,7 @@ class Bed:
 
     def _host(self, number: int) -> Host:
         name, address = f"h{number}", f"10.99.0.{number}"
-        self._machine(name, address)
+        self.machine(name, address)
         # Like a host with Docker's firewall: nothing is forwarded that no rule accepts.
         self._in(name, "sysctl -qw net.ipv4.ip_forward=1", "iptables -P FORWARD DROP", "ip6tables -P FORWARD DROP")
         process = self._agent(name, address)

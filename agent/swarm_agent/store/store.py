@@ -42,6 +42,11 @@ served."""
 BATCH_SIZE = 200
 """Objects that `update_in_parts` writes in one transaction, as SwarmKit does."""
 
+GATHER_TURNS, GATHER_TIME = 4, 0.005
+"""Between two batches, the pump yields for this many turns of the event loop, or until this many seconds have passed.
+In these turns, the callers of one batch send their responses and read their clients' next requests. Otherwise, clients
+split into two groups that take turns, which doubles the number of entries and disk syncs. The pump never sleeps."""
+
 
 class Proposer(Protocol):
     """Replicates the store's entries. In production, this is the raft driver."""
@@ -167,9 +172,14 @@ class Store:
         return self.proposer
 
     async def _run_pump(self) -> None:
+        loop = asyncio.get_running_loop()
         try:
             while self._queue:
                 await self._one_batch()
+                deadline = loop.time() + GATHER_TIME
+                for _ in range(GATHER_TURNS):
+                    if loop.time() < deadline:
+                        await asyncio.sleep(0)
         finally:
             self._pump = None
 

@@ -101,6 +101,21 @@ async def test_writes_that_queue_up_become_one_entry(store):
     assert len(store.proposer.entries) == 1
 
 
+async def test_clients_that_write_in_a_loop_share_each_entry(store, monkeypatch):
+    monkeypatch.setattr("swarm_agent.store.store.GATHER_TIME", 60)
+
+    async def client(number):
+        for _ in range(number):  # the second client misses the first entry
+            await asyncio.sleep(0)
+        for step in range(10):
+            await store.update(lambda tx, step=step: tx.create(service(f"s{number}-{step}")))
+            for _ in range(2):  # a request takes two turns of the loop from the socket to its handler
+                await asyncio.sleep(0)
+
+    await asyncio.gather(client(0), client(2))
+    assert len(store.proposer.entries) == 11
+
+
 async def test_a_batch_closes_at_its_limit_of_changes(store):
     writes = MAX_CHANGES * 2 + 1
     await asyncio.gather(*(store.update(lambda tx, n=n: tx.create(service(f"s{n}"))) for n in range(writes)))

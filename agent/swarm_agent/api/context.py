@@ -7,6 +7,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
+import msgspec
+
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.model.base import decode
 from swarm_agent.model.errors import BadRequest, ClusterError
@@ -33,8 +35,7 @@ class AbsentManager:
         raise self.reason
 
 
-@dataclass(frozen=True, slots=True)
-class Context:
+class Context(msgspec.Struct, frozen=True):
     """One request to the cluster. `term` identifies the object in the path (id, name or id prefix)."""
 
     request: Request

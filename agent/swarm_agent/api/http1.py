@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import re
-from dataclasses import dataclass, field
 from http import HTTPStatus
+
+import msgspec
 
 from swarm_agent.model.errors import ClusterError
 
@@ -26,10 +27,9 @@ MAX_CHUNK_LINE = 4096
 
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
-_TOKEN = re.compile(rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
-_VERSION = re.compile(rb"HTTP/(\d)\.(\d)")
-_TARGET = re.compile(rb"[\x21-\x7e\x80-\xff]+")
-_HEADER = re.compile(rb"([!#$%&'*+\-.^_`|~0-9A-Za-z]+):([^\r\n\0]*)")
+_TOKEN = r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
+_REQUEST_LINE = re.compile(rf"({_TOKEN}) ([\x21-\x7e\x80-\xff]+) HTTP/([0-9])\.([0-9])")
+_HEADER = re.compile(rf"({_TOKEN}):([^\r\n\0]*)")
 _HEX = re.compile(rb"[0-9a-fA-F]{1,15}")
 
 
@@ -41,15 +41,14 @@ class ProtocolError(ClusterError):
         super().__init__(message)
 
 
-@dataclass(frozen=True, slots=True)
-class RequestHead:
+class RequestHead(msgspec.Struct, frozen=True):
     """A request's head. `headers` has lower-case names, each with its values in order."""
 
     method: str
     target: str
     minor: int  # of HTTP/1.x
     headers: dict[str, list[str]]
-    raw: bytes = field(repr=False)
+    raw: bytes
 
     def get(self, name: str) -> str:
         """The first header of this name (lower case), or an empty string."""
@@ -57,9 +56,9 @@ class RequestHead:
 
     def tokens(self, name: str) -> set[str]:
         """The comma-separated words of all headers of this name, in lower case."""
-        return {
-            word.strip().lower() for value in self.headers.get(name, ()) for word in value.split(",") if word.strip()
-        }
+        if name not in self.headers:
+            return set()
+        return {word.strip().lower() for value in self.headers[name] for word in value.split(",") if word.strip()}
 
     @property
     def is_upgrade(self) -> bool:
@@ -88,27 +87,23 @@ class RequestHead:
 
 def parse_head(raw: bytes) -> RequestHead:
     """Parse a request head, including its final empty line. Raises ProtocolError."""
-    lines = raw[: -len(b"\r\n\r\n")].split(b"\r\n")
-    parts = lines[0].split(b" ")
-    if len(parts) != 3:
+    lines = raw.decode("latin-1").removesuffix("\r\n\r\n").split("\r\n")
+    match = _REQUEST_LINE.fullmatch(lines[0])
+    if match is None:
         raise ProtocolError(400, "malformed request line")
-    method, target, version = parts
-    match = _VERSION.fullmatch(version)
-    if not _TOKEN.fullmatch(method) or not _TARGET.fullmatch(target) or match is None:
-        raise ProtocolError(400, "malformed request line")
-    if match[1] != b"1":
+    method, target, major, minor = match.groups()
+    if major != "1":
         raise ProtocolError(505, "only HTTP/1.0 and HTTP/1.1 are supported")
     headers: dict[str, list[str]] = {}
     for line in lines[1:]:
         header = _HEADER.fullmatch(line)  # also refuses folded lines, and white space before the colon
         if header is None:
             raise ProtocolError(400, "malformed header line")
-        headers.setdefault(header[1].decode().lower(), []).append(header[2].strip(b" \t").decode("latin-1"))
-    return RequestHead(method.decode(), target.decode("latin-1"), int(match[2]), headers, raw)
+        headers.setdefault(header[1].lower(), []).append(header[2].strip(" \t"))
+    return RequestHead(method, target, int(minor), headers, raw)
 
 
-@dataclass(frozen=True, slots=True)
-class Framing:
+class Framing(msgspec.Struct, frozen=True):
     """How long a body is: `length` bytes, or chunked."""
 
     length: int = 0
@@ -213,5 +208,5 @@ def _check_size(size: int) -> None:
 
 def response_head(status: int, headers: dict[str, str]) -> bytes:
     """Serialize a response's head. Headers are sorted by name."""
-    fields = "".join(f"{name}: {value}\r\n" for name, value in sorted(headers.items()))
+    fields = "".join([f"{name}: {headers[name]}\r\n" for name in sorted(headers)])
     return f"HTTP/1.1 {status} {_REASONS.get(status, 'Status')}\r\n{fields}\r\n".encode("latin-1", "replace")

@@ -16,11 +16,12 @@ from __future__ import annotations
 
 import re
 from collections import OrderedDict
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import partial
 from socket import socket
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.engine import connect
 from swarm_agent.model.base import encode
@@ -152,7 +153,7 @@ def with_task(container: Response, task: Task) -> Response:
     """Append the task's fields to the container's JSON. Go reads both `Id` and `ID` into one field and keeps the last.
     So `docker inspect --format {{.ID}}` prints the task's id, as in Swarm."""
     body = container.body.strip()[:-1] + b"," + encode(task)[1:] + b"\n"
-    return msgspec.structs.replace(container, body=body)
+    return replace(container, body=body)
 
 
 def by_full_name(view: Reader, term: str) -> Task | None:

@@ -34,15 +34,13 @@ def record(method: str, path: str, by: str, *, status: int = 0, body: bytes = b"
     """
     if method not in READING:
         line = {"change": f"{method} {path}", "name": _name_in(body), "by": by, "via": via, "to": to, "status": status}
-        log.info("%s", msgspec.json.encode({key: value for key, value in line.items() if value}).decode())
+        log.info(msgspec.json.encode({key: value for key, value in line.items() if value}).decode())
 
 
 def _name_in(body: bytes) -> str:
     """The `Name` field of a request body, or ""."""
-    if not body:
-        return ""
     try:
-        return msgspec.json.decode(body, type=_Named).name[:255]
+        return msgspec.json.decode(body, type=_Named).name[:255] if body else ""
     except msgspec.MsgspecError:
         return ""
 

@@ -106,6 +106,7 @@ class ManagerRole:
     def __post_init__(self) -> None:
         self.node_id, self.cluster_id = self.state.node_id, self.state.cluster_id
         self.store = Store()
+        self.cluster: Cluster | None = None  # as in the store; every request needs it
         self.history = History(self.store)
         self.counts = Counts(self.store, lambda: self.is_leader)
         self.transport = PeerTransport(
@@ -145,10 +146,6 @@ class ManagerRole:
         member = self._raft.membership.get(member_id) if self._raft is not None else None
         return member.address if member is not None else ""
 
-    @property
-    def cluster(self) -> Cluster | None:
-        return self.store.view().cluster()
-
     def managers(self) -> list[ManagerPeer]:
         return [
             ManagerPeer(node.id, node.manager_status.addr)
@@ -180,6 +177,7 @@ class ManagerRole:
         for stop in (raft.stop, self._server.stop, locks.stop):
             self._started.push_async_callback(stop)
         self.store.subscribe(self._store_changed)
+        self.cluster = self.store.view().cluster()
         if self.cluster is not None:  # from a snapshot
             raft.configure(raft_settings(self.cluster.spec.raft))
         raft.on_leadership(lambda is_leader: self._leadership.set())
@@ -204,7 +202,7 @@ class ManagerRole:
     @property
     def ready(self) -> bool:
         """True when the store holds the cluster."""
-        return self._raft is not None and self.cluster is not None
+        return self.cluster is not None
 
     @property
     def is_member(self) -> bool:
@@ -247,6 +245,7 @@ class ManagerRole:
     def _store_changed(self, changes: list[Change]) -> None:
         for change in changes:
             if change.kind is Cluster and change.new is not None:
+                self.cluster = change.new
                 self.raft.configure(raft_settings(change.new.spec.raft))
                 if change.old is None:
                     self._leadership.set()

@@ -32,6 +32,11 @@ async def remove_all(socket: Path, names: list[str], clients: int = 8) -> float:
     return await _rate(socket, clients, [_request("DELETE", f"/services/{name}") for name in names], b"200")
 
 
+async def post(socket: Path, path: str, body: object) -> None:
+    """Sends one request. Raises unless its status is 200."""
+    await _rate(socket, 1, [_request("POST", path, body)], b"200")
+
+
 async def latency(socket: Path, path: str, samples: int = 30) -> float:
     """The median time until the last byte of a response, in milliseconds.
 

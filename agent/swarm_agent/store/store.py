@@ -25,8 +25,8 @@ from swarm_agent.model.errors import OutOfSequence
 
 from . import snapshot
 from .errors import StoreError, TooLarge
-from .tables import kind_of
-from .tx import Batch, BatchFull, Tx, decode_entry
+from .tables import TASKS, kind_of
+from .tx import Batch, BatchFull, StoreEntry, Tx, decode_entry, encode_entry
 from .view import Change, Tables, View
 
 log = logging.getLogger(__name__)
@@ -78,6 +78,8 @@ class Store:
         self._pump: asyncio.Task[None] | None = None
         self._subscribers: list[Subscriber] = []
         self._skipped = 0
+        self._proposed: tuple[bytes, StoreEntry, dict[str, Any]] | None = None
+        """The entry in flight: encoded, not encoded, and its tasks by id. The leader need not decode it again."""
         self.read_times, self.write_times, self.entry_times = Histogram(), Histogram(), Histogram()
 
     # --- reads -------------------------------------------------------------------------------------------------------
@@ -208,11 +210,14 @@ class Store:
         failure: BaseException | None = None
         if entry is not None:
             skipped, began = self._skipped, time.monotonic()
+            data = encode_entry(entry)
+            self._proposed = data, entry, batch.overlay.get(TASKS, {})
             try:
                 # Since next_index() nothing was awaited, and propose() appends before it awaits: the index is right.
-                await self._proposer.propose(entry)
+                await self._proposer.propose(data)
             except BaseException as error:
                 failure = error
+            self._proposed = None
             self.entry_times.observe(time.monotonic() - began)
             if failure is None and self._skipped != skipped:
                 failure = OutOfSequence()  # every member skipped the entry; the callers may retry
@@ -239,7 +244,8 @@ class Store:
 
     def apply(self, index: int, data: bytes) -> None:
         """Apply a committed entry. Called once for each, in order of index."""
-        entry = decode_entry(data)
+        own = self._proposed
+        entry, tasks = own[1:] if own is not None and own[0] == data else (decode_entry(data), {})
         if entry.base != self._tables.index:
             log.error(
                 "skipped entry %d: its base index is %d, but the store is at %d",
@@ -249,7 +255,7 @@ class Store:
             )
             self._skipped += 1
             return
-        self._notify(self._tables.apply(index, entry.objects(index)))
+        self._notify(self._tables.apply(index, entry.objects(index, tasks)))
 
     def snapshot(self) -> Iterator[bytes]:
         """The whole state as a stream. Call it in the loop's thread, consume the iterator in any."""

@@ -6,7 +6,7 @@ else in this package is generic.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -14,7 +14,7 @@ from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Se
 
 T = TypeVar("T", bound=Stored)
 
-Keys = Callable[[Any], Iterable[str]]
+Keys = Callable[[Any], tuple[str, ...]]
 """A function that returns an object's keys in one index. An object without keys is not in the index."""
 
 NAME = "name"
@@ -43,13 +43,13 @@ def _key(text: str) -> tuple[str, ...]:
     return (text,) if text else ()
 
 
-def _name(obj: Any) -> Iterable[str]:
+def _name(obj: Any) -> tuple[str, ...]:
     return _key(obj.spec.name.lower())
 
 
-def _network_ids(service: Service) -> Iterable[str]:
+def _network_ids(service: Service) -> tuple[str, ...]:
     networks = (*service.spec.task_template.networks, *service.spec.networks)
-    return dict.fromkeys(network.target for network in networks)
+    return tuple(dict.fromkeys(network.target for network in networks))
 
 
 KINDS = (
@@ -76,6 +76,7 @@ KINDS = (
 
 BY_NAME = {kind.name: kind for kind in KINDS}
 _BY_TYPE = {kind.type: kind for kind in KINDS}
+TASKS = _BY_TYPE[Task]
 
 
 def kind_of(type_: type[Any]) -> Kind:

@@ -12,17 +12,18 @@ An entry is JSON, in which each object has its stored encoding (internal fields 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence
-from swarm_agent.model.objects import Declared
+from swarm_agent.model.objects import Declared, Version
 
 from .errors import TooLarge
-from .tables import BY_NAME, NAME, Kind, T, kind_of
+from .tables import BY_NAME, NAME, TASKS, Kind, T, kind_of
 from .view import Overlay, Reader, Tables
 
 R = TypeVar("R")
@@ -59,16 +60,17 @@ class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
     base: int
     puts: list[Put]
 
-    def objects(self, index: int) -> list[tuple[Kind, str, Any]]:
-        """The decoded objects (None: removed), stamped with the log index they are applied at."""
+    def objects(self, index: int, tasks: Mapping[str, Any]) -> list[tuple[Kind, str, Any]]:
+        """The decoded objects (None: removed), stamped with the log index they are applied at. `tasks`: the entry's
+        tasks by id, if this member encoded them itself. They need no decoding."""
         found = []
         for put in self.puts:
             kind = BY_NAME[put.kind]
-            obj = None
-            if put.object != REMOVED:
+            obj = tasks.get(put.id) if kind is TASKS else None
+            if obj is None and put.object != REMOVED:
                 obj = msgspec.json.decode(put.object, type=kind.type)
-                if obj.version.index != index:
-                    obj = _stamped(obj, index)
+            if obj is not None and obj.version.index != index:
+                obj = replace(obj, version=Version(index=index))
             found.append((kind, put.id, obj))
         return found
 
@@ -124,12 +126,12 @@ class Tx(Reader):
             holder = self.by_name(kind.type, key)
             if holder is not None and holder.id != obj.id:
                 raise AlreadyExists(kind.conflict.format(obj.spec.name))
-        index = self._batch.index
+        version = self._batch.version
         if isinstance(given, Declared):
             same = old is not None and (obj.spec is old.spec or obj.spec == old.spec)
-            obj = msgspec.structs.replace(obj, spec_index=old.spec_index if same else index)
+            obj = replace(obj, spec_index=old.spec_index if same else version.index)
         created_at = self.now if old is None else old.created_at
-        new: T = _stamped(obj, index, created_at=created_at, updated_at=self.now)
+        new: T = replace(obj, version=version, created_at=created_at, updated_at=self.now)
         self._batch.write(kind, new.id, new)
         return new
 
@@ -139,7 +141,7 @@ class Batch:
 
     def __init__(self, tables: Tables, index: int) -> None:
         self._tables = tables
-        self.index = index
+        self.version = Version(index=index)
         self.overlay: Overlay = {}
         self.size = 0
         self._puts: dict[tuple[Kind, str], Put] = {}
@@ -176,18 +178,17 @@ class Batch:
     def write(self, kind: Kind, id_: str, obj: Any) -> None:
         """Used by `Tx`: remember the object's new state (None: removed)."""
         over = self.overlay.setdefault(kind, {})
-        if (kind, id_) not in self._journal:
-            self._journal[kind, id_] = (id_ in over, over.get(id_))
+        self._journal.setdefault((kind, id_), (id_ in over, over.get(id_)))
         over[id_] = obj
 
-    def entry(self) -> bytes | None:
+    def entry(self) -> StoreEntry | None:
         """The log entry of all changes, or None if there are none."""
         puts = [
             put
             for (kind, id_), put in self._puts.items()
-            if put.object != REMOVED or id_ in self._tables.tables[kind].objects
+            if put.object is not REMOVED or id_ in self._tables.tables[kind].objects
         ]
-        return encode_entry(StoreEntry(self._tables.index, puts)) if puts else None
+        return StoreEntry(self._tables.index, puts) if puts else None
 
     def _put(self, key: tuple[Kind, str]) -> Put:
         kind, id_ = key
@@ -203,9 +204,4 @@ class Batch:
 
 
 def _size(put: Put) -> int:
-    return OVERHEAD + len(bytes(put.object))
-
-
-def _stamped(obj: Any, index: int, **times: str) -> Any:
-    """The object with a new version (and times)."""
-    return msgspec.structs.replace(obj, version=msgspec.structs.replace(obj.version, index=index), **times)
+    return OVERHEAD + len(put.object)

@@ -58,8 +58,8 @@ class Table:
         old = self.objects.get(id_)
         self.encoded.pop(id_, None)
         for name, keys_of in self.kind.indexes.items():
-            before = tuple(keys_of(old)) if old is not None else ()
-            after = tuple(keys_of(new)) if new is not None else ()
+            before = keys_of(old) if old is not None else ()
+            after = keys_of(new) if new is not None else ()
             if before == after:
                 continue
             index = self.indexes[name]
@@ -89,9 +89,10 @@ class SharedParts:
     def __init__(self) -> None:
         self.by_owner: dict[str, dict[str, Any]] = {}
 
-    def share(self, obj: Any) -> Any:
-        """Return a task with its common parts deduplicated. Other objects are returned unchanged."""
-        if not isinstance(obj, Task):
+    def share(self, obj: Any, old: Any = None) -> Any:
+        """Return a task with its common parts deduplicated. Other objects are returned unchanged, and so is a task that
+        still has the parts of its `old` version."""
+        if not isinstance(obj, Task) or (old is not None and obj.networks_attachments is old.networks_attachments):
             return obj
         service = obj.service_id
         return replace(
@@ -140,8 +141,9 @@ class Tables:
         self._current = None
         changes, views = [], list(self._views)
         for kind, id_, put in puts:
-            new = self.parts.share(put)
-            old = self.tables[kind].put(id_, new)
+            table = self.tables[kind]
+            new = self.parts.share(put, table.objects.get(id_))
+            old = table.put(id_, new)
             if old is None and new is None:
                 continue
             if new is None:
@@ -176,9 +178,8 @@ class Reader:
         """The object with exactly this id, or None."""
         kind = kind_of(type_)
         over = self.overlay.get(kind)
-        if over is not None and id_ in over:
-            return cast("T | None", over[id_])
-        return cast("T | None", self._tables.tables[kind].objects.get(id_))
+        objects: dict[str, T] = over if over is not None and id_ in over else self._tables.tables[kind].objects
+        return objects.get(id_)
 
     def all(self, type_: type[T]) -> list[T]:
         """All objects of a kind, in the order in which they were first written."""

@@ -153,6 +153,11 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         await wait(store, lambda: len(running("web:2")) == 5, 0.5)
         await asyncio.sleep(10)
         assert before < {task.id for task in running("web:2")}
+        # The leader keeps the tasks that it encoded. A follower decodes them, and must get the same.
+        follower = Store()
+        for index, entry in enumerate(store.proposer.entries, 1):  # type: ignore[union-attr]
+            follower.apply(index, entry)
+        assert repr(follower.view().all(Task)) == repr(store.view().all(Task))
         assert store.view().get(Service, "web").update_status is None  # type: ignore[union-attr]
 
         await store.update(lambda tx: tx.delete(Service, "web"))

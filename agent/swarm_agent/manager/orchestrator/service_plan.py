@@ -24,7 +24,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .tasks import Cause, SlotKey, age_order, is_dirty, new_task, slot_of
+from .tasks import Cause, SlotKey, by_slot, is_dirty, new_task, slot_of
 
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
@@ -65,16 +65,9 @@ class ServicePlan:
         return self.reader.get(Node, task.node_id)
 
     def slots(self) -> dict[SlotKey, list[Task]]:
-        """The tasks of each slot, oldest first, except those with desired state REMOVE. The caller must not modify the
-        result."""
+        """All tasks, grouped with `by_slot`. The caller must not modify the result."""
         if self._slots is None:
-            self._slots = {}
-            for task in self.tasks.values():
-                if task.desired_state is not TaskState.REMOVE:
-                    self._slots.setdefault(slot_of(task, self.mode), []).append(task)
-            for tasks in self._slots.values():
-                if len(tasks) > 1:
-                    tasks.sort(key=age_order)
+            self._slots = by_slot(self.tasks.values(), self.mode)
         return self._slots
 
     def current(self, tasks: Iterable[Task]) -> list[Task]:

@@ -21,7 +21,7 @@ from swarm_agent.model.states import TaskState
 from .reaper import reap_history
 from .restart import heal, is_rolling_back, updatable
 from .service_plan import ServicePlan
-from .tasks import Cause, SlotKey, constraints_of, may_run_on, replicas_of
+from .tasks import Cause, SlotKey, by_slot, constraints_of, may_run_on, replicas_of
 from .update import UpdateMemory, check_update_failures, plan_update
 
 
@@ -45,14 +45,18 @@ def _filled_slots(plan: ServicePlan) -> dict[SlotKey, list[Task]]:
 
 
 def _scale(plan: ServicePlan, wanted: int) -> None:
-    slots = dict(plan.slots())
-    filled = _filled_slots(plan)
-    gone = set(victims(filled, len(filled) - wanted)) if len(filled) > wanted else set()
-    free = (number for number in itertools.count(1) if number not in filled)
+    # A large service grows in many plans, so look closely only at the slots that have no live task.
+    filled: set[SlotKey] = {task.slot for task in plan.tasks.values() if is_live(task)}
+    slots = by_slot((task for task in plan.tasks.values() if task.slot not in filled), plan.mode)
+    filled.update(key for key, tasks in slots.items() if updatable(tasks, rolling_back=is_rolling_back(plan.service)))
+    if len(filled) > wanted:
+        slots = plan.slots()
+        filled.difference_update(victims(_filled_slots(plan), len(filled) - wanted))
+    free = itertools.filterfalse(filled.__contains__, itertools.count(1))
     for number in plan.while_room(itertools.islice(free, max(0, wanted - len(filled)))):
         plan.create(Cause.SCALE, slot=number)
         slots.pop(number, None)  # the new task inherits the slot's history
-    plan.remove(task for key, tasks in slots.items() if key not in filled or key in gone for task in tasks)
+    plan.remove(task for key, tasks in slots.items() if key not in filled for task in tasks)
 
 
 def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:

@@ -8,6 +8,7 @@ COMPLETE for jobs, READY for waiting replacements). The others have ended or are
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 
 import msgspec
 
@@ -73,6 +74,18 @@ def new_task(service: Service, task_id: str, now: str, cluster: Cluster | None =
 
 def slot_of(task: Task, mode: Mode) -> SlotKey:
     return task.node_id if mode.is_per_node else task.slot
+
+
+def by_slot(tasks: Iterable[Task], mode: Mode) -> dict[SlotKey, list[Task]]:
+    """The tasks of each slot, oldest first, except those with desired state REMOVE."""
+    slots: dict[SlotKey, list[Task]] = {}
+    for task in tasks:
+        if task.desired_state is not TaskState.REMOVE:
+            slots.setdefault(slot_of(task, mode), []).append(task)
+    for found in slots.values():
+        if len(found) > 1:
+            found.sort(key=age_order)
+    return slots
 
 
 _WAITING = frozenset(state for state in TaskState if state.rank < TaskState.RUNNING.rank)

@@ -11,6 +11,7 @@ error. Waiting objects are retried when a resource is freed. reservations.py tra
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
@@ -104,7 +105,9 @@ class AllocatorCore:
 
     def _track(self, obj: Any) -> None:
         """Record a stored or planned version of an object, and mark the work that it causes."""
-        if isinstance(obj, Network):
+        if isinstance(obj, Task):
+            self._track_task(obj)
+        elif isinstance(obj, Network):
             known = self._networks.get(obj.id)
             self._networks[obj.id] = obj
             if not is_allocated(obj):
@@ -124,8 +127,6 @@ class AllocatorCore:
             self._nodes[obj.id] = obj
             if before is None or before.attachments != obj.attachments:
                 self._dirty[Node][obj.id] = None
-        elif isinstance(obj, Task):
-            self._track_task(obj)
 
     def _track_task(self, task: Task) -> None:
         if task.status.state is TaskState.NEW and is_live(task):
@@ -138,7 +139,8 @@ class AllocatorCore:
         self._need(task.id, task.node_id, [each.network.id for each in task.networks_attachments] if uses else [])
 
     def _need(self, task_id: str, node_id: str, networks: list[str]) -> None:
-        self._dirty[Node].update(dict.fromkeys(self._needed.put(task_id, node_id, networks)))
+        for changed in self._needed.put(task_id, node_id, networks):
+            self._dirty[Node][changed] = None
 
     def _drop(self, kind: type[Any], id_: str) -> None:
         if kind is Cluster:
@@ -198,8 +200,9 @@ class AllocatorCore:
         for service in self._drain(Service, self._services, limit):
             self._decide(self._plan_service(service, ports), decisions)
         if not self._dirty[Service]:
+            stamp = rfc3339(now)
             for task in self._drain(Task, self._new, limit - len(decisions)):
-                self._decide(self._plan_task(task, now), decisions)
+                self._decide(self._plan_task(task, stamp), decisions)
         for node in self._drain(Node, self._nodes, limit - len(decisions)):
             self._decide(self._plan_node(node, now), decisions)
         self._mark_expired_addresses(now)
@@ -214,7 +217,7 @@ class AllocatorCore:
     def _drain(self, kind: type[T], objects: dict[str, T], limit: int) -> Iterator[T]:
         """Unmark up to `limit` dirty ids and yield their objects, if these still exist."""
         dirty = self._dirty[kind]
-        for id_ in list(dirty)[: max(limit, 0)]:
+        for id_ in list(itertools.islice(dirty, max(limit, 0))):
             dirty.pop(id_, None)
             if id_ in objects:
                 yield objects[id_]
@@ -330,8 +333,7 @@ class AllocatorCore:
 
     # --- tasks -------------------------------------------------------------------------------------------------------
 
-    def _plan_task(self, task: Task, now: int) -> Task | None:
-        stamp = rfc3339(now)
+    def _plan_task(self, task: Task, stamp: str) -> Task | None:
         try:
             service = self._ready_service(task)
             attachments = self._attachments(task, service)

@@ -17,8 +17,9 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
-from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, TaskStatus, Version
+from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
 from swarm_agent.model.rows import PeerRow
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
 from swarm_agent.model.specs import HEARTBEAT_PERIOD
@@ -36,7 +37,6 @@ SEEDS = 5
 File = TypeVar("File", Secret, Config)
 
 _NO_VERSION = Version()
-_NO_STATUS = TaskStatus()
 _NO_NODE_STATUS = NodeStatus()
 
 
@@ -82,11 +82,10 @@ def is_in_assignments(task: Task) -> bool:
 
 def nodes_to_notify(old: Task | None, new: Task | None) -> set[str]:
     """The nodes to notify of a task change. Usually empty, because most changes are the node's own reports."""
-    nodes = {task.node_id for task in (old, new) if task is not None and is_in_assignments(task)}
-    if not nodes or old is None or new is None or is_in_assignments(old) != is_in_assignments(new):
-        return nodes
-    same = old.status.state.is_terminal == new.status.state.is_terminal and _without_status(old) == _without_status(new)
-    return set() if same else nodes
+    tasks = [task for task in (old, new) if task is not None and is_in_assignments(task)]
+    if len(tasks) == 2 and has_ended(tasks[0]) == has_ended(tasks[1]) and _same_but_status(*tasks):
+        return set()
+    return {task.node_id for task in tasks}
 
 
 class Outbox:
@@ -181,7 +180,7 @@ class Outbox:
             self._tasks[task_id] = task
             if known is None or known.status.state.is_terminal != task.status.state.is_terminal:
                 self._welcome_marked |= bool(task.networks_attachments)
-            if known is None or _without_status(known) != _without_status(task):
+            if known is None or not _same_but_status(known, task):
                 tasks.append(task)
         if self._referenced or any(any(_files_of(task)) for task in tasks):
             self._referenced = dict.fromkeys(file for task in self._tasks.values() for file in _files_of(task))
@@ -270,9 +269,9 @@ def _files_of(task: Task) -> Iterator[tuple[type[Secret | Config], str]]:
         yield from ((Config, reference.config_id) for reference in container.configs)
 
 
-def _without_status(task: Task) -> Task:
-    """The task without the fields that the node's own reports change."""
-    return replace(task, status=_NO_STATUS, version=_NO_VERSION, updated_at="")
+def _same_but_status(old: Task, new: Task) -> bool:
+    """Whether two versions of a task differ only in the fields that the node's own reports change."""
+    return replace(old, status=new.status, version=new.version, updated_at=new.updated_at) == new
 
 
 def _comparable(welcome: Welcome) -> Welcome:

@@ -123,8 +123,9 @@ class CoreLoop(SingleLoop):
         changes, self._changes = self._changes, []
         self._apply(core, changes)
 
-    def _apply(self, core: PlanningCore, changes: Iterable[Change]) -> None:
-        changes = [it for it in changes if it.new is None or (it.id, it.new.version.index) not in self._ignored]
+    def _apply(self, core: PlanningCore, changes: list[Change]) -> None:
+        if self._ignored:
+            changes = [it for it in changes if it.new is None or (it.id, it.new.version.index) not in self._ignored]
         try:
             core.apply(changes, self._clock())
         except Exception:

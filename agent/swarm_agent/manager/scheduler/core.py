@@ -36,6 +36,8 @@ CONFIRMED = "scheduler confirmed task can run on preassigned node"
 SEARCH = 50
 """Checking this many nodes takes as long as placing one task."""
 
+_FAILED = (TaskState.FAILED, TaskState.REJECTED)
+
 GroupKey = tuple[FailureKey, str]
 """Service and spec version; the task's id for one that has no spec version and is placed alone."""
 
@@ -63,10 +65,10 @@ class SchedulerCore:
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
         for change in changes:
-            old, new = change.old, change.new
-            if change.kind is Task:
+            kind, old, new = change
+            if kind is Task:
                 self._change_task(change, now)
-            elif change.kind is Node and (old is None or new is None or _differ(old, new)):
+            elif kind is Node and (old is None or new is None or _differ(old, new)):
                 self.nodes.set_node(change.id, new)
                 self._retry_due = True
 
@@ -75,7 +77,7 @@ class SchedulerCore:
         if task is None:
             self._forget(change.id)
             return
-        if task.status.state in (TaskState.FAILED, TaskState.REJECTED):
+        if task.status.state in _FAILED:
             if task.id in self._tasks:
                 self.nodes.failed(task, now)
             elif change.old is None:  # a new leader reads the history
@@ -86,12 +88,13 @@ class SchedulerCore:
         """Record the task's new version, whatever its previous state."""
         state = task.status.state
         if occupies_node(task):
-            self._unqueue(task)
             before = self._tasks.get(task.id)
-            if before is not None and occupies_node(before):
+            if before is None or not occupies_node(before):
+                self._unqueue(task)
+            else:
                 if before.node_id != task.node_id:
                     self.nodes.release(before)
-                if is_live(before) and not is_live(task):
+                if not is_live(task) and is_live(before):
                     self._retry_due = True  # one replica less on its node
             self._tasks[task.id] = task
             if task.node_id:

@@ -9,7 +9,10 @@ import pytest
 from swarm_agent.manager.dispatcher.task_reports import advance
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import TaskStatus
+from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
+from swarm_agent.store.store import BATCH_SIZE
+from swarm_agent.store.view import Change
 from tests.unit.manager.dispatcher_world import World, large, replace, simulate, task
 
 
@@ -82,6 +85,29 @@ def test_reports_of_large_tasks_are_spread_over_entries() -> None:
             peer.report(f"t{number}", TaskState.RUNNING)
         await asyncio.sleep(0.5)
         assert all(world.status(f"t{number}").state is TaskState.RUNNING for number in range(150))
+
+    simulate(scenario)
+
+
+def test_a_report_that_is_replaced_during_a_large_batch_is_not_written() -> None:
+    async def scenario(world: World) -> None:
+        ids = [f"t{number}" for number in range(2 * BATCH_SIZE)]
+        await world.create(*map(task, ids))
+        written = []
+
+        def report(id_: str, state: TaskState) -> None:
+            world.dispatcher.report("n", [TaskStatusUpdate(id_, TaskStatus(state=state))])
+
+        def changed(changes: list[Change]) -> None:
+            written.extend(change.new.status.state for change in changes if change.id == ids[-1])
+            if changes[0].id == ids[0]:
+                report(ids[-1], TaskState.RUNNING)
+
+        world.store.subscribe(changed)
+        for id_ in ids:
+            report(id_, TaskState.PREPARING)
+        await asyncio.sleep(0.1)
+        assert written == [TaskState.RUNNING]
 
     simulate(scenario)
 

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.manager.dispatcher.dispatcher import WRITERS
 from swarm_agent.model.objects import (
     Cluster,
     Config,
@@ -263,5 +264,22 @@ def test_a_node_receives_the_networks_of_its_tasks_before_the_tasks() -> None:
         assert await peer.silent(), "the task still runs on it"
         peer.report("t", TaskState.FAILED)
         assert (await peer.welcome()).networks == []
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("gets_turn", [True, False])
+def test_changes_that_wait_for_a_turn_arrive_in_one_message(gets_turn: bool) -> None:
+    async def scenario(world: World) -> None:
+        peer = await world.join()
+        for _ in range(WRITERS):
+            await world.dispatcher.turns.acquire()
+        await world.create(task("a"))
+        assert await peer.silent(0.1)
+        await world.create(task("b"))
+        if gets_turn:
+            world.dispatcher.turns.release()
+            assert not await peer.silent(0.001)
+        assert [each.id for each in (await peer.assignments()).tasks] == ["a", "b"]
 
     simulate(scenario)

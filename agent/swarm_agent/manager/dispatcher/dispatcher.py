@@ -45,6 +45,10 @@ ORPHAN_AFTER = 24 * 3600 * SECOND
 ORPHAN_CHECK = 60.0
 """Seconds between checks for nodes that have been down for ORPHAN_AFTER."""
 
+WRITERS = 4
+"""Sessions that get a turn to send in one pass of the event loop. An idle leader's passes take microseconds. A busy
+leader's take longer, so each node gets many changes in one message, which costs far less than one message for each."""
+
 RETRY = 0.5
 """Seconds before a write that failed is tried again."""
 
@@ -65,6 +69,7 @@ class Dispatcher:
         self._gossip = liveness
         self._gossip_port = gossip_port
         self._sessions: dict[str, Session] = {}
+        self.turns = asyncio.Semaphore(WRITERS)
         self._nodes = Liveness()
         self._reports = Reports(store)
         self._changes = reported.RateLimit()

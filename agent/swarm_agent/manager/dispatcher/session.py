@@ -11,6 +11,7 @@ whose connection may have died silently.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from typing import TYPE_CHECKING, Protocol
 
@@ -40,6 +41,9 @@ log = logging.getLogger(__name__)
 
 HELLO_TIMEOUT = 10.0
 """Seconds that a node has to send Hello after it connects."""
+
+MAX_TURN_WAIT = 2.0
+"""Seconds after which a session sends without a turn. Requests for streams must arrive before they time out."""
 
 
 class Channel(Protocol):
@@ -128,6 +132,9 @@ class Session:
             for message in self.outbox.next(self._store.view()):
                 await self._channel.send(encode_message(message))
             await self.outbox.pending.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(MAX_TURN_WAIT), self._dispatcher.turns:
+                    await asyncio.sleep(0)
 
     async def _receive(self) -> FromNode | None:
         data = await self._channel.receive()

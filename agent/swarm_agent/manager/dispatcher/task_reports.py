@@ -65,18 +65,22 @@ class Reports(BackgroundLoop):
 
     async def reconcile(self) -> None:
         await asyncio.sleep(BATCH_DELAY)
-        batch, self._waiting = self._waiting, {}
+        written: dict[tuple[str, str], TaskStatus] = {}
+
+        def write(tx: Tx, part: Iterable[tuple[str, str]]) -> None:
+            for node_id, task_id in part:
+                # A large batch takes many entries, so a newer report may have arrived since it began.
+                status = written[node_id, task_id] = self._waiting[node_id, task_id]
+                task = tx.get(Task, task_id)
+                new = advance(task, node_id, status) if task is not None else None
+                if new is not None:
+                    tx.update(new)
+
         try:
-            await self._store.update_in_parts(list(batch.items()), _write)
+            await self._store.update_in_parts(list(self._waiting), write)
         except ClusterError:
-            self._waiting = {**batch, **self._waiting}  # reports that arrived meanwhile are newer
+            written.clear()
             await asyncio.sleep(RETRY)
             raise
-
-
-def _write(tx: Tx, batch: Iterable[tuple[tuple[str, str], TaskStatus]]) -> None:
-    for (node_id, task_id), status in batch:
-        task = tx.get(Task, task_id)
-        new = advance(task, node_id, status) if task is not None else None
-        if new is not None:
-            tx.update(new)
+        finally:
+            self._waiting = {key: status for key, status in self._waiting.items() if written.get(key) is not status}

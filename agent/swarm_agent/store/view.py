@@ -92,7 +92,9 @@ class SharedParts:
     def share(self, obj: Any, old: Any = None) -> Any:
         """Return a task with its common parts deduplicated. Other objects are returned unchanged, and so is a task that
         still has the parts of its `old` version."""
-        if not isinstance(obj, Task) or (old is not None and obj.networks_attachments is old.networks_attachments):
+        if not isinstance(obj, Task):
+            return obj
+        if old is not None and obj.spec is old.spec and obj.networks_attachments == old.networks_attachments:
             return obj
         service = obj.service_id
         return replace(

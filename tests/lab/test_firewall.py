@@ -19,7 +19,7 @@ ours = firewall.Firewall()
 def write(table):
     assert not ours.execute([Restore(table, (("SWARM-A", ("-j ACCEPT",)),))])
 write("raw")
-ours.observe(KernelState())
+known = ours.observe(KernelState())
 """
 FLUSHES = {
     "before a write": """
@@ -38,7 +38,7 @@ write("raw")
 """,
 }
 NOTICED = """
-assert not ours.undisturbed()
+assert not ours.undisturbed(known)
 assert ours.observe(KernelState()).chains["raw", "SWARM-A"] == firewall.DAMAGED
 """
 
@@ -46,3 +46,13 @@ assert ours.observe(KernelState()).chains["raw", "SWARM-A"] == firewall.DAMAGED
 @pytest.mark.parametrize("when", FLUSHES)
 def test_a_flush_is_noticed(when: str) -> None:
     subprocess.run(["unshare", "--net", sys.executable, "-c", START + FLUSHES[when] + NOTICED], check=True)
+
+
+def test_the_engines_rule_for_a_network_is_a_disturbance_but_not_that_for_a_container() -> None:
+    script = """
+os.system("iptables -t raw -A PREROUTING -d 172.17.0.2 ! -i docker0 -j DROP")
+assert ours.undisturbed(known)
+os.system("iptables -A FORWARD -i docker0 -j ACCEPT")
+assert not ours.undisturbed(known)
+"""
+    subprocess.run(["unshare", "--net", sys.executable, "-c", START + script], check=True)

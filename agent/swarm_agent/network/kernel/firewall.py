@@ -36,12 +36,19 @@ class Firewall:
         self._current: Printed | None = None  # all chains as last read
         self._generation: int | None = None  # the nftables generation at that time
         self._compared = False  # `observe` has checked the last read for external changes
+        self._foreign: Printed = {}  # the filter table's other chains then; they follow the engine's networks
         self._uses_six = True
         self._needs_six = False
 
-    def undisturbed(self) -> bool:
-        """Whether no external change happened since the last `observe`. False if unknown."""
-        return self._compared and self._is_current()
+    def undisturbed(self, known: KernelState) -> bool:
+        """Whether our chains and jumps are still as `known`, and the engine still has the same networks."""
+        if self._compared and self._is_current():
+            return True
+        foreign, expected = self._foreign, KernelState(chains=known.chains, jumps=known.jumps)
+        try:
+            return self.observe(known) == expected and self._foreign == foreign
+        except OSError:
+            return False  # the full check reports it
 
     def _is_current(self) -> bool:
         return (
@@ -55,6 +62,7 @@ class Firewall:
             self._use_six()
         printed = self._read()
         self._compared = True
+        self._foreign = {key: printed[key] for key in printed.keys() - ours(printed).keys() if key[0] == "filter"}
         chains = {
             key: self._written.get(key, DAMAGED) if self._printed.get(key) == rules else DAMAGED
             for key, rules in ours(printed).items()

@@ -45,7 +45,7 @@ class HostKernel:
             known is not None
             and time.monotonic() - self._looked <= LOOK_PERIOD
             and not self._watch.disturbed(self._links, self._tunnels)
-            and self._firewall.undisturbed()
+            and self._firewall.undisturbed(known)
             and netlink.bridge_netfilter() == self._bridge_netfilter
             and netlink.read_sysctls(known.sysctls) == known.sysctls
             and self._ipvs.undisturbed(known)

@@ -39,6 +39,7 @@ from swarm_agent.model.session import (
     decode_to_node,
     encode_message,
 )
+from swarm_agent.model.states import TaskState
 from swarm_agent.pki.tls import MANAGER_NAME
 
 from .addresses import join_host_port, split_host_port
@@ -54,6 +55,8 @@ CONNECT_TIMEOUT = 5.0
 # WebSocket pings detect a frozen manager with open connections after 3 s + 1.5 s of silence.
 PING_INTERVAL = 3.0
 CLOSE_TIMEOUT = 0.5  # seconds to wait for the close handshake; the manager may be dead
+# No manager acts on these states, and each report costs a log entry. So they wait for the next report, up to this time.
+PROGRESS, PROGRESS_DELAY = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING), 0.5
 
 
 def build() -> str:
@@ -80,10 +83,13 @@ class SessionClient:
 
     def report(self, updates: list[TaskStatusUpdate]) -> None:
         """Send observed states to the leader, now or as soon as there is one."""
+        if any(update.status.state not in PROGRESS for update in updates):
+            self._wake.set()
+        elif not self._unsent:
+            asyncio.get_running_loop().call_later(PROGRESS_DELAY, self._wake.set)
         for update in updates:
             self._latest[update.task_id] = update.status
             self._unsent.add(update.task_id)
-        self._wake.set()
 
     def description_changed(self) -> None:
         """Send the node's description and data path again."""

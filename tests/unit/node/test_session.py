@@ -8,8 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.background import end
-from swarm_agent.model.objects import NodeDescription
-from swarm_agent.model.session import DataPath, ManagerPeer
+from swarm_agent.model.objects import NodeDescription, TaskStatus
+from swarm_agent.model.session import DataPath, ManagerPeer, TaskStatusUpdate
+from swarm_agent.model.states import TaskState
 from swarm_agent.node.session import SessionClient
 from tests.unit.node.two_managers import until
 
@@ -97,3 +98,11 @@ async def test_a_dead_manager_that_had_moved_is_tried_last_at_both_of_its_addres
     assert {*session._candidates()} == {first, second, f"127.0.0.99:{port}"}
     known.dead.add(two[0].id)
     assert {tuple(session._candidates()) for _ in range(20)} == {(second, first, f"127.0.0.99:{port}")}
+
+
+@pytest.mark.parametrize("state", [TaskState.PREPARING, TaskState.READY, TaskState.STARTING, TaskState.RUNNING])
+async def test_only_states_that_managers_act_on_are_sent_at_once(state):
+    client = SessionClient(None, random.Random(1))
+    client.report([TaskStatusUpdate("t1", TaskStatus(state=state))])
+    assert client._wake.is_set() == (state in (TaskState.READY, TaskState.RUNNING))
+    await until(client._wake.is_set)

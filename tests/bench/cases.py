@@ -150,7 +150,7 @@ async def engines_alone(stage: Stage, record: Record, count: int) -> None:
 
     async def end(engine: Api, number: int) -> None:
         await engine.post(f"/containers/alone{number}/stop")
-        await engine.delete(f"/containers/alone{number}")
+        await engine.delete(f"/containers/alone{number}?v=1")  # with its volume, like a task
 
     engines = list(stage.engines.values())
     started = now()

@@ -35,6 +35,7 @@ from .data_plane import DataPlane
 log = logging.getLogger(__name__)
 
 RETRY = 1.0
+EVENTS = ("connect", "disconnect", "start", "die", "rename", "destroy")
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,9 +105,8 @@ class Attachments:
         own = [task for task in message.tasks if is_attachment(task)]
         message.apply_to(self._tasks, {task.id: task for task in own})
         self._pending -= {task.id for task in own if _container_id(task)}
-        self._wake.set()
-        if not own:
-            return message
+        if self._tasks or self._rows:
+            self._wake.set()
         return msgspec.structs.replace(message, tasks=[task for task in message.tasks if not is_attachment(task)])
 
     async def changed(self, container_id: str) -> None:
@@ -168,10 +168,10 @@ class Attachments:
     # --- reconciling -------------------------------------------------------------------------------------------------
 
     async def _watch(self) -> None:
-        """Wake the reconcile loop after each container or network event."""
+        """Wake the reconcile loop after each event that can change an attachment."""
         while True:
             with contextlib.suppress(EngineError):
-                async for event in self._engine.events([], "network"):
+                async for event in self._engine.events([], *EVENTS):
                     if event is not None and event.action == "connect":
                         await self._connected(event.actor.attributes or {})
                     if self._tasks or self._rows:

@@ -148,10 +148,10 @@ class Engine(EngineHttp):
         pools = [pool for network in networks for pool in (network.get("IPAM") or {}).get("Config") or []]
         return [pool["Subnet"] for pool in pools if pool.get("Subnet")]
 
-    async def events(self, labels: list[str], *kinds: str) -> AsyncIterator[Event | None]:
-        """Stream new events of containers and of other `kinds`. Yields None once the stream is open, so that a listing
+    async def events(self, labels: list[str], *actions: str) -> AsyncIterator[Event | None]:
+        """Stream these `actions` of containers and networks. Yields None once the stream is open, so that a listing
         made after that misses no change. Ends or raises `EngineGone` when the engine disconnects."""
-        filters = json.dumps({"type": ["container", *kinds], "label": labels})
+        filters = json.dumps({"type": ["container", "network"], "event": actions, "label": labels})
         async with self.stream("GET", "/events", {"filters": filters}) as content:
             yield None
             async for line in lines(content):

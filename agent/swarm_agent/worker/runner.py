@@ -136,6 +136,10 @@ class Runner:
     def wake(self) -> None:
         self._changed.set()
 
+    def expects(self, action: str) -> bool:
+        """Whether the runner causes this event itself, and inspects the container afterwards."""
+        return self.unwanted if action == "die" else action == "start" and self.status.state is TaskState.STARTING
+
     def set_view(self, view: ContainerView | None) -> None:
         """Record the container's state, overriding all earlier and pending inspections."""
         self._view_number = next(self._sequence)
@@ -380,7 +384,8 @@ class Runner:
 
     async def _activate(self, view: ContainerView) -> None:
         """Enable traffic as soon as the server listens. A passed healthcheck already proves that it does."""
-        row = endpoint_row(self.task, view, active=True, gateway=await asyncio.to_thread(_gateway, view.pid))
+        gateway = await asyncio.to_thread(_gateway, view.pid) if len(self.task.networks_attachments) > 1 else ""
+        row = endpoint_row(self.task, view, active=True, gateway=gateway)
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
             wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)

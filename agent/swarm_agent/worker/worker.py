@@ -37,7 +37,7 @@ from .runner import Runner, RunnerContext, TaskNetworks
 log = logging.getLogger(__name__)
 
 STATE_FILE = "worker.json"
-SAVE_DELAY = 0.1  # seconds; changes within this time share one write
+SAVE_DELAY = 0.5  # seconds; changes within this time share one write
 RECONNECT_FIRST, RECONNECT_LONGEST = 0.05, 1.0  # seconds between attempts to reconnect to the engine
 INSPECTIONS_AT_ONCE = 16
 # When the engine stops, it stops its containers, and programs may end with exit 0. That is not a success: a task has
@@ -283,7 +283,7 @@ class Worker:
 
     async def _listen(self) -> None:
         await self._engine.negotiate()
-        async for event in self._engine.events([TASK_LABEL]):
+        async for event in self._engine.events([TASK_LABEL], "start", "health_status", "kill", "die", "destroy"):
             if event is not None:
                 self._on_event(event)
                 continue
@@ -328,9 +328,7 @@ class Worker:
         elif event.action == "destroy":
             if runner.view is not None and runner.view.id == container:
                 runner.set_view(None)
-        elif event.action in ("die", "start") or event.action.startswith("health_status"):
-            if event.action == "start" and runner.status.state is TaskState.STARTING:
-                return  # our own start; the runner inspects the container itself
+        elif not runner.expects(event.action):
             since = time.monotonic() - self._signalled.pop(runner.task.id, -ENGINE_STOP_WINDOW)
             exit_cause = STOPPED if event.action == "die" and since < ENGINE_STOP_WINDOW else ""
             spawn(self._host.background, self._inspect(runner, container, exit_cause), f"inspect {container[:12]}")

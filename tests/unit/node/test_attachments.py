@@ -160,7 +160,7 @@ class Plane:
             raise EngineRefusal(404, "No such container")
         return self.containers[container]
 
-    async def events(self, labels: list[str], *kinds: str) -> Any:
+    async def events(self, labels: list[str], *actions: str) -> Any:
         while True:
             yield await self.changed.get()
 

@@ -167,14 +167,15 @@ class ModelEngine:
     async def pull(self, reference: str, auth: str, stall: float) -> None:
         await self._turns()
 
-    async def events(self, labels: list[str]) -> AsyncIterator[api.Event | None]:
+    async def events(self, labels: list[str], *actions: str) -> AsyncIterator[api.Event | None]:
         await self._turns()
         queue: asyncio.Queue[api.Event | None] = asyncio.Queue()
         self.listeners.append(queue)
         try:
             yield None
             while (event := await queue.get()) is not None:
-                yield event
+                if event.action.startswith(actions):
+                    yield event
         finally:
             if queue in self.listeners:
                 self.listeners.remove(queue)

@@ -86,7 +86,9 @@ class Firewall:
         for operation in operations:
             if operation.table.endswith(IPV6):
                 self._use_six()
-            printed = self._read()
+            # Replacing chains does not depend on the other rules, so an old read is good enough.
+            depends = operation.jumps or operation.removed_jumps or operation.removed
+            printed = self._read() if depends or self._current is None else self._current
             before = self._generation
             text = restore_text(operation, printed)
             _, reason = _run(f"{_program(operation.table)}-restore", "-w", "5", "--noflush", text=text)

@@ -50,3 +50,12 @@ def test_a_reconnected_agent_gets_the_normal_timeout():
     liveness.closed("n", 0.0)
     liveness.heartbeat("n", 2.0)
     assert liveness.check(3.5, dead) == [("n", "heartbeat failure")]
+
+
+def test_checks_are_rare_until_a_beat_is_overdue():
+    liveness = Liveness()
+    liveness.heartbeat("n", 0.0)
+    liveness.check(0.25, alive)
+    assert liveness.interval == 1.0
+    liveness.check(1.25, alive)
+    assert liveness.interval == 0.25

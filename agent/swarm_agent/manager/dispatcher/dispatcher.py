@@ -236,8 +236,8 @@ class Dispatcher:
             self._nodes.expect(node.id, self._now())
 
     async def _watch_nodes(self) -> None:
-        self._watch.every = self._nodes.interval
         dead = self._nodes.check(self._now(), self._gossip)
+        self._watch.every = self._nodes.interval
         for node_id, message in dead:
             log.warning("node %s is down: %s", node_id, message)
             if node_id in self._sessions:

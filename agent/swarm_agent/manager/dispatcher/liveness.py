@@ -55,15 +55,16 @@ class Liveness:
     def __init__(self, period: float = 5.0) -> None:
         self.period = period
         self._nodes: dict[str, _LastContact] = {}
-        self._checked: float | None = None
+        self._due: float | None = None  # a check after this time is late
+        self.interval = self._step  # seconds from one call of `check` to the next
 
     @property
     def beat(self) -> float:
         return self.period / BEATS_PER_PERIOD
 
     @property
-    def interval(self) -> float:
-        """Seconds between calls of `check`."""
+    def _step(self) -> float:
+        """Seconds between checks while a node's beat is overdue."""
         return min(self.beat / 4, 0.5)
 
     def expect(self, node_id: str, now: float) -> None:
@@ -95,6 +96,10 @@ class Liveness:
                 dead.append((node_id, FAILED if contact.registered else FAILED_UNKNOWN))
         for node_id, _ in dead:
             del self._nodes[node_id]
+        # No node is down before its beat is overdue, so an earlier check would find nothing.
+        oldest = min((contact.at for contact in self._nodes.values()), default=now)
+        self.interval = self._step + min(max(0.0, oldest + self.beat - now), 1.0)
+        self._due = now + self.interval + self._step
         return dead
 
     def _is_dead(self, contact: _LastContact, silent: float, alive: bool | None) -> bool:
@@ -109,8 +114,7 @@ class Liveness:
         return silent >= patience * SILENT_PERIODS * self.period
 
     def _discount_leader_stall(self, now: float) -> None:
-        late = now - self._checked - 2 * self.interval if self._checked is not None else 0.0
-        self._checked = now
+        late = now - self._due if self._due is not None else 0.0
         if late > 0:
             for contact in self._nodes.values():
                 contact.at = min(now, contact.at + late)

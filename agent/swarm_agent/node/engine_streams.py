@@ -143,7 +143,7 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 async def pump(remote: WebSocket, sock: socket.socket) -> None:
     """Copy bytes both ways until both directions have ended or either side is gone. Then close both."""
     sock.setblocking(False)
-    _enable_keepalive(remote)
+    enable_keepalive(remote, DEAD_AFTER)
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
     tasks = [
         asyncio.create_task(_out(remote, sock, write_closed)),
@@ -194,13 +194,13 @@ async def _receive(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> byte
         return b""  # the peer closed with unread data; everything it sent has been received
 
 
-def _enable_keepalive(remote: WebSocket) -> None:
+def enable_keepalive(remote: WebSocket, dead_after: int) -> None:
+    """Let the kernel close the connection when the other host has not answered for `dead_after` seconds."""
     sock = remote.get_extra_info("socket")
     if sock is None:
         return
     with contextlib.suppress(OSError):
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, DEAD_AFTER // 2)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, dead_after // 2)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, DEAD_AFTER // 2)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, DEAD_AFTER * 1000)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, dead_after * 1000)  # overrides TCP_KEEPCNT

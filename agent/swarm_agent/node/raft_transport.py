@@ -18,12 +18,14 @@ from swarm_agent.background import end
 from swarm_agent.model.errors import reason_of
 from swarm_agent.pki.tls import MANAGER_NAME
 
+from .engine_streams import enable_keepalive
+
 log = logging.getLogger(__name__)
 
 MAX_QUEUED = 16 * 1024 * 1024  # bytes waiting for one peer: a few entries of the largest size
 FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0  # seconds; must reconnect to a returning peer within an election timeout
 CONNECT_TIMEOUT = 2.0  # seconds
-PING_INTERVAL = 2.0  # seconds; detects a peer that died without closing its connection
+DEAD_AFTER = 2  # seconds until the kernel closes the connection to a silent host; pings would wake both agents
 MAX_MESSAGE = 8 * 1024 * 1024  # bytes per raft message: one append or snapshot chunk, plus headroom
 
 
@@ -85,7 +87,6 @@ class PeerTransport:
                 params=self._introduction,
                 ssl=self._context(),
                 server_hostname=MANAGER_NAME,
-                heartbeat=PING_INTERVAL,
                 max_msg_size=MAX_MESSAGE,
                 compress=0,
             )
@@ -137,6 +138,7 @@ class _Peer:
 
     async def _pump(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         """Send until the connection breaks. Only a read detects that."""
+        enable_keepalive(socket, DEAD_AFTER)
         sender = asyncio.create_task(self._send_all(socket))
         try:
             async for _ in socket:

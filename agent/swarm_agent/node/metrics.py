@@ -26,7 +26,7 @@ from swarm_agent.worker.worker import Worker
 
 GOSSIP_GAUGES = ("health", "rows", "owners", "repairs", "pulls_running")
 QUEUES = ("membership", "own", "relayed")
-LAG_PERIOD = 0.5  # seconds between measurements
+LAG_PERIOD = 2.0  # seconds between measurements; each wakes an idle agent
 LAG_BOUNDS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0)  # seconds
 COUNTED = ("service", "network", "secret", "config")
 NODE_STATES = ("unknown", "down", "ready", "disconnected")

@@ -106,7 +106,7 @@ def read_sysctls(paths: Iterable[str]) -> dict[str, str]:
     for path in paths:
         # Not Path.read_text, which takes eight times as long: these are read every second.
         with suppress(FileNotFoundError), open(f"{SYSCTL_ROOT}/{path}", "rb", buffering=0) as file:
-            found[path] = file.read().decode().strip()
+            found[path] = file.read(4096).decode().strip()
     return found
 
 

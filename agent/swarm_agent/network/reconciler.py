@@ -12,13 +12,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
-from swarm_agent.background import end, is_set_within
+from swarm_agent.background import end
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.encryption import is_encrypted
 
@@ -82,7 +83,7 @@ class NetworkManager:
         self._tables = NetworkTables()
         self._generation = 0
         self.applied_generation = 0  # the newest generation (from `update`) that is fully applied
-        self._wake = asyncio.Event()
+        self._wake = threading.Event()
         self._checked = time.monotonic()
         self._round_done = asyncio.Condition()
         self._task: asyncio.Task[None] | None = None
@@ -143,6 +144,7 @@ class NetworkManager:
             self._facts = replace(self._facts, key=wireguard.public_key(self._kernel.private_key))
         await asyncio.to_thread(self._memory.load)
         self._task = asyncio.create_task(self._run(), name="network")
+        self._task.add_done_callback(lambda _: self._wake.set())  # ends a thread that still waits
 
     async def stop(self) -> None:
         """Stop reconciling. The kernel state stays and keeps forwarding traffic."""
@@ -198,7 +200,7 @@ class NetworkManager:
     # --- rounds ------------------------------------------------------------------------------------------------------
 
     async def _run(self) -> None:
-        await self._wake.wait()  # the desired state is unknown until the first tables arrive
+        await asyncio.to_thread(self._wake.wait)  # the desired state is unknown until the first tables arrive
         retry = RETRY_FIRST
         while True:
             try:
@@ -209,24 +211,27 @@ class NetworkManager:
                 failed = True
             retry = min(retry * 2, CHECK_PERIOD) if failed else RETRY_FIRST
             if failed:
-                await is_set_within(self._wake, retry)
+                await asyncio.to_thread(self._wake.wait, retry)
             else:
-                await self._rest()
+                await asyncio.to_thread(self._rest)
 
-    async def _rest(self) -> None:
-        """Wait until new tables arrive, a deadline passes or an external change is detected."""
-        if time.monotonic() - self._checked > BUSY_PERIODS * CHECK_PERIOD and await self._disturbed():
+    def _rest(self) -> None:
+        """Block until new tables arrive, a deadline passes or an external change is detected.
+
+        It runs in a thread, so its checks do not wake the event loop.
+        """
+        if time.monotonic() - self._checked > BUSY_PERIODS * CHECK_PERIOD and self._disturbed():
             return
         due = min(self._draining.next_wake(), self._memory.due)
-        while not await is_set_within(self._wake, min(CHECK_PERIOD, max(0.0, due - time.monotonic()))):
-            if due <= time.monotonic() or await self._disturbed():
+        while not self._wake.wait(min(CHECK_PERIOD, max(0.0, due - time.monotonic()))):
+            if due <= time.monotonic() or self._disturbed():
                 return
 
-    async def _disturbed(self) -> bool:
+    def _disturbed(self) -> bool:
         """Whether an external change may have happened. If so, the next round reads the full state."""
         self._checked = time.monotonic()
         # No need to query the engine: removing an engine network also removes its bridge.
-        if not await asyncio.to_thread(self._kernel.undisturbed):
+        if not self._kernel.undisturbed():
             self._kernel.known = None
         return self._kernel.known is None
 

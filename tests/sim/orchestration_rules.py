@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 from collections import Counter
 
 from swarm_agent.manager.orchestrator.defaults import Order, update_config
@@ -14,6 +15,8 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Change
 
 from .orchestration_world import World
+
+time_of = functools.lru_cache(maxsize=1024)(parse_rfc3339)  # the rules read the same tasks after every write
 
 
 def check_states(changes: list[Change]) -> None:
@@ -126,17 +129,18 @@ class Rules:
     def _check_pace(self, service: Service, tasks: list[Task]) -> None:
         """A restarted task is not replaced before its restart delay is over, so the delays add up."""
         last: dict[int | str, Task] = {}
+        per_node = mode_of(service.spec).is_per_node
         for task in sorted(tasks, key=lambda task: task.created_at):
             if task.desired_state is S.REMOVE:
                 continue
-            slot = task.node_id if mode_of(service.spec).is_per_node else task.slot
+            slot = task.node_id if per_node else task.slot
             before = last.get(slot)
             last[slot] = task
             if before is None or (before.cause, task.cause) != ("restart", "restart"):
                 continue
             if before.updated_at < task.created_at:
                 continue  # it replaces a different task, which has just ended
-            early = parse_rfc3339(before.restart_after) - parse_rfc3339(task.created_at)
+            early = time_of(before.restart_after) - time_of(task.created_at)
             # A transaction gets its timestamp when it begins. The planning code reads the clock slightly later.
             assert early <= SECOND // 1000, f"restart {early / SECOND} s too early in slot {slot} of {service.id[:4]}"
 

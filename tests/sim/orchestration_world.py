@@ -437,7 +437,8 @@ class Host:
                 self.containers.discard(task_id)
                 del self._known[task_id]
             for task_id in given:
-                if task_id not in self._busy:
+                ended = task_id in self._known and self._known[task_id].state.is_terminal
+                if task_id not in self._busy and not ended:
                     self._busy.add(task_id)
                     self.world.spawn(self._carry(task_id))
             await self._report()

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from swarm_agent.model.times import parse_rfc3339
 from tests.lab.clusterkit import cluster, create, running, tasks
 from tests.lab.labkit import Host, Lab, eventually
 
@@ -262,6 +263,10 @@ def test_a_job_with_a_schedule_runs_each_minute(first, tick):
     def status() -> dict[str, Any]:
         return first.docker("service inspect tick").json[0]["JobStatus"]
 
+    def explained() -> int:
+        [last] = re.findall(r"last run (\S+Z)", first.exec(CTL, "explain", "tick").out)
+        return parse_rfc3339(last)
+
     eventually(lambda: status()["JobIteration"].get("Index", 0) >= 2, timeout=140)
     eventually(lambda: any(task["current"].startswith("Complete") for task in tasks(first, "tick")))
-    eventually(lambda: f"last run {status()['LastExecution']}" in first.exec(CTL, "explain", "tick").out)
+    eventually(lambda: explained() == parse_rfc3339(status()["LastExecution"]))  # the CLI drops trailing zeros

@@ -241,10 +241,11 @@ class Lab:
     def restore(self) -> None:
         """Undo injected faults: restore links, thaw frozen hosts and start stopped hosts."""
         self.heal()
+        present = hosts.machines(self.home)
         for host in self:
-            if host.state == "paused":
+            if present[host.name].state == "paused":
                 host.thaw()
-            elif host.state != "running":
+            elif present[host.name].state != "running":
                 host.start()
 
     def _whole(self, count: int) -> bool:

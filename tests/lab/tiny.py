@@ -107,12 +107,12 @@ def build(home: Home, host_image: str, names: Iterable[str]) -> list[Archive]:
 def load(host: str, engine_socket: Path, archives: Iterable[Archive], tell: Callable[[str], object]) -> list[str]:
     """Load missing images into a host's engine and return their names. `tell` gets a message before each load."""
     engine = ["docker", "--host", f"unix://{engine_socket}"]
-    if attempt([*engine, "version"]).returncode != 0:
+    present = attempt([*engine, "image", "ls", "--no-trunc", "--format", "{{.Repository}}:{{.Tag}} {{.ID}}"])
+    if present.returncode != 0:
         raise LabError(f"cannot reach the engine of {host} at {engine_socket}: run site.yml, then load the images")
     loaded = []
     for archive in archives:
-        present = attempt([*engine, "image", "inspect", "--format", "{{.Id}}", archive.name])
-        if present.stdout.strip() != archive.image_id:
+        if f"{archive.name} {archive.image_id}" not in present.stdout.splitlines():
             tell(f"{host}: loading {archive.name}")
             run([*engine, "load", "--quiet", "--input", str(archive.path)], timeout=_LOAD_SECONDS)
             loaded.append(archive.name)

@@ -414,7 +414,8 @@ def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
         if route["dst"] != "default":
             yield ipaddress.IPv4Network(route["dst"], strict=False)
     identifiers = docker("network", "ls", "--quiet").split()
-    for raw in json.loads(docker("network", "inspect", *identifiers)) if identifiers else []:
+    # Another lab may remove its network meanwhile. The command then fails, but still prints the other networks.
+    for raw in json.loads(docker_attempt("network", "inspect", *identifiers).stdout or "[]"):
         for config in raw["IPAM"]["Config"] or []:
             if ":" not in config.get("Subnet", ":"):
                 yield ipaddress.IPv4Network(config["Subnet"])

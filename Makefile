@@ -15,7 +15,7 @@ FUZZ_SECONDS ?= 120
 UV     := 0.13.15
 FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks
+.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks test-three-labs test-load lane-main lane-oldest lane-static
 .DEFAULT_GOAL := help
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
@@ -66,17 +66,21 @@ test-unit: $(VENV)/.made ## minutes: unit tests and simulations
 test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest Python, from packages of Debian
 	tests/pythons
 
-# Overloaded hosts can lose requests, so the load test runs alone.
-test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in three labs side by side
+test-lab: ## minutes: real hosts and engines, the real docker CLI, in three labs side by side
+	$(MAKE) test-three-labs
+	$(MAKE) test-load
+
+test-three-labs: $(VENV)/.made
 	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
+
+# Overloaded hosts can lose requests, so the load test runs alone.
+test-load: $(VENV)/.made
 	$(BIN)/pytest -q tests/lab/test_rolling_load.py
 
 test-oldest: export LAB_NAME = oldest
 test-oldest: $(VENV)/.made ## minutes: the oldest engine: main features, comparison with its Swarm, upgrade to the newest
 	tests/lab/lab up --engine 20.10
-	$(BIN)/pytest -q tests/beside
-	$(BIN)/pytest -q tests/compat/test_other_clients.py
-	$(BIN)/pytest -q tests/engines
+	$(BIN)/pytest -q tests/beside tests/compat/test_other_clients.py tests/engines
 	tests/lab/lab down
 
 engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
@@ -126,14 +130,28 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 	SWEEPS=$(SWEEPS) SEED=$(SEED) $(BIN)/pytest -q -s tests/lab/test_linearizability.py
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
-# `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
-# `test-oldest` mostly waits, so the other three targets run at the same time, one after the other.
 test: export LAB_NAME = test
-test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j2 hosts lint
-	$(MAKE) -j2 test-oldest test-unit test-pythons sanity
-	$(MAKE) test-lab
+test: export PYTHONPATH = $(CURDIR)/tests/startup
+test: $(VENV)/.made ## 25 minutes on 2 cores: all tests that need no virtual machine
+	$(MAKE) -j3 lane-main lane-oldest lane-static
+	$(MAKE) test-load
 	tests/lab/lab down
+
+# The three lanes of `test` run at the same time.
+# `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
+lane-main: hosts
+	$(MAKE) test-unit
+	$(MAKE) test-pythons
+	$(MAKE) test-three-labs
+
+# This lane mostly waits.
+lane-oldest: hosts
+	$(MAKE) test-oldest
+
+# Nothing in this lane depends on timing, so it takes the processor time that the other lanes leave.
+lane-static:
+	nice -n 19 $(MAKE) lint
+	nice -n 19 $(MAKE) sanity
 
 bench: $(VENV)/.made ## an hour: beside Docker Swarm on the same hosts, into docs/benchmarks/docker-swarm.md (ROUNDS=3)
 	$(BIN)/python -m tests.bench --rounds $(ROUNDS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import tracemalloc
 
 from swarm_agent.gossip.types import Row, RowVersion
@@ -38,6 +39,7 @@ def test_services_that_come_and_go_leave_nothing_in_memory() -> None:
             endpoints = trusted.read(Gossip(service), "me", "")  # type: ignore[arg-type]
             tables = NetworkTables(hosts={"me": "192.168.7.1", "other": "192.168.7.2"}, endpoints=endpoints)
             plan(tables, HostFacts("me", "192.168.7.1"), balancer, cache)
+        gc.collect()
         return tracemalloc.get_traced_memory()[0]
 
     tracemalloc.start()

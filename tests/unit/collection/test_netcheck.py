@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import netcheck
 from ansible_collections.swarm.cluster.plugins.module_utils.netprobe import Prober
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from scapy.layers.inet import IP, UDP
 from scapy.layers.l2 import Ether
@@ -69,6 +69,7 @@ def test_gossip_and_vxlan_probes_are_parsed_with_their_source() -> None:
 
 
 @given(st.binary(max_size=80))
+@example(b"\x47" + bytes(27))  # IP options and no UDP header
 def test_unrelated_packets_are_ignored(noise: bytes) -> None:
     assert netcheck.parse(noise) is None
     assert netcheck.parse(packet(noise, 4789)) is None

@@ -1,10 +1,14 @@
 ---
+minor_changes:
+  - agent - needs less CPU time when idle, for each task, and for writes of several clients.
+  - agent - the task states C(preparing) and C(starting) can reach the managers up to 0.5 s later.
 security_fixes:
   - agent - a compromised host could add its address to a service's DNS name through a hostname or a container alias.
     Names of services and tasks now win over these names.
   - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
   - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
 bugfixes:
+  - swarm_netcheck - a packet with IP options and a short UDP header ended the check with a traceback.
   - agent - a TCP segment outside the window could reset a connection to a published port. The agent now sets
     C(net.netfilter.nf_conntrack_tcp_be_liberal=1).
   - agent - a manager that was killed between a write and its sync could later acknowledge the unsynced entry.

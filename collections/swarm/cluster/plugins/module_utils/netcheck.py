@@ -45,7 +45,7 @@ def parse(packet):
     if len(packet) < 28 or packet[0] >> 4 != 4:
         return None
     length = (packet[0] & 15) * 4
-    port = struct.unpack("!H", packet[length + 2 : length + 4])[0]
+    port = int.from_bytes(packet[length + 2 : length + 4], "big")
     payload = packet[length + 8 :]
     if port == VXLAN_PORT and payload[:1] == b"\x08" and payload[4:7] == PROBE_VNI.to_bytes(3, "big"):
         payload = payload[22:]

@@ -15,7 +15,7 @@ FUZZ_SECONDS ?= 120
 UV     := 0.13.15
 FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks test-three-labs test-load lane-main lane-oldest lane-static
+.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-unit lane-oldest lane-static
 .DEFAULT_GOAL := help
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
@@ -66,15 +66,9 @@ test-unit: $(VENV)/.made ## minutes: unit tests and simulations
 test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest Python, from packages of Debian
 	tests/pythons
 
-test-lab: ## minutes: real hosts and engines, the real docker CLI, in three labs side by side
-	$(MAKE) test-three-labs
-	$(MAKE) test-load
-
-test-three-labs: $(VENV)/.made
-	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
-
 # Overloaded hosts can lose requests, so the load test runs alone.
-test-load: $(VENV)/.made
+test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in three labs side by side
+	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
 	$(BIN)/pytest -q tests/lab/test_rolling_load.py
 
 test-oldest: export LAB_NAME = oldest
@@ -132,17 +126,16 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 # The tests use their own lab, so they do not affect the cluster of `make up`.
 test: export LAB_NAME = test
 test: export PYTHONPATH = $(CURDIR)/tests/startup
-test: $(VENV)/.made ## 25 minutes on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j3 lane-main lane-oldest lane-static
-	$(MAKE) test-load
+test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
+	$(MAKE) -j3 lane-unit lane-oldest lane-static
+	$(MAKE) test-lab
 	tests/lab/lab down
 
 # The three lanes of `test` run at the same time.
 # `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
-lane-main: hosts
+lane-unit: hosts
 	$(MAKE) test-unit
 	$(MAKE) test-pythons
-	$(MAKE) test-three-labs
 
 # This lane mostly waits.
 lane-oldest: hosts

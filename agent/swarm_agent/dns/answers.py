@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from dnslib import AAAA, CLASS, PTR, QTYPE, RCODE, RR, SRV, A
 
 from .messages import Answer, Question, denial, make_answer
-from .zones import Key, Records, UnsignedName, Zone
+from .zones import Key, Record, Records, ServiceRecord, UnsignedName, Zone
 
 TTL = 2  # seconds
 DENIAL_TTL = 1  # seconds; short because a service may be created at any moment
 
-ADDRESS_TYPES = {4: QTYPE.A, 16: QTYPE.AAAA}
 REVERSE = ((".in-addr.arpa", 4), (".ip6.arpa", 32))
 
 
@@ -29,22 +29,23 @@ class ZoneView:
         self._by_name = {zone.name: zone for zone in zones}
         self._unqualified = () if qualified else zones
 
-    def answer(self, question: Question, limit: int) -> Answer | None:
+    def answer(self, question: Question) -> Answer | None:
         """The answer, or None if the query must go to the upstream resolvers."""
         if question.rcode:
-            return make_answer(question, limit, rcode=question.rcode)
+            return make_answer(question, rcode=question.rcode)
         if question.qclass not in (CLASS.IN, QTYPE.ANY):
-            return make_answer(question, limit, rcode=RCODE.REFUSED)
+            return make_answer(question, rcode=RCODE.REFUSED)
         found = self.lookup(question.name) if question.name else None
         if found is None:
             return None
-        records = list(self._records(question, found))
+        records = [_encoded(question.labels, one) for one in found if question.qtype in (_type(one), QTYPE.ANY)]
         if not records:
-            rcode = RCODE.NXDOMAIN if found.empty else RCODE.NOERROR
-            nothing = [denial(question, DENIAL_TTL)]
-            return make_answer(question, limit, rcode=rcode, authoritative=True, authority=nothing)
-        glue = list(self._glue(found)) if question.qtype in (QTYPE.SRV, QTYPE.ANY) else ()
-        return make_answer(question, limit, authoritative=True, answers=records, additional=glue)
+            rcode = RCODE.NOERROR if found else RCODE.NXDOMAIN
+            return make_answer(question, rcode=rcode, authoritative=True, authority=[denial(question, DENIAL_TTL)])
+        # The addresses of SRV targets save the client a second query.
+        targets = {record.target for record in found if isinstance(record, ServiceRecord)}
+        glue = [_encoded(name, one) for name in targets for one in self.lookup(name) or () if isinstance(one, bytes)]
+        return make_answer(question, authoritative=True, answers=records, additional=glue)
 
     def lookup(self, name: str) -> Records | None:
         """The records of a name (lower case, no trailing dot), or None if the name is not in the cluster."""
@@ -54,7 +55,7 @@ class ZoneView:
         denied = None
         for key in (str, UnsignedName):
             for found in self._matches(name, key):
-                if not found.empty:
+                if found:
                     return found
                 denied = found
         return denied
@@ -77,32 +78,22 @@ class ZoneView:
         if address is None:
             return None
         inside = [zone for zone in self._zones if zone.contains(address)]
-        known = [found for zone in inside if (found := zone.get(address)) is not None]
-        return known[0] if known else Records() if inside else None
-
-    def _records(self, question: Question, found: Records) -> Iterator[RR]:
-        name = question.labels
-        for address in found.addresses:
-            if question.qtype in (ADDRESS_TYPES[len(address)], QTYPE.ANY):
-                yield _address(name, address)
-        if question.qtype in (QTYPE.PTR, QTYPE.ANY):
-            for target in found.names:
-                yield RR(name, QTYPE.PTR, CLASS.IN, TTL, PTR(target))
-        if question.qtype in (QTYPE.SRV, QTYPE.ANY):
-            for service in found.services:
-                yield RR(name, QTYPE.SRV, CLASS.IN, TTL, SRV(0, 1, service.port, service.target))
-
-    def _glue(self, found: Records) -> Iterator[RR]:
-        """Address records for the SRV targets. They save the client a second query."""
-        for target in dict.fromkeys(service.target for service in found.services):
-            at = self.lookup(target)
-            for address in at.addresses if at is not None else ():
-                yield _address(target, address)
+        known = (found for zone in inside if (found := zone.get(address)))
+        return next(known, ()) if inside else None
 
 
-def _address(name: str | tuple[bytes, ...], address: bytes) -> RR:
-    data = A(tuple(address)) if len(address) == 4 else AAAA(tuple(address))
-    return RR(name, ADDRESS_TYPES[len(address)], CLASS.IN, TTL, data)
+def _type(record: Record) -> Any:
+    if isinstance(record, bytes):
+        return QTYPE.A if len(record) == 4 else QTYPE.AAAA
+    return QTYPE.PTR if isinstance(record, str) else QTYPE.SRV
+
+
+def _encoded(name: str | tuple[bytes, ...], record: Record) -> RR:
+    if isinstance(record, bytes):
+        data = A(tuple(record)) if len(record) == 4 else AAAA(tuple(record))
+    else:
+        data = PTR(record) if isinstance(record, str) else SRV(0, 1, record.port, record.target)
+    return RR(name, _type(record), CLASS.IN, TTL, data)
 
 
 def _reversed_address(name: str, count: int) -> bytes | None:

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-import random
+import secrets
 import socket
-import struct
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,7 +23,7 @@ from dnslib import RCODE
 
 from swarm_agent.background import end
 
-from .messages import HEADER, MalformedMessage, Question, aged, lifetimes
+from .messages import HEADER, STREAM_SIZE, Question, aged, lifetime, make_answer
 
 PORT = 53
 MAX_RESOLVERS = 3  # resolvers that are used, as in resolver(5)
@@ -36,9 +36,8 @@ MAX_TTL = 60  # seconds
 MAX_NEGATIVE_TTL = 10
 MAX_CACHED = 4096
 MAX_IN_FLIGHT = 1024  # further queries fail at once
-SIZE = 65535
 
-Key = tuple[bool, bytes]
+Key = tuple[bool, bytes]  # whether the query came over TCP, and its bytes after the id
 OpenSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
 
 
@@ -48,11 +47,9 @@ def nameservers(text: str) -> list[str]:
     for line in text.splitlines():
         words = line.split()
         if len(words) >= 2 and words[0] == "nameserver":
-            try:
+            with suppress(ValueError):
                 ipaddress.ip_address(words[1])
-            except ValueError:
-                continue
-            found.append(words[1])
+                found.append(words[1])
     return list(dict.fromkeys(found))
 
 
@@ -74,25 +71,17 @@ class _CacheEntry:
     age: int = 0
 
 
+@dataclass(eq=False)
 class Forwarder:
     """`resolvers` returns the current resolver addresses. `open_socket` creates the sockets to them."""
 
-    def __init__(
-        self,
-        resolvers: Callable[[], list[str]],
-        *,
-        rng: random.Random,
-        port: int = PORT,
-        clock: Callable[[], float] = time.monotonic,
-        open_socket: OpenSocket = socket.socket,
-        caching: bool = True,
-    ) -> None:
-        self._resolvers = resolvers
-        self._rng = rng
-        self._port = port
-        self._clock = clock
-        self._open = open_socket
-        self._caching = caching
+    resolvers: Callable[[], Sequence[str]]
+    port: int = PORT
+    clock: Callable[[], float] = time.monotonic
+    open_socket: OpenSocket = socket.socket
+    caching: bool = True
+
+    def __post_init__(self) -> None:
         self._cache: dict[Key, _CacheEntry] = {}
         self._in_flight: dict[Key, asyncio.Task[bytes | None]] = {}
         self._timeouts: dict[str, tuple[int, float]] = {}  # resolver → (timeouts in a row, end of cooldown)
@@ -101,47 +90,43 @@ class Forwarder:
         """Cancel all queries in flight."""
         await end(*self._in_flight.values())
 
-    def cached(self, data: bytes, *, stream: bool) -> bytes | None:
+    def cached(self, question: Question) -> bytes | None:
         """The cached answer to a query, or None."""
-        key = (stream, data[2:])
+        key = (question.stream, question.data[2:])
         entry = self._cache.get(key)
         if entry is None:
             return None
-        now = self._clock()
+        now = self.clock()
         if now >= entry.until:
             del self._cache[key]
             return None
         age = int(now - entry.since)
         if age != entry.age:
             entry.age, entry.aged = age, aged(entry.packet, age)
-        return data[:2] + entry.aged[2:]
+        return question.data[:2] + entry.aged[2:]
 
-    async def ask(self, data: bytes, question: Question, *, stream: bool) -> bytes | int:
-        """The answer to a query, or an rcode: NXDOMAIN if there are no resolvers, SERVFAIL if none answered in time or
-        too many queries are in flight."""
-        if (known := self.cached(data, stream=stream)) is not None:
+    async def ask(self, question: Question) -> bytes:
+        """The answer to a query. It is NXDOMAIN if there are no resolvers, and SERVFAIL if none answered in time or too
+        many queries are in flight."""
+        if known := self.cached(question):
             return known
-        servers = self._resolvers()
-        if not servers:
-            return int(RCODE.NXDOMAIN)
-        key = (stream, data[2:])
-        task = self._in_flight.get(key)
-        if task is None:
-            if len(self._in_flight) >= MAX_IN_FLIGHT:
-                return int(RCODE.SERVFAIL)
-            task = asyncio.create_task(self._resolve(data, question, servers, key), name="dns-forward")
-            self._in_flight[key] = task
-            task.add_done_callback(lambda done: self._in_flight.pop(key, None))
+        servers, key = self.resolvers(), (question.stream, question.data[2:])
+        if servers and key not in self._in_flight and len(self._in_flight) < MAX_IN_FLIGHT:
+            self._in_flight[key] = asyncio.create_task(self._resolve(question, servers, key), name="dns-forward")
+            self._in_flight[key].add_done_callback(lambda _: self._in_flight.pop(key))
         # Several clients share the task, so cancelling one of them must not cancel it.
-        packet = await asyncio.shield(task)
-        return int(RCODE.SERVFAIL) if packet is None else data[:2] + packet[2:]
+        if key in self._in_flight and (packet := await asyncio.shield(self._in_flight[key])):
+            return question.data[:2] + packet[2:]
+        return make_answer(question, rcode=RCODE.SERVFAIL if servers else RCODE.NXDOMAIN).packet(question.data)
 
-    async def _resolve(self, data: bytes, question: Question, servers: list[str], key: Key) -> bytes | None:
-        packet = await self._race(data, question, servers, stream=key[0])
-        if packet is not None and self._caching and (seconds := _cache_seconds(packet)) > 0:
+    async def _resolve(self, question: Question, servers: Sequence[str], key: Key) -> bytes | None:
+        packet = await self._race(question, servers)
+        if packet is not None and self.caching and (seconds := lifetime(packet)):
+            negative = packet[3] & 15 == RCODE.NXDOMAIN or packet[6:8] == b"\0\0"  # no such name, or no answers
+            seconds = min(seconds, MAX_NEGATIVE_TTL if negative else MAX_TTL)
             while len(self._cache) >= MAX_CACHED:
                 del self._cache[next(iter(self._cache))]
-            now = self._clock()
+            now = self.clock()
             self._cache[key] = _CacheEntry(packet, now, now + seconds, packet)
         return packet
 
@@ -149,9 +134,9 @@ class Forwarder:
 
     def _suspect(self, server: str) -> bool:
         count, until = self._timeouts.get(server, (0, 0.0))
-        return count >= SUSPECT and self._clock() < until
+        return count >= SUSPECT and self.clock() < until
 
-    async def _race(self, data: bytes, question: Question, servers: list[str], *, stream: bool) -> bytes | None:
+    async def _race(self, question: Question, servers: Sequence[str]) -> bytes | None:
         loop = asyncio.get_running_loop()
         waiting = sorted(servers, key=self._suspect)
         all_silent = self._suspect(waiting[0])
@@ -162,8 +147,7 @@ class Forwarder:
             while waiting or asked:
                 if waiting:
                     server = waiting.pop(0)
-                    ask = self._ask_tcp if stream else self._ask_udp
-                    asked[asyncio.create_task(ask(server, data, question))] = (server, loop.time())
+                    asked[asyncio.create_task(self._exchange(server, question))] = (server, loop.time())
                 pause = deadline - loop.time()
                 if waiting:
                     pause = 0 if all_silent else min(pause, FAILOVER)
@@ -185,54 +169,38 @@ class Forwarder:
                 task.cancel()
                 if loop.time() - since >= FAILOVER:
                     count, _ = self._timeouts.get(server, (0, 0.0))
-                    self._timeouts[server] = (count + 1, self._clock() + COOLDOWN)
+                    self._timeouts[server] = (count + 1, self.clock() + COOLDOWN)
             await asyncio.gather(*asked, return_exceptions=True)
 
-    async def _ask_udp(self, server: str, data: bytes, question: Question) -> bytes:
+    async def _exchange(self, server: str, question: Question) -> bytes:
+        """Ask one resolver, with a random id and over the client's transport."""
         loop = asyncio.get_running_loop()
-        own_id = self._rng.getrandbits(16).to_bytes(2, "big")
-        with self._open(address_family(server), socket.SOCK_DGRAM) as link:
+        query = secrets.token_bytes(2) + question.data[2:]
+        kind = socket.SOCK_STREAM if question.stream else socket.SOCK_DGRAM
+        with self.open_socket(address_family(server), kind) as link:
             link.setblocking(False)
-            link.connect((server, self._port))
-            link.send(own_id + data[2:])
+            await loop.sock_connect(link, (server, self.port))
+            await loop.sock_sendall(link, framed(query) if question.stream else query)
             while True:
-                packet = await loop.sock_recv(link, SIZE)
-                if _answers(packet, own_id, question):
+                packet = await (_read_frame(link) if question.stream else loop.sock_recv(link, STREAM_SIZE))
+                if _answers(packet, query[:2], question):
                     return packet
-
-    async def _ask_tcp(self, server: str, data: bytes, question: Question) -> bytes:
-        own_id = self._rng.getrandbits(16).to_bytes(2, "big")
-        link = self._open(address_family(server), socket.SOCK_STREAM)
-        try:
-            link.setblocking(False)
-            await asyncio.get_running_loop().sock_connect(link, (server, self._port))
-            reader, writer = await asyncio.open_connection(sock=link)
-        except BaseException:
-            link.close()
-            raise
-        try:
-            writer.write(struct.pack(">H", len(data)) + own_id + data[2:])
-            packet = await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-        finally:
-            writer.close()
-        if not _answers(packet, own_id, question):
-            raise MalformedMessage(f"resolver {server} answered another question")
-        return packet
+                if question.stream:
+                    raise ValueError(f"resolver {server} answered another question")
 
 
-def _cache_seconds(packet: bytes) -> int:
-    """How many seconds an answer may be cached."""
-    rcode, answers, truncated = packet[3] & 15, int.from_bytes(packet[6:8], "big"), packet[2] & 2
-    if rcode not in (RCODE.NOERROR, RCODE.NXDOMAIN) or truncated:
-        return 0
-    try:
-        shortest = min(lifetimes(packet), default=0)
-        if len(aged(packet, 0)) > len(packet):  # the re-encoded answer might exceed the client's size limit
-            return 0
-    except MalformedMessage:
-        return 0
-    negative = rcode == RCODE.NXDOMAIN or not answers
-    return min(shortest, MAX_NEGATIVE_TTL if negative else MAX_TTL)
+def framed(packet: bytes) -> bytes:
+    """A message for TCP, where its length comes first."""
+    return len(packet).to_bytes(2, "big") + packet
+
+
+async def _read_frame(link: socket.socket) -> bytes:
+    data = b""
+    while len(data) < (size := 2 + int.from_bytes(data[:2], "big")):
+        if not (more := await asyncio.get_running_loop().sock_recv(link, STREAM_SIZE)):
+            raise EOFError
+        data += more
+    return data[2:size]
 
 
 def _answers(packet: bytes, message_id: bytes, question: Question) -> bool:

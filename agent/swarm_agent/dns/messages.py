@@ -6,7 +6,7 @@ Answers are cached as bytes (`Answer`), because a name is queried thousands of t
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from dnslib import CLASS, EDNS0, OPCODE, QTYPE, RCODE, RR, SOA, DNSBuffer, DNSError, DNSHeader, DNSQuestion, DNSRecord
@@ -21,14 +21,12 @@ BADVERS = 16  # rcode for an EDNS version other than 0
 _UNREADABLE = (DNSError, ValueError, RecursionError)
 
 
-class MalformedMessage(ValueError):
-    """A message that cannot be answered, even with an error."""
-
-
 @dataclass(frozen=True, slots=True)
 class Question:
     """A parsed DNS query."""
 
+    data: bytes  # as received
+    stream: bool  # received over TCP
     header: DNSHeader
     name: str | None = None  # lower case, no trailing dot; None if it cannot be a cluster name
     labels: tuple[bytes, ...] = ()
@@ -40,21 +38,19 @@ class Question:
 
     @property
     def limit(self) -> int:
-        """The largest UDP answer that the client accepts, in bytes."""
+        """The largest answer that the client accepts, in bytes."""
+        if self.stream:
+            return STREAM_SIZE
         return PLAIN_SIZE if self.edns is None else max(PLAIN_SIZE, min(self.edns, LARGEST_SIZE))
 
 
-def read_question(data: bytes) -> Question:
-    """Parse a query. Raises MalformedMessage if the message must be dropped: it is too short or is a response."""
+def read_question(data: bytes, stream: bool) -> Question | None:
+    """Parse a query. Returns None if the message must be dropped: it is too short or is a response."""
     buffer = DNSBuffer(data)
-    try:
-        header = DNSHeader.parse(buffer)
-    except _UNREADABLE as error:
-        raise MalformedMessage(str(error)) from None
-    if header.qr:
-        raise MalformedMessage("an answer, not a question")
+    if len(data) < HEADER or (header := DNSHeader.parse(buffer)).qr:
+        return None
     if header.opcode != OPCODE.QUERY:
-        return Question(header, rcode=RCODE.NOTIMP)
+        return Question(data, stream, header, rcode=RCODE.NOTIMP)
     try:
         if header.q != 1:
             raise DNSError(f"{header.q} questions")
@@ -67,9 +63,9 @@ def read_question(data: bytes) -> Question:
             if option.rtype == QTYPE.OPT:
                 edns, rcode = option.rclass, BADVERS if option.ttl >> 16 & 0xFF else RCODE.NOERROR
     except _UNREADABLE:
-        return Question(header, rcode=RCODE.FORMERR)
+        return Question(data, stream, header, rcode=RCODE.FORMERR)
     labels = asked.qname.label
-    return Question(header, _name(labels), tuple(labels), asked.qtype, asked.qclass, raw, edns, rcode)
+    return Question(data, stream, header, _name(labels), tuple(labels), asked.qtype, asked.qclass, raw, edns, rcode)
 
 
 def _name(labels: Sequence[bytes]) -> str | None:
@@ -96,16 +92,15 @@ class Answer:
     fits: int = 0
     tail: bytes = b""
 
-    def packet(self, message_id: bytes, rng: random.Random) -> bytes:
-        """The message to send. `message_id`: the question's first two bytes."""
+    def packet(self, query: bytes) -> bytes:
+        """The message to send. It has the id of `query`."""
         if not self.records:
-            return message_id + self.head
-        return message_id + self.head + b"".join(rng.sample(self.records, self.fits)) + self.tail
+            return query[:2] + self.head
+        return query[:2] + self.head + b"".join(random.sample(self.records, self.fits)) + self.tail
 
 
 def make_answer(
     question: Question,
-    limit: int,
     *,
     rcode: int = RCODE.NOERROR,
     authoritative: bool = False,
@@ -113,12 +108,12 @@ def make_answer(
     authority: Sequence[RR] = (),
     additional: Sequence[RR] = (),
 ) -> Answer:
-    """Encode an answer of at most `limit` bytes. If the records do not fit, send a random subset with the TC flag,
-    because some clients never retry over TCP (musl before 1.2.4)."""
+    """Encode an answer of at most `question.limit` bytes. If the records do not fit, send a random subset with the TC
+    flag, because some clients never retry over TCP (musl before 1.2.4)."""
     records = [_packed(question, record) for record in answers]
     rest = [_packed(question, record) for record in (*authority, *additional)]
     option = [] if question.edns is None else [_packed(question, EDNS0(udp_len=LARGEST_SIZE, ext_rcode=rcode >> 4))]
-    room = limit - HEADER - len(question.raw) - sum(map(len, option))
+    room = question.limit - HEADER - len(question.raw) - sum(map(len, option))
     fits = len(records)
     if sum(map(len, records)) > room:
         fits = max(0, room) // max(map(len, records))  # any subset of this size fits
@@ -150,29 +145,26 @@ def _packed(question: Question, record: RR) -> bytes:
 # --- upstream answers ------------------------------------------------------------------------------------------------
 
 
-def lifetimes(packet: bytes) -> list[int]:
-    """The TTLs of a message's records, in seconds. Raises MalformedMessage."""
-    return [record.ttl for record in _records(_parse(packet))]
+def lifetime(packet: bytes) -> int:
+    """The shortest TTL of a message's records, in seconds. 0 if the message cannot be cached and `aged`."""
+    try:
+        message = DNSRecord.parse(packet)
+        grows = len(message.pack()) > len(packet)  # the re-encoded answer might exceed the client's size limit
+    except _UNREADABLE:
+        return 0
+    if grows or message.header.tc or message.header.rcode not in (RCODE.NOERROR, RCODE.NXDOMAIN):
+        return 0
+    return min((record.ttl for record in _records(message)), default=0)
 
 
 def aged(packet: bytes, seconds: int) -> bytes:
-    """The message with its TTLs reduced by `seconds`, its time in the cache. Raises MalformedMessage."""
-    message = _parse(packet)
+    """A message that has a `lifetime`, with its TTLs reduced by `seconds`, its time in the cache."""
+    message = DNSRecord.parse(packet)
     for record in _records(message):
         record.ttl = max(0, record.ttl - seconds)
-    try:
-        return bytes(message.pack())
-    except _UNREADABLE as error:
-        raise MalformedMessage(str(error)) from None
+    return bytes(message.pack())
 
 
-def _parse(packet: bytes) -> DNSRecord:
-    try:
-        return DNSRecord.parse(packet)
-    except _UNREADABLE as error:
-        raise MalformedMessage(str(error)) from None
-
-
-def _records(message: DNSRecord) -> Iterator[RR]:
+def _records(message: DNSRecord) -> list[RR]:
     """All records except the EDNS option, which has no TTL."""
-    return (record for record in (*message.rr, *message.auth, *message.ar) if record.rtype != QTYPE.OPT)
+    return [record for record in (*message.rr, *message.auth, *message.ar) if record.rtype != QTYPE.OPT]

@@ -8,20 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 import socket
-import struct
 from collections.abc import Callable
 from functools import lru_cache
-from typing import NamedTuple
 
 from dnslib import RCODE
 
 from swarm_agent.background import end, spawn
 
 from .answers import ZoneView
-from .forward import Forwarder, address_family
-from .messages import STREAM_SIZE, Answer, MalformedMessage, Question, make_answer, read_question
+from .forward import Forwarder, address_family, framed
+from .messages import Answer, Question, make_answer, read_question
 
 IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
 LARGEST_QUESTION = 4096
@@ -33,58 +30,37 @@ MAX_FORWARDED = 512  # queries per listener that wait for upstream resolvers
 MAX_STREAMS = 128
 IDLE_STREAM = 5.0  # seconds
 
-UDP, TCP = 0, 1
-
-
-class UpstreamQuery(NamedTuple):
-    """A query that must go to the upstream resolvers."""
-
-    question: Question
-    forwarder: Forwarder
-    limit: int  # bytes of the largest answer
-
 
 class Responder:
-    """Answers clients that see the same zones.
+    """Answers clients that see the same zones. Without a `forwarder`, it refuses names outside these zones."""
 
-    Without a `forwarder`, it refuses names outside the cluster. Without a `view` as well, it refuses all queries.
-    """
-
-    def __init__(self, view: ZoneView | None, forwarder: Forwarder | None = None) -> None:
+    def __init__(self, view: ZoneView, forwarder: Forwarder | None = None) -> None:
         self._view = view
         self._forwarder = forwarder
-        self._cache: tuple[dict[bytes, Answer], dict[bytes, Answer]] = ({}, {})
+        self._cache: tuple[dict[bytes, Answer], dict[bytes, Answer]] = ({}, {})  # for UDP and for TCP
 
-    def answer(self, data: bytes, transport: int) -> Answer | UpstreamQuery | None:
-        """The answer, or `UpstreamQuery` to forward the query, or None to drop it."""
-        cache = self._cache[transport]
-        known = cache.get(data[2:])
-        if known is not None:
-            return known
-        try:
-            question = read_question(data)
-        except MalformedMessage:
-            return None
-        limit = question.limit if transport == UDP else STREAM_SIZE
-        found = self._view.answer(question, limit) if self._view is not None else None
-        if found is None:
-            if self._forwarder is not None:
-                return UpstreamQuery(question, self._forwarder, limit)
-            found = make_answer(question, limit, rcode=RCODE.REFUSED)
-        if len(cache) >= MAX_ANSWERS:
-            cache.clear()
-        cache[data[2:]] = found
-        return found
+    def answer(self, data: bytes, *, stream: bool) -> bytes | tuple[Forwarder, Question] | None:
+        """The answer, or the forwarder that must be asked, or None to drop the query."""
+        cache = self._cache[stream]
+        if (found := cache.get(data[2:])) is None:
+            if (question := read_question(data, stream)) is None:
+                return None
+            found = self._view.answer(question)
+            if found is None and self._forwarder is not None:
+                return self._forwarder.cached(question) or (self._forwarder, question)
+            if len(cache) >= MAX_ANSWERS:
+                cache.clear()
+            cache[data[2:]] = found = found or make_answer(question, rcode=RCODE.REFUSED)
+        return found.packet(data)
 
 
 class Listener:
     """Serves DNS on one address and port. `responder_for(source address)` is cached until `forget` is called."""
 
-    def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder], rng: random.Random) -> None:
+    def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder]) -> None:
         self.address = address
         self.port = port
         self._responder = lru_cache(MAX_CLIENTS)(responder_for)
-        self._rng = rng
         self._packets: socket.socket | None = None
         self._server: asyncio.Server | None = None
         self._forwarding: set[asyncio.Task[None]] = set()
@@ -128,30 +104,19 @@ class Listener:
                 return
             except OSError:
                 continue  # a delayed ICMP error for an earlier answer
-            answer = self._responder(peer[0]).answer(data, UDP)
-            if isinstance(answer, Answer):
-                self._send(answer.packet(data[:2], self._rng), peer)
-            elif answer is not None:
-                known = answer.forwarder.cached(data, stream=False)
-                if known is not None:
-                    self._send(known, peer)
-                elif len(self._forwarding) < MAX_FORWARDED:
-                    spawn(self._forwarding, self._forward(answer, data, peer), "dns-forward")
+            answer = self._responder(peer[0]).answer(data, stream=False)
+            if isinstance(answer, bytes):
+                self._send(answer, peer)
+            elif answer is not None and len(self._forwarding) < MAX_FORWARDED:
+                spawn(self._forwarding, self._forward(*answer, peer), "dns-forward")
 
     def _send(self, packet: bytes, peer: tuple[str, int]) -> None:
         if self._packets is not None:
             with contextlib.suppress(OSError):  # the client is gone or the send buffer is full; clients retry
                 self._packets.sendto(packet, peer)
 
-    async def _forward(self, query: UpstreamQuery, data: bytes, peer: tuple[str, int]) -> None:
-        self._send(await self._ask_upstream(query, data, UDP), peer)
-
-    async def _ask_upstream(self, query: UpstreamQuery, data: bytes, transport: int) -> bytes:
-        question, forwarder, limit = query
-        found = await forwarder.ask(data, question, stream=transport == TCP)
-        if isinstance(found, bytes):
-            return found
-        return make_answer(question, limit, rcode=found).packet(data[:2], self._rng)
+    async def _forward(self, forwarder: Forwarder, question: Question, peer: tuple[str, int]) -> None:
+        self._send(await forwarder.ask(question), peer)
 
     # --- TCP ---------------------------------------------------------------------------------------------------------
 
@@ -163,14 +128,12 @@ class Listener:
             writer.close()
 
     async def _stream(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        try:
+        with contextlib.suppress(OSError, EOFError, TimeoutError):  # the client left, is idle or stopped reading
             source = writer.get_extra_info("peername")[0]
             while (packet := await self._next_answer(reader, source)) is not None:
-                writer.write(struct.pack(">H", len(packet)) + packet)
+                writer.write(framed(packet))
                 async with asyncio.timeout(IDLE_STREAM):
                     await writer.drain()
-        except (OSError, EOFError, TimeoutError):
-            pass  # the client disconnected, is idle or stopped reading
 
     async def _next_answer(self, reader: asyncio.StreamReader, source: str) -> bytes | None:
         async with asyncio.timeout(IDLE_STREAM):
@@ -178,10 +141,11 @@ class Listener:
             if length > LARGEST_QUESTION:
                 return None
             data = await reader.readexactly(length)
-        answer = self._responder(source).answer(data, TCP)
-        if isinstance(answer, UpstreamQuery):
-            return await self._ask_upstream(answer, data, TCP)
-        return answer.packet(data[:2], self._rng) if answer is not None else None
+        answer = self._responder(source).answer(data, stream=True)
+        if not isinstance(answer, tuple):
+            return answer
+        forwarder, question = answer
+        return await forwarder.ask(question)
 
 
 def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-import random
 import socket
 import weakref
 from collections.abc import Callable, Iterable, Mapping
@@ -57,17 +56,15 @@ class DnsService:
         resolv_conf: Path = Path("/etc/resolv.conf"),
         others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
-        self._rng = random.SystemRandom()
-        self._shuffle = random.Random()  # fast; need not be secure
         self._port = port
         self._loopback_port = loopback_port
-        self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values()), rng=self._rng, port=port)
+        self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values()), port)
         self._others = others
         self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # for clients with custom resolvers
         self._directory = Directory()
         self._own: dict[str, str] = {}  # network id → this host's address there
         self._responders: dict[tuple[Zone, ...], Responder] = {}
-        self._refusing = Responder(None)
+        self._refusing = Responder(ZoneView(()))
         self._listeners: dict[tuple[str, str], Listener] = {}  # (network id, address); loopback has no network
         self._wake = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -129,7 +126,7 @@ class DnsService:
         for key in sorted(wanted - self._listeners.keys()):
             network_id, address = key
             port = self._port if network_id else self._loopback_port
-            self._listeners[key] = Listener(address, port, partial(self._responder, network_id), self._shuffle)
+            self._listeners[key] = Listener(address, port, partial(self._responder, network_id))
             try:
                 await self._listeners[key].start()
                 self._bind_errors.pop(key, None)
@@ -149,16 +146,10 @@ class DnsService:
         visible = self._directory.visible(network_id, source)
         others = self._others(source)
         if others is not None:
-            return Responder(ZoneView(visible), self._own_forwarder(others))
+            # No cache, because the engine's names change with each container.
+            forwarder = Forwarder(lambda: others.servers, self._port, open_socket=others.open_socket, caching=False)
+            self._own_forwarders.add(forwarder)
+            return Responder(ZoneView(visible), forwarder)
         if visible not in self._responders:
             self._responders[visible] = Responder(ZoneView(visible), self._forwarder)
         return self._responders[visible]
-
-    def _own_forwarder(self, others: CustomResolvers) -> Forwarder:
-        """A forwarder without a cache, because the engine's names change with each container."""
-        servers = list(others.servers)
-        forwarder = Forwarder(
-            lambda: servers, rng=self._rng, port=self._port, open_socket=others.open_socket, caching=False
-        )
-        self._own_forwarders.add(forwarder)
-        return forwarder

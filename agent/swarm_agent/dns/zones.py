@@ -23,6 +23,7 @@ import ipaddress
 import socket
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
@@ -44,28 +45,16 @@ class UnsignedName(NamedTuple):
     name: str
 
 
-Key = str | UnsignedName | bytes  # a name in lower case, or a packed address
-
-
-@dataclass(frozen=True, slots=True, order=True)
-class ServiceRecord:
+class ServiceRecord(NamedTuple):
     """An SRV record for one named port. `target` is a name in the same zone, with the network suffix."""
 
     target: str
     port: int
 
 
-@dataclass(frozen=True, slots=True)
-class Records:
-    """The sorted records for a key. Addresses are packed. If all fields are empty, the answer is NXDOMAIN."""
-
-    addresses: tuple[bytes, ...] = ()
-    names: tuple[str, ...] = ()
-    services: tuple[ServiceRecord, ...] = ()
-
-    @property
-    def empty(self) -> bool:
-        return not (self.addresses or self.names or self.services)
+Key = str | UnsignedName | bytes  # a name in lower case, or a packed address
+Record = bytes | str | ServiceRecord  # a packed address (A, AAAA), a name (PTR), or SRV
+Records = tuple[Record, ...]  # in any order; without records the answer is NXDOMAIN
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -78,25 +67,19 @@ class ZonePart:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Zone:
-    """The names of one network. `index` holds one `Records` for each service that defines a key, usually just one."""
+    """The names of one network. `index` holds the parts that define a key, usually just one."""
 
     network_id: str
     name: str
     subnets: tuple[Subnet, ...] = ()
     dual: DualStack | None = None  # set if the network has IPv6
     parts: Mapping[str, ZonePart] = field(default_factory=dict)
-    index: Mapping[Key, tuple[Records, ...]] = field(default_factory=dict)
+    index: Mapping[Key, tuple[ZonePart, ...]] = field(default_factory=dict)
 
     def get(self, key: Key) -> Records | None:
         """The records for a name or address, or None if no service defines it."""
-        found = self.index.get(key)
-        if found is None or len(found) == 1:
-            return found[0] if found else None
-        return Records(
-            tuple(sorted({one for item in found for one in item.addresses})),
-            tuple(sorted({one for item in found for one in item.names})),
-            tuple(sorted({one for item in found for one in item.services})),
-        )
+        parts = self.index.get(key)
+        return tuple({record for part in parts for record in part.found[key]}) if parts else None
 
     def contains(self, packed: bytes) -> bool:
         """Whether an address belongs to the network."""
@@ -170,65 +153,51 @@ def _changed(zone: Zone, members: Mapping[str, list[Member]], vips6: bool) -> Zo
         return zone
     parts, index = dict(zone.parts), dict(zone.index)
     for service_id in gone:
-        for key, found in parts.pop(service_id).found.items():
-            rest = tuple(one for one in index[key] if one is not found)
-            if rest:
-                index[key] = rest
-            else:
+        part = parts.pop(service_id)
+        for key in part.found:
+            index[key] = tuple(other for other in index[key] if other is not part)
+            if not index[key]:
                 del index[key]
     for service_id in new:
         parts[service_id] = part = _part(zone.name, members[service_id], zone.dual, vips6)
-        for key, found in part.found.items():
-            index[key] = (*index.get(key, ()), found)
+        for key in part.found:
+            index[key] = (*index.get(key, ()), part)
     return replace(zone, parts=parts, index=index)
 
 
 def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6: bool) -> ZonePart:
     """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
-    hosts: dict[Key, set[bytes]] = defaultdict(set)
-    pointers: dict[bytes, set[str]] = defaultdict(set)
-    services: dict[Key, set[ServiceRecord]] = defaultdict(set)
+    found: dict[Key, set[Record]] = defaultdict(set)
     for owner, row, on_network in members:
         addresses = _packed(on_network.ip, dual)
         if not addresses:
             continue
         task = _task_name(owner, row)
         key = str if row.service_id else UnsignedName
-        hosts[key(task.lower())].update(addresses)
+        found[key(task.lower())].update(addresses)
         for name in (row.container_id[:SHORT_ID], row.hostname):
             if name:
-                hosts[UnsignedName(name.lower())].update(addresses)
+                found[UnsignedName(name.lower())].update(addresses)
         direct = f"{task}.{network}".lower()
         for address in addresses:
-            pointers[address].add(direct)
+            found[address].add(direct)
         shared = tuple(name.lower() for name in (row.service_name, *on_network.aliases) if name)
         virtual = _packed(on_network.vip, dual if vips6 else None) if on_network.vip else ()
-        for name in shared:
-            # These lookups create the entries, so the names exist even if they get no addresses.
-            balanced, tasks = hosts[key(name)], hosts[key(f"tasks.{name}")]
-            if virtual:
-                balanced.update(virtual)
-            elif row.active:
-                balanced.update(addresses)
-            if row.active:
-                tasks.update(addresses)
+        active = addresses if row.active else ()
+        for name in shared:  # these names exist even without addresses
+            found[key(name)].update(virtual or active)
+            found[key(f"tasks.{name}")].update(active)
         if not row.active:
             continue
-        through = direct
-        if virtual:
-            through = f"{row.service_name}.{network}".lower()
-            for address in virtual:
-                pointers[address].add(through)
+        through = f"{row.service_name}.{network}".lower() if virtual else direct
+        for address in virtual:
+            found[address].add(through)
         for port in row.ports:
             for name in shared if port.name else ():
                 label = f"_{port.name}._{port.protocol}.".lower()
-                services[key(label + name)].add(ServiceRecord(through, port.target))
-                services[key(f"{label}tasks.{name}")].add(ServiceRecord(direct, port.target))
-    found: dict[Key, Records] = {}
-    found.update((name, Records(addresses=tuple(sorted(items)))) for name, items in hosts.items())
-    found.update((name, Records(services=tuple(sorted(items)))) for name, items in services.items())
-    found.update((address, Records(names=tuple(sorted(items)))) for address, items in pointers.items())
-    return ZonePart(members, found)
+                found[key(label + name)].add(ServiceRecord(through, port.target))
+                found[key(f"{label}tasks.{name}")].add(ServiceRecord(direct, port.target))
+    return ZonePart(members, {key: tuple(records) for key, records in found.items()})
 
 
 def _task_name(owner: str, row: EndpointRow) -> str:
@@ -249,11 +218,8 @@ def _packed(ip: str, dual: DualStack | None) -> tuple[bytes, ...]:
 
 
 def _subnets(network: Network) -> tuple[Subnet, ...]:
-    configs = network.ipam_options.configs if network.ipam_options is not None else []
     found = []
-    for config in configs:
-        try:
+    for config in network.ipam_options.configs if network.ipam_options is not None else ():
+        with suppress(ValueError):
             found.append(ipaddress.ip_network(config.subnet, strict=False))
-        except ValueError:
-            continue
     return tuple(found)

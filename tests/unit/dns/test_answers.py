@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarm_agent.dns.answers import ZoneView
-from swarm_agent.dns.messages import Answer, MalformedMessage, aged, lifetimes, make_answer, read_question
+from swarm_agent.dns.forward import Forwarder
+from swarm_agent.dns.messages import Question, aged, lifetime, make_answer, read_question
 from swarm_agent.dns.server import Responder
 from swarm_agent.dns.zones import Directory, build
 from swarm_agent.model.rows import PortRow
@@ -30,10 +31,10 @@ def ask(name: str, qtype: str = "A", *, transport: int = 0, edns: int | None = N
     if edns is not None:
         question.add_ar(EDNS0(udp_len=edns))
     data = bytes(question.pack())
-    answer = Responder(VIEW, forwarder=object()).answer(data, transport)
-    if not isinstance(answer, Answer):
+    random.seed(seed)
+    packet = Responder(VIEW, Forwarder(list)).answer(data, stream=bool(transport))
+    if not isinstance(packet, bytes):
         return None
-    packet = answer.packet(data[:2], random.Random(seed))
     read = DNSRecord.parse(packet)
     assert read.header.id == question.header.id and read.header.qr == 1 and read.header.ra == 1
     assert str(read.q.qname).rstrip(".") == name.rstrip(".") and QTYPE[read.q.qtype] == qtype
@@ -97,12 +98,14 @@ def test_the_answer_has_edns_only_if_the_query_has():
     assert not ask("web").ar
 
 
-def test_records_of_different_size_never_exceed_the_limit():
+def test_records_of_different_size_never_exceed_the_limit(monkeypatch):
     for limit in range(60, 400, 7):
-        question = read_question(DNSRecord.question("x.y").pack())
+        monkeypatch.setattr(Question, "limit", limit)
+        question = read_question(DNSRecord.question("x.y").pack(), False)
         records = [RR("x.y", QTYPE.PTR, ttl=1, rdata=PTR("n" * size + ".net")) for size in (3, 40, 9, 60, 20)]
         for seed in range(5):
-            packet = make_answer(question, limit, answers=records).packet(b"ab", random.Random(seed))
+            random.seed(seed)
+            packet = make_answer(question, answers=records).packet(b"ab")
             assert len(packet) <= limit
             DNSRecord.parse(packet)
 
@@ -116,7 +119,7 @@ def test_other_classes_opcodes_and_edns_versions_are_rejected():
     version += b"\0\0\x29\x04\xd0\0\x01\0\0\0\0"
     rcodes = []
     for data in (chaos, notify, version):
-        packet = Responder(VIEW).answer(bytes(data), 0).packet(bytes(data[:2]), random.Random(0))
+        packet = Responder(VIEW).answer(bytes(data), stream=False)
         rcodes.append(packet[3] & 15)
     assert rcodes == [RCODE.REFUSED, RCODE.NOTIMP, 0]  # the third rcode is in the EDNS record
     assert packet[-6] == 1  # the upper bits of BADVERS, 16
@@ -126,7 +129,7 @@ def test_a_name_of_more_than_255_bytes_is_a_format_error():
     def rcode(*lengths: int) -> int:
         name = b"".join(bytes([length]) + b"a" * length for length in lengths) + b"\0"
         data = b"id\1\0\0\1" + bytes(6) + name + b"\0\1\0\1"
-        return Responder(VIEW).answer(data, 0).packet(data[:2], random.Random(0))[3] & 15
+        return Responder(VIEW).answer(data, stream=False)[3] & 15
 
     assert rcode(*[63] * 9) == RCODE.FORMERR  # the question alone exceeds the size limit of an answer
     assert rcode(63, 63, 63, 62) == RCODE.FORMERR
@@ -136,33 +139,28 @@ def test_a_name_of_more_than_255_bytes_is_a_format_error():
 def test_an_answer_is_never_answered():
     data = bytearray(DNSRecord.question("web").pack())
     data[2] |= 0x80
-    assert Responder(VIEW).answer(bytes(data), 0) is None
-    with pytest.raises(MalformedMessage):
-        read_question(b"short")
+    assert Responder(VIEW).answer(bytes(data), stream=False) is None
+    assert read_question(b"short", False) is None
 
 
 @given(st.binary(max_size=80), st.booleans())
 def test_arbitrary_bytes_get_a_valid_answer_or_none(data, plausible):
     if plausible and len(data) >= 6:
         data = data[:2] + b"\x01\0\0\x01\0\0\0\0\0\0" + data[2:]
-    answer = Responder(VIEW).answer(data, 0)
-    if answer is not None:
-        packet = answer.packet(data[:2], random.Random(0))
+    packet = Responder(VIEW).answer(data, stream=False)
+    if packet is not None:
         assert len(packet) <= 1232 and packet[2] & 0x80
 
 
 @given(st.binary(max_size=120))
 def test_arbitrary_upstream_answers_are_parsed_or_rejected(data):
-    try:
-        assert len(lifetimes(data)) < len(data)
-        aged(data, 1)
-    except MalformedMessage:
-        pass
+    if lifetime(data):
+        assert len(aged(data, 1)) <= len(data)
 
 
 def test_the_ttls_of_a_cached_answer_decrease():
-    question = read_question(DNSRecord.question("x.y").pack())
+    question = read_question(DNSRecord.question("x.y").pack(), False)
     records = [RR("x.y", QTYPE.A, ttl=ttl, rdata=A("10.0.0.1")) for ttl in (100, 5)]
-    packet = make_answer(question, 512, answers=records[:1], authority=records[1:]).packet(b"ab", random.Random(0))
+    packet = make_answer(question, answers=records[:1], authority=records[1:]).packet(b"ab")
     read = DNSRecord.parse(aged(packet, 7))
     assert (read.rr[0].ttl, read.auth[0].ttl) == (93, 0)

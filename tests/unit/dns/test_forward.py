@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import random
 
 import pytest
 from dnslib import RCODE, DNSRecord
@@ -41,7 +40,7 @@ async def outside(monkeypatch):
                 stack.callback(resolver.stop)
                 resolvers.append(resolver)
             chosen = servers if servers is not None else [FIRST, SECOND][: len(replies)]
-            forwarder = Forwarder(lambda: chosen, rng=random.Random(1), port=port or 1, clock=clock)
+            forwarder = Forwarder(lambda: chosen, port=port or 1, clock=clock)
             stack.push_async_callback(forwarder.close)
             return forwarder, clock, resolvers
 
@@ -53,10 +52,7 @@ async def asked(forwarder: Forwarder, name: str = "example.com", *, stream: bool
     question = DNSRecord.question(name)
     question.header.id = message_id
     data = bytes(question.pack())
-    found = await forwarder.ask(data, read_question(data), stream=stream)
-    if isinstance(found, int):
-        return found
-    answer = DNSRecord.parse(found)
+    answer = DNSRecord.parse(await forwarder.ask(read_question(data, stream)))
     assert answer.header.id == message_id
     return [str(record.rdata) for record in answer.rr] or answer.header.rcode
 
@@ -125,7 +121,7 @@ async def test_an_answer_is_cached_until_its_ttl_expires(outside):
     await asked(forwarder)
     clock.now += 20
     data = bytes(DNSRecord.question("example.com").pack())
-    assert DNSRecord.parse(forwarder.cached(data, stream=False)).rr[0].ttl == 10
+    assert DNSRecord.parse(forwarder.cached(read_question(data, False))).rr[0].ttl == 10
     assert await asked(forwarder, message_id=8) == ["192.0.2.1"]
     assert len(first.heard) == 1
     clock.now += 11

@@ -23,7 +23,7 @@ def directory(*rows, networks=NETWORKS, owner="node1", previous=None):
 def addresses(found_in: Directory, name: str, *, network_id="n1", source="") -> set[str] | None:
     """The addresses of a name. Empty if the name is denied, None if it is not a cluster name."""
     found = ZoneView(found_in.visible(network_id, source)).lookup(name)
-    return None if found is None else {str(ipaddress.ip_address(one)) for one in found.addresses}
+    return None if found is None else {str(ipaddress.ip_address(one)) for one in found}
 
 
 WEB = [row("web", slot, f"10.0.1.{10 + slot}", vip="10.0.1.5", aliases=("www",)) for slot in (1, 2)]
@@ -123,9 +123,9 @@ def test_the_ingress_network_has_no_names():
 
 def test_ptr_records_name_tasks_and_vips_and_deny_unused_addresses():
     view = ZoneView(directory(*WEB).visible("n1", ""))
-    assert view.lookup("11.1.0.10.in-addr.arpa").names == ("web.1.webtask1.net1",)
-    assert view.lookup("5.1.0.10.in-addr.arpa").names == ("web.net1",)
-    assert view.lookup("77.1.0.10.in-addr.arpa").empty
+    assert view.lookup("11.1.0.10.in-addr.arpa") == ("web.1.webtask1.net1",)
+    assert view.lookup("5.1.0.10.in-addr.arpa") == ("web.net1",)
+    assert view.lookup("77.1.0.10.in-addr.arpa") == ()
     assert view.lookup("8.8.8.8.in-addr.arpa") is None
     assert view.lookup("nonsense.in-addr.arpa") is None
 
@@ -134,8 +134,8 @@ def test_named_ports_have_srv_records():
     ports = (PortRow("tcp", 8080, 80, "ingress", "http"), PortRow("udp", 53, 0, "ingress", ""))
     rows = [row("web", slot, f"10.0.1.{10 + slot}", vip="10.0.1.5", ports=ports) for slot in (1, 2)]
     view = ZoneView(directory(*rows).visible("n1", ""))
-    assert [(one.target, one.port) for one in view.lookup("_http._tcp.web").services] == [("web.net1", 8080)]
-    assert [one.target for one in view.lookup("_http._tcp.tasks.web.net1").services] == [
+    assert [(one.target, one.port) for one in view.lookup("_http._tcp.web")] == [("web.net1", 8080)]
+    assert sorted(one.target for one in view.lookup("_http._tcp.tasks.web.net1")) == [
         "web.1.webtask1.net1",
         "web.2.webtask2.net1",
     ]
@@ -183,7 +183,7 @@ def test_an_incremental_directory_equals_one_built_from_scratch(history):
     assert grown.others == fresh.others
     for network_id, zone in fresh.zones.items():
         other = grown.zones[network_id]
-        assert {key: other.get(key) for key in other.index} == {key: zone.get(key) for key in zone.index}
+        assert {key: set(other.get(key)) for key in other.index} == {key: set(zone.get(key)) for key in zone.index}
 
 
 # --- networks with IPv6 ----------------------------------------------------------------------------------------------
@@ -204,8 +204,7 @@ def test_ipv6_addresses_have_ptr_records_and_unused_ones_are_denied():
     view = ZoneView(directory(*WEB, networks=DUAL).visible("n1", ""))
 
     def names(address: str) -> tuple[str, ...] | None:
-        found = view.lookup(ipaddress.ip_address(address).reverse_pointer)
-        return found.names if found is not None else None
+        return view.lookup(ipaddress.ip_address(address).reverse_pointer)
 
     assert names("fd00:1::5") == ("web.net1",)
     assert names("fd00:1::b") == ("web.1.webtask1.net1",)

@@ -3,7 +3,6 @@
 import asyncio
 import datetime
 import itertools
-import random
 import socket
 
 import pytest
@@ -38,7 +37,7 @@ def gossip(port):
 
 
 def names(port):
-    listener = Listener(HOST, port, lambda source: None, random.Random(1))
+    listener = Listener(HOST, port, lambda source: None)
     return listener.start, listener.stop
 
 

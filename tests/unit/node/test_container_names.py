@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import random
 import subprocess
 import sys
 import tracemalloc
@@ -161,8 +160,8 @@ def program() -> Iterator[subprocess.Popen[str]]:
 @pytest.mark.parametrize("stream", [False, True])
 async def test_the_engines_resolver_is_asked_inside_the_container(program: Any, stream: bool) -> None:
     opened = partial(socket_inside, program.pid)
-    forwarder = Forwarder(lambda: ["127.0.0.11"], rng=random.Random(1), open_socket=opened, caching=False)
+    forwarder = Forwarder(lambda: ["127.0.0.11"], open_socket=opened, caching=False)
     data = bytes(DNSRecord.question("pal").pack())
-    found = await forwarder.ask(data, read_question(data), stream=stream)
+    found = await forwarder.ask(read_question(data, stream))
     assert isinstance(found, bytes) and DNSRecord.parse(found).header.rcode == 3
     await forwarder.close()

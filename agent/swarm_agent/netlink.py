@@ -11,23 +11,53 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
-from typing import Self
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple, Self
 
 REPLACE, EXCLUSIVE, CREATE = 0x100, 0x200, 0x400  # flags of a message that creates something
-_NESTED = 0x8000
+NESTED = 0x8000  # flag of an attribute that contains other attributes
 _REQUEST, _ACK, _DUMP = 0x1, 0x4, 0x300
 _ERROR, _DONE = 2, 3
 _CONTROL_FAMILY, _GET_FAMILY = 16, 3
 _FAMILY_ID, _FAMILY_NAME = 1, 2
 _BATCH = 64  # messages per send; their acknowledgements must fit into the default receive buffer
+_FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}  # by the length of an address
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 
+Fields = Mapping[int, "bytes | int | str | Fields | None"]
+"""Attributes to send, by kind. A number has 32 bits in host byte order, a text ends in NUL, and None is left out."""
 
-@dataclass(frozen=True, slots=True)
-class Message:
+
+class Attributes(dict[int, bytes]):
+    """The payload of each received attribute, by kind. A missing attribute is empty."""
+
+    def __init__(self, data: bytes, offset: int = 0) -> None:
+        super().__init__(attributes(data, offset))
+
+    def __missing__(self, kind: int) -> bytes:
+        return b""
+
+    def number(self, kind: int) -> int:
+        """An unsigned number in host byte order."""
+        return int.from_bytes(self[kind], sys.byteorder)
+
+    def text(self, kind: int) -> str:
+        return self[kind].rstrip(b"\0").decode()
+
+    def ip(self, kind: int) -> str:
+        """An IPv4 or IPv6 address, or "" for anything else."""
+        family = _FAMILIES.get(len(self[kind]))
+        return socket.inet_ntop(family, self[kind]) if family else ""
+
+    def nested(self, kind: int) -> Attributes:
+        return Attributes(self[kind])
+
+    def array(self, kind: int) -> list[Attributes]:
+        return [Attributes(item) for _, item in attributes(self[kind], 0)]
+
+
+class Message(NamedTuple):
     kind: int
     flags: int
     body: bytes
@@ -53,57 +83,49 @@ class NetlinkSocket:
     def close(self) -> None:
         self._link.close()
 
-    def send(self, messages: Sequence[Message]) -> list[int]:
-        """Send changes in order. Returns the errno of each (0: success)."""
-        results: list[int] = []
-        for start in range(0, len(messages), _BATCH):
-            results += self._batch(messages[start : start + _BATCH])
-        return results
-
-    def _batch(self, messages: Sequence[Message]) -> list[int]:
+    def send(self, messages: Sequence[Message]) -> list[OSError | None]:
+        """Send changes in order. Returns the error of each, or None for success."""
+        errors: dict[int, OSError | None] = {}  # by sequence number
         first = self._sequence + 1
-        self._sequence += len(messages)
-        self._link.send(b"".join(_packed(item, _ACK, at) for at, item in enumerate(messages, start=first)))
-        results = [0] * len(messages)
-        waiting = len(messages)
-        while waiting:
-            for kind, sequence, body in split(self._link.recv(1 << 18)):
-                if kind == _ERROR and first <= sequence <= self._sequence:
-                    results[sequence - first] = _error(body)
-                    waiting -= 1
-        return results
+        for start in range(0, len(messages), _BATCH):
+            self._link.send(b"".join(self._packed(message, _ACK) for message in messages[start : start + _BATCH]))
+            while first + len(errors) <= self._sequence:
+                for kind, sequence, body in split(self._link.recv(1 << 18)):
+                    if kind == _ERROR and first <= sequence <= self._sequence:
+                        errors[sequence] = _error(body)
+        return [errors[sequence] for sequence in sorted(errors)]
 
-    def ask(self, message: Message) -> list[bytes]:
+    def ask(self, kind: int, body: bytes, flags: int = 0) -> list[bytes]:
         """Send one request that is not a dump and return the replies. Raises OSError (FileNotFoundError, …)."""
-        return list(self._answers(message, _ACK))
+        return list(self._answers(Message(kind, flags, body), _ACK))
 
     def dump(self, kind: int, body: bytes) -> Iterator[bytes]:
         """Dump a whole table and yield the body of each reply. Raises OSError."""
         return self._answers(Message(kind, 0, body), _DUMP)
 
     def _answers(self, message: Message, flags: int) -> Iterator[bytes]:
-        self._sequence += 1
-        self._link.send(_packed(message, flags, self._sequence))
+        self._link.send(self._packed(message, flags))
         while True:
             for kind, sequence, body in split(self._link.recv(1 << 18)):
                 if sequence != self._sequence:
                     continue
-                code = _error(body) if kind == _ERROR else 0
-                if code:
-                    raise OSError(code, os.strerror(code))
+                if kind == _ERROR and (error := _error(body)):
+                    raise error
                 if kind in (_ERROR, _DONE):
                     return
                 yield body
 
+    def _packed(self, message: Message, flags: int) -> bytes:
+        """The message with the next sequence number."""
+        self._sequence += 1
+        kind, own_flags, body = message
+        return _HEADER.pack(16 + len(body), kind, own_flags | flags | _REQUEST, self._sequence, 0) + body
 
-def _packed(message: Message, flags: int, sequence: int) -> bytes:
-    header = _HEADER.pack(16 + len(message.body), message.kind, message.flags | _REQUEST | flags, sequence, 0)
-    return header + message.body
 
-
-def _error(body: bytes) -> int:
-    """The errno in an acknowledgement (0: success)."""
-    return -int(struct.unpack_from("=i", body)[0])
+def _error(body: bytes) -> OSError | None:
+    """The error in an acknowledgement."""
+    code = -struct.unpack_from("=i", body)[0]
+    return OSError(code, os.strerror(code)) if code else None
 
 
 class NetfilterSocket(NetlinkSocket):
@@ -121,23 +143,22 @@ class GenericSocket(NetlinkSocket):
     def __init__(self) -> None:
         super().__init__()
         try:
-            name = attribute(_FAMILY_NAME, self.family.encode() + b"\0")
-            [body] = self.ask(_generic(_CONTROL_FAMILY, _GET_FAMILY, name))
-            self._family_id = integer(attribute_map(body, 4)[_FAMILY_ID])
+            [body] = self.ask(_CONTROL_FAMILY, _command(_GET_FAMILY, {_FAMILY_NAME: self.family}))
+            self._family_id = Attributes(body, 4).number(_FAMILY_ID)
         except BaseException:
             self.close()
             raise
 
-    def message(self, command: int, body: bytes) -> Message:
-        return _generic(self._family_id, command, body)
+    def message(self, command: int, fields: Fields) -> Message:
+        return Message(self._family_id, 0, _command(command, fields))
 
-    def query(self, command: int, body: bytes = b"") -> Iterator[dict[int, bytes]]:
-        """Dump a table and yield the attributes of each reply. Raises OSError."""
-        return (attribute_map(reply, 4) for reply in self._answers(self.message(command, body), _DUMP))
+    def call(self, command: int, fields: Fields, *, dump: bool = False) -> list[Attributes]:
+        """Send one request and return the attributes of each reply. Raises OSError."""
+        return [Attributes(body, 4) for body in self._answers(self.message(command, fields), _DUMP if dump else _ACK)]
 
 
-def _generic(family_id: int, command: int, body: bytes) -> Message:
-    return Message(family_id, 0, struct.pack("=BBH", command, 1, 0) + body)
+def _command(command: int, fields: Fields) -> bytes:
+    return struct.pack("=BBH", command, 1, 0) + pack(fields)
 
 
 def split(data: bytes) -> Iterator[tuple[int, int, bytes]]:
@@ -157,25 +178,32 @@ def attributes(data: bytes, offset: int) -> Iterator[tuple[int, bytes]]:
         offset += (length + 3) & ~3 or 4
 
 
-def attribute_map(data: bytes, offset: int = 0) -> dict[int, bytes]:
-    """The payload of each attribute from `offset` on, by kind."""
-    return dict(attributes(data, offset))
+def pack(fields: Fields) -> bytes:
+    """Encode attributes in order."""
+    data = b""
+    for kind, value in fields.items():
+        if isinstance(value, bytes):
+            payload = value
+        elif isinstance(value, int):
+            payload = value.to_bytes(4, sys.byteorder)
+        elif isinstance(value, str):
+            payload = value.encode() + b"\0"
+        elif value is None:
+            continue
+        else:
+            payload = pack(value)
+            kind |= NESTED
+        data += _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+    return data
 
 
-def integer(payload: bytes | None) -> int:
-    """The unsigned number in an attribute, in host byte order; 0 if the attribute is missing."""
-    return int.from_bytes(payload or b"", sys.byteorder)
+def family_of(ip: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in ip else socket.AF_INET
 
 
-def attribute(kind: int, payload: bytes) -> bytes:
-    return _ATTRIBUTE.pack(4 + len(payload), kind) + payload + bytes(-len(payload) % 4)
+def ip_bytes(ip: str) -> bytes:
+    return socket.inet_pton(family_of(ip), ip)
 
 
-def u32(kind: int, value: int) -> bytes:
-    """An attribute with a 32-bit number in host byte order."""
-    return attribute(kind, struct.pack("=I", value))
-
-
-def nested(kind: int, *parts: bytes) -> bytes:
-    """An attribute that contains other attributes."""
-    return attribute(kind | _NESTED, b"".join(parts))
+def mac_bytes(mac: str) -> bytes:
+    return bytes.fromhex(mac.replace(":", ""))

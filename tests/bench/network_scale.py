@@ -76,24 +76,26 @@ async def main(services: int = 1000, tasks: int = 10, balancer: str = "auto") ->
     ):
         await asyncio.to_thread(subprocess.run, command.split(), check=True)
     full = tables(services, tasks)
-    facts = HostFacts("n1", "10.99.0.1")
     started = time.perf_counter()
     balancing, reason = choose(balancer)
-    print(f"balancer {balancing.name}: {reason}")
-    state = plan(full, facts, balancing).state
+    print(f"balancer {balancing}: {reason}")
+    facts = HostFacts("n1", "10.99.0.1", balancer=balancing)
+    state = plan(full, facts)
     started = timed(f"plan, {services} services x {tasks} tasks", started)
-    plan(full, facts, balancing)
+    plan(full, facts)
     timed("plan again", started)
     print(
         f"rules {sum(map(len, state.chains.values()))}, IPVS services {len(state.services)}, destinations "
         f"{len(state.destinations)}, forwarding entries {len(state.fdb)}, routes {len(state.routes)}"
     )
 
+    folder = Path(tempfile.mkdtemp())
     manager = NetworkManager(
         node_id="n1",
         underlay="10.99.0.1",
-        balancer=balancing.name,
-        engine=BridgeMaker(Path(tempfile.mkdtemp()) / "networks"),
+        balancer=balancing,
+        engine=BridgeMaker(folder / "networks"),
+        memory=folder / "tables",
     )
     await manager.start()
     started = time.perf_counter()

@@ -13,6 +13,7 @@ import logging
 import os
 import subprocess
 import sys
+import tempfile
 from dataclasses import replace
 from pathlib import Path
 
@@ -77,12 +78,13 @@ def firewall(network: EngineNetwork) -> list[str]:
 
 async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str = "", balancer: str = "auto") -> None:
     engine = None if engine_socket else BridgeMaker(Path(f"{memory}.networks"))
+    scratch = tempfile.TemporaryDirectory()
     manager = NetworkManager(
         node_id=node_id,
         underlay=underlay,
         engine=engine,
         engine_socket=engine_socket,
-        memory=Path(memory) if memory else None,
+        memory=Path(memory or f"{scratch.name}/tables"),
         balancer=balancer,
     )
     await manager.start()
@@ -101,7 +103,7 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
             case "key":
                 print(manager.public_key, flush=True)
             case "wireguard-peers":
-                peers = (await asyncio.to_thread(wireguard.observe)).wireguard_peers
+                _, _, peers = await asyncio.to_thread(wireguard.read_device)
                 print(*(key for _, key in peers), flush=True)
             case "remove":
                 await manager.remove_all()

@@ -13,11 +13,11 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces ne
 START = """
 import os
 from swarm_agent.network.kernel import firewall
-from swarm_agent.network.plan.operations import Restore
+from swarm_agent.network.plan.diff import Restore
 from swarm_agent.network.plan.state import KernelState
 ours = firewall.Firewall()
 def write(table):
-    assert not ours.execute([Restore(table, (("SWARM-A", ("-j ACCEPT",)),))])
+    ours.restore(Restore(table, (("SWARM-A", ("-j ACCEPT",)),)))
 write("raw")
 known = ours.observe(KernelState())
 """

@@ -6,9 +6,6 @@ from pathlib import Path
 
 from .kernel import ipvs
 from .kernel.firewall import refusal
-from .plan.frontends import Balancer
-from .plan.iptables_balancer import IptablesBalancer
-from .plan.ipvs_balancer import IpvsBalancer
 from .plan.names import VIP_MARK
 from .plan.state import IPV6
 from .plan.tables import Ipv6Limitations
@@ -27,18 +24,18 @@ COMMIT
 """
 
 
-def choose(wanted: str) -> tuple[Balancer, str]:
+def choose(wanted: str) -> tuple[str, str]:
     """The balancer and the reason for choosing it. Raises LookupError if `wanted` is unknown or unavailable."""
     if wanted not in CHOICES:
         raise LookupError(f"balancer {wanted!r} is unknown; use one of {', '.join(CHOICES)}")
     if wanted == "iptables":
-        return IptablesBalancer(), "asked for"
+        return "iptables", "asked for"
     lacking = ipvs.available()
     if not lacking:
-        return IpvsBalancer(), "asked for" if wanted == "ipvs" else "the kernel has it"
+        return "ipvs", "asked for" if wanted == "ipvs" else "the kernel has it"
     if wanted == "ipvs":
         raise LookupError(f'this host cannot balance by IPVS: {lacking}; set balancer = "auto" or "iptables"')
-    return IptablesBalancer(), lacking
+    return "iptables", lacking
 
 
 def lacking_for_ipv6() -> Ipv6Limitations:
@@ -50,7 +47,6 @@ def lacking_for_ipv6() -> Ipv6Limitations:
     if filtering:
         reason = f"ip6tables does not work: {filtering}"
         return Ipv6Limitations("", reason, reason)
-    translating = refusal(_TRIAL, IPV6)
-    return Ipv6Limitations(
-        "", f"ip6tables has no nat with DNAT, SNAT and statistic: {translating}" if translating else "", ""
-    )
+    if translating := refusal(_TRIAL, IPV6):
+        return Ipv6Limitations(vips=f"ip6tables has no nat with DNAT, SNAT and statistic: {translating}")
+    return Ipv6Limitations()

@@ -6,21 +6,20 @@ another engine network already has that name, the cluster network's id is used i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
 from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal, decoded
 
-from .plan import operations as op
-from .plan.diff import network_operations, postpone_name_conflicts
 from .plan.names import NETWORK_LABEL
-from .plan.state import EngineNetwork, KernelState
+from .plan.state import EngineNetwork
 from .plan.tables import MTU_OPTION
 
 TIMEOUT = 10.0  # seconds; creating a network takes about 0.1 s
 LIST_TIMEOUT = 1.0  # short, because listing is frequent and must not delay kernel updates
 PAUSE = 3.0  # seconds to wait before calling an unresponsive engine again
+NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
 _BRIDGE_NAME = "com.docker.network.bridge.name"
 
 
@@ -29,7 +28,6 @@ class EngineNetworks:
 
     def __init__(self, socket_path: str) -> None:
         self._engine = EngineHttp(socket_path)
-        self._ids: dict[str, str] = {}  # network id → engine's id
 
     async def close(self) -> None:
         await self._engine.close()
@@ -39,29 +37,20 @@ class EngineNetworks:
 
     async def list(self) -> dict[str, EngineNetwork]:
         """Our networks in the engine, by network id."""
-        found = {}
-        for entry in await self._all():
-            network_id = (entry.get("Labels") or {}).get(NETWORK_LABEL)
-            if network_id:
-                self._ids[network_id] = entry["Id"]
-                found[network_id] = read_network(network_id, entry)
-        return found
+        ours = (read_network(entry) for entry in await self._all() if (entry.get("Labels") or {}).get(NETWORK_LABEL))
+        return {network.network_id: network for network in ours}
 
     async def create(self, network: EngineNetwork) -> EngineNetwork:
-        """Create the network. Returns it with its actual name."""
+        """Create the network. Returns it with its actual name and id."""
         names = {entry["Name"] for entry in await self._all()}
         name = network.name if network.name not in names else network.network_id
         made = await self._engine.ask("POST", "/networks/create", body=creation_request(network, name), timeout=TIMEOUT)
-        self._ids[network.network_id] = decoded(dict[str, Any], made)["Id"]
-        return replace(network, name=name)
+        return replace(network, name=name, engine_id=decoded(dict[str, Any], made)["Id"])
 
     async def remove(self, network: EngineNetwork, force: bool) -> None:
         """Remove the network if it exists. If containers are connected, `force` disconnects them; without `force`, the
         network stays and the call raises EngineRefusal."""
-        engine_id = self._ids.get(network.network_id)
-        if engine_id is None:
-            return
-        path = f"/networks/{engine_id}"
+        path = f"/networks/{network.engine_id}"
         try:
             containers = (await self._engine.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
             if containers and not force:
@@ -73,7 +62,6 @@ class EngineNetworks:
         except EngineRefusal as error:
             if error.status != 404:
                 raise
-        self._ids.pop(network.network_id, None)
 
 
 class BridgeNetworks:
@@ -83,11 +71,11 @@ class BridgeNetworks:
         self.networks: dict[str, EngineNetwork] = {}
         self._engine = engine
         self._clock = clock
-        self._postponed: dict[str, float] = {}  # see diff.postpone_name_conflicts
+        self._postponed: dict[str, float] = {}  # network id → since when it waits for its name
         self.paused_until = 0.0  # do not call an unresponsive engine before this time
 
-    async def create(self, wanted: KernelState, *, look: bool) -> tuple[list[str], list[op.NetworkOperation]]:
-        """Create missing networks. Returns the failures, and the removals to run after the kernel is updated."""
+    async def create(self, wanted: Mapping[str, EngineNetwork], *, look: bool) -> list[str]:
+        """Create the networks that are missing or wrong. `look`: list the engine's networks first. Returns failures."""
         try:
             if self._clock() < self.paused_until:
                 raise EngineGone("the engine did not answer the previous request")
@@ -96,28 +84,34 @@ class BridgeNetworks:
         except EngineError as error:
             # The kernel forwards packets without the engine, so continue with the known networks.
             self._pause()
-            return [str(error)], []
-        creations, removals = network_operations(KernelState(networks=self.networks), wanted)
-        creations, self._postponed = postpone_name_conflicts(creations, self.networks, self._postponed, self._clock())
-        failures = [f"a removed network still has the name of network {network_id}" for network_id in self._postponed]
-        return [*failures, *await self.change(creations)], removals
+            return [str(error)]
+        missing = {key: network for key, network in wanted.items() if self.networks.get(key) != network}
+        # A removed network keeps its name until its last container ends. After NAME_TIMEOUT the new one uses its id.
+        owners, now = {network.name: key for key, network in self.networks.items()}, self._clock()
+        taken = {key: self._postponed.get(key, now) for key, one in missing.items() if owners.get(one.name, key) != key}
+        self._postponed = {key: since for key, since in taken.items() if now - since < NAME_TIMEOUT}
+        failures = [f"a removed network still has the name of network {key}" for key in self._postponed]
+        return failures + await self.change([key for key in missing if key not in self._postponed], wanted, force=True)
 
-    async def change(self, operations: Iterable[op.NetworkOperation]) -> list[str]:
-        """Carry out operations in order; returns failures."""
+    def unwanted(self, wanted: Mapping[str, EngineNetwork]) -> list[str]:
+        """The ids of the networks to remove now."""
+        return [] if self._clock() < self.paused_until else [key for key in self.networks if key not in wanted]
+
+    async def change(self, network_ids: list[str], wanted: Mapping[str, EngineNetwork], *, force: bool) -> list[str]:
+        """Remove these networks, and create those that are wanted. `force` disconnects containers. Returns failures."""
         failures: list[str] = []
-        for operation in operations:
+        for key in network_ids:
             try:
-                match operation:
-                    case op.CreateNetwork(network):
-                        self.networks[network.network_id] = await self._engine.create(network)
-                    case op.RemoveNetwork(network, force):
-                        await self._engine.remove(network, force)
-                        self.networks.pop(network.network_id, None)
+                if key in self.networks:
+                    await self._engine.remove(self.networks[key], force)
+                    del self.networks[key]
+                if key in wanted:
+                    self.networks[key] = await self._engine.create(wanted[key])
             except EngineGone as error:
                 self._pause()
                 return [*failures, str(error)]
             except EngineError as error:
-                failures.append(f"engine network {network.name}: {error}")
+                failures.append(f"engine network {(wanted.get(key) or self.networks[key]).name}: {error}")
         return failures
 
     def _pause(self) -> None:
@@ -144,7 +138,7 @@ def creation_request(network: EngineNetwork, name: str) -> dict[str, Any]:
     }
 
 
-def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
+def read_network(entry: Mapping[str, Any]) -> EngineNetwork:
     """Parse one entry of GET /networks."""
     configs = (entry.get("IPAM") or {}).get("Config") or []
     own: Mapping[str, str] = next((config for config in configs if ":" not in config.get("Subnet", "")), {})
@@ -154,7 +148,7 @@ def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
     options = entry.get("Options") or {}
     mtu = options.get(MTU_OPTION, "")
     return EngineNetwork(
-        network_id=network_id,
+        network_id=entry["Labels"][NETWORK_LABEL],
         name=entry.get("Name", ""),
         bridge=options.get(_BRIDGE_NAME, ""),
         subnet=own.get("Subnet", ""),
@@ -165,4 +159,5 @@ def read_network(network_id: str, entry: Mapping[str, Any]) -> EngineNetwork:
         subnet6=own6.get("Subnet", ""),
         gateway6=own6.get("Gateway", ""),
         ip_range6=own6.get("IPRange", ""),
+        engine_id=entry["Id"],
     )

@@ -25,18 +25,16 @@ from swarm_agent.model.encryption import is_encrypted
 
 from .choice import AUTO, choose, lacking_for_ipv6
 from .engine import BridgeNetworks, EngineNetworks
-from .kernel import conntrack, ipvs, netlink, wireguard
+from .kernel import conntrack, ipvs, rtnetlink, wireguard
 from .kernel.host import HostKernel
-from .plan.drain import Draining, OwnedRow, advance, stale_connections
+from .plan.diff import Operation, summary
+from .plan.drain import Draining, stale_connections
 from .plan.encryption import LACKING
-from .plan.frontends import Balancer
-from .plan.iptables_balancer import IptablesBalancer
-from .plan.operations import Operation, summary
 from .plan.plan import plan
 from .plan.plan_cache import PlanCache
 from .plan.state import KernelState
 from .plan.tables import HostFacts, NetworkTables, NetworkUnavailable, duals_of
-from .report import MeshReport, frontends
+from .report import MeshReport, Reporter
 from .saved_tables import SavedTables
 
 log = logging.getLogger("swarm.network")
@@ -61,8 +59,8 @@ class NetworkManager:
         engine_socket: str = "/run/docker.sock",
         engine: EngineNetworks | None = None,
         balancer: str = AUTO,
-        on_applied: Callable[[int], None] | None = None,
-        memory: Path | None = None,
+        on_applied: Callable[[int], None] = lambda generation: None,
+        memory: Path,
     ) -> None:
         """`on_applied(generation)` is called in the event loop each time a newer generation is applied.
 
@@ -71,11 +69,10 @@ class NetworkManager:
         """
         self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat)
         self._wanted_balancer = balancer
-        self._balancer: Balancer = IptablesBalancer()  # placeholder until `start` probes the kernel
-        self._reason = ""
+        self._reason = ""  # why `start` chose the balancer
         self._on_applied = on_applied
-        self._key_file = memory.with_suffix(".key") if memory is not None else None
-        self._memory = SavedTables(memory, time.monotonic)
+        self._key_file = memory.with_suffix(".key")
+        self._memory = SavedTables(memory)
         self._engine = engine or EngineNetworks(engine_socket)
         self._bridges = BridgeNetworks(self._engine, time.monotonic)
         self._kernel = HostKernel()
@@ -91,11 +88,10 @@ class NetworkManager:
         # State from the last round:
         self._draining = Draining()
         self._cache = PlanCache()
-        self._rows: list[OwnedRow] = []
+        self._used = NetworkTables()  # includes saved and draining rows
         self._planned = KernelState()
         self._attachable: dict[str, str] = {}  # network id → engine's name for it
         self.failures: tuple[str, ...] = ()
-        self._problems: tuple[str, ...] = ()
         self.counters: Counter[str] = Counter()  # rounds, operations, repairs (rounds that undid external changes)
 
     @property
@@ -110,30 +106,31 @@ class NetworkManager:
 
     async def report(self) -> MeshReport:
         """The ports and VIPs that this host balances, as of the last round."""
-        state = self._planned
+        tables, state = self._used, self._planned
         connections = await asyncio.to_thread(ipvs.connections, state.services) if state.services else {}
         return MeshReport(
             node_id=self._facts.node_id,
             underlay=self._facts.underlay,
             mtu=self._facts.mtu,
-            balancer=self._balancer.name,
+            balancer=self._facts.balancer,
             reason=self._reason,
             rules=sum(map(len, state.chains.values())),
             services=len(state.services),
             destinations=len(state.destinations),
-            frontends=frontends(self._rows, self._tables, self._facts.node_id, state, connections),
+            frontends=Reporter(tables, self._facts.node_id, state, connections).frontends(),
             hosts=dict(self._tables.hosts),
             failures=list(self.failures),
-            problems=list(self._problems),
+            problems=state.problems,
         )
 
     async def start(self) -> None:
         """Start reconciling. Raises LookupError if the underlay address has no link or the balancer is unavailable."""
         behind_nat = self._facts.behind_nat
-        mtu = await asyncio.to_thread(netlink.underlay_mtu, self._facts.underlay, behind_nat=behind_nat)
-        self._facts = replace(self._facts, mtu=mtu, lacking=await asyncio.to_thread(lacking_for_ipv6))
-        self._balancer, self._reason = await asyncio.to_thread(choose, self._wanted_balancer)
-        log.info("load balancer: %s (%s)", self._balancer.name, self._reason)
+        mtu = await asyncio.to_thread(rtnetlink.underlay_mtu, self._facts.underlay, behind_nat=behind_nat)
+        balancer, self._reason = await asyncio.to_thread(choose, self._wanted_balancer)
+        log.info("load balancer: %s (%s)", balancer, self._reason)
+        lacking6 = await asyncio.to_thread(lacking_for_ipv6)
+        self._facts = replace(self._facts, mtu=mtu, balancer=balancer, lacking=lacking6)
         lacking = await asyncio.to_thread(wireguard.available)
         if not lacking and behind_nat:  # WireGuard peers accept packets from a host's underlay address only
             lacking = f"{self._facts.underlay} is not an address of this host"
@@ -166,20 +163,35 @@ class NetworkManager:
 
     async def attach(self, network_id: str, timeout: float = ATTACH_TIMEOUT) -> str:
         """Wait until a task can use the network; return its name in the engine. Raises NetworkUnavailable."""
-        found = await self._wait_until(
-            lambda: self._engine_name(network_id) is not None or self._impossible(network_id), timeout
-        )
-        if not found or self._impossible(network_id):
-            raise NetworkUnavailable(self._why_missing(network_id, timeout))
-        return self._engine_name(network_id) or network_id
+        await self._wait_until(lambda: bool(self._engine_name(network_id)), timeout)
+        if name := self._engine_name(network_id):
+            return name
+        known = next((item for item in self._tables.networks if item.id == network_id), None)
+        if known is None:
+            reason = "the manager has not told this host about it"
+        elif network_id not in self._tables.own:
+            reason = "the manager has not given this host an address on it"
+        else:
+            problems = [text for text in self._planned.problems if network_id in text]
+            reason = "; ".join((*problems, *self.failures)) or "it is still being made"
+        name = known.spec.name if known else network_id
+        raise NetworkUnavailable(f"network {name} is not usable on this host after {timeout:.0f} s: {reason}")
+
+    def _engine_name(self, network_id: str) -> str:
+        """The network's name in the engine, or "" if it is not ready. Raises NetworkUnavailable if it never will be."""
+        for network in self._tables.networks:
+            if network.id == network_id and is_encrypted(network) and not self._facts.key:
+                raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {LACKING}")
+            if network.id == network_id and not network.is_overlay:
+                return network.spec.name or network_id
+        return self._attachable.get(network_id, "")
 
     async def remove_all(self) -> None:
         """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected."""
         self._bridges.paused_until = 0.0
         generation = self.update(NetworkTables())
         self._memory.remove()
-        if self._key_file is not None:
-            self._key_file.unlink(missing_ok=True)
+        self._key_file.unlink(missing_ok=True)
         if self._task is None:
             await self._round()
         if not await self._wait_until(
@@ -240,50 +252,44 @@ class NetworkManager:
         self._wake.clear()
         generation, tables = self._generation, self._memory.completed(self._tables)
         looking = self._kernel.known is None
-        self._draining, rows = advance(self._draining, tables.endpoints, tables.hosts, time.monotonic())
-        planned = await asyncio.to_thread(
-            plan, replace(tables, endpoints=rows), self._facts, self._balancer, self._cache
-        )
-        wanted = planned.state
+        used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
+        wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
 
         before = dict(self._bridges.networks)
-        engine_failures, removals = await self._bridges.create(wanted, look=looking)
+        engine_failures = await self._bridges.create(wanted.networks, look=looking)
         if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
         operations, kernel_failures, damaged = await asyncio.to_thread(
             self._kernel.apply, wanted, self._bridges.networks, None if self.failures else self._planned
         )
-        stale = stale_connections(self._rows, rows, duals_of(tables.networks), self._facts.node_id)
+        stale = stale_connections(self._used.endpoints, used.endpoints, duals_of(tables.networks), self._facts.node_id)
         stale_failures = await asyncio.to_thread(conntrack.drop, stale) if stale else []
-        engine_failures += await self._bridges.change(removals)
-        if removals:  # a bridge that we recreated after an external deletion may remain
-            self._kernel.known = None
+        if unwanted := self._bridges.unwanted(wanted.networks):
+            # A network stays until it has no containers, unless this host leaves its cluster.
+            engine_failures += await self._bridges.change(unwanted, {}, force=not tables.networks)
+            self._kernel.known = None  # a bridge that we recreated after an external deletion may remain
             applied = None if engine_failures or kernel_failures else wanted
             more, left, lost = await asyncio.to_thread(self._kernel.apply, wanted, self._bridges.networks, applied)
-            operations, kernel_failures, damaged = [*operations, *more], [*kernel_failures, *left], damaged or lost
+            operations, kernel_failures, damaged = operations + more, kernel_failures + left, damaged or lost
 
-        failures = (*engine_failures, *map(str, kernel_failures), *stale_failures)
-        self._rows, self._planned = rows, wanted
+        failures = (*engine_failures, *kernel_failures, *stale_failures)
         await asyncio.to_thread(self._memory.save, tables)
-        self._kernel.known = None if failures else wanted
         repaired = damaged or (looking and generation == self.applied_generation)
-        self._record(operations, failures, planned.problems, repaired=repaired)
+        self._record(operations, failures, wanted.problems, repaired=repaired)
+        self._used, self._planned, self.failures = used, wanted, failures
+        self._kernel.known = None if failures else wanted
         async with self._round_done:
-            self._attachable = {
-                network_id: network.name
-                for network_id, network in self._bridges.networks.items()
-                if network_id in wanted.networks
-            }
+            self._attachable = {key: one.name for key, one in self._bridges.networks.items() if key in wanted.networks}
             newly = not kernel_failures and generation > self.applied_generation
             if newly:
                 self.applied_generation = generation
             self._round_done.notify_all()
-        if newly and self._on_applied is not None:
+        if newly:
             self._on_applied(generation)
         return failures
 
     def _record(
-        self, operations: list[Operation], failures: tuple[str, ...], problems: tuple[str, ...], *, repaired: bool
+        self, operations: list[Operation], failures: tuple[str, ...], problems: list[str], *, repaired: bool
     ) -> None:
         self.counters["rounds"] += 1
         self.counters["operations"] += len(operations)
@@ -294,34 +300,5 @@ class NetworkManager:
             log.info("data plane changed: %s", summary(operations))
         if failures != self.failures and failures:
             log.error("the data plane is incomplete; retrying: %s", "; ".join(failures))
-        if problems != self._problems and problems:
+        if problems != self._planned.problems and problems:
             log.error("ignored in the data plane: %s", "; ".join(problems))
-        self.failures, self._problems = failures, problems
-
-    # --- tasks' networks ---------------------------------------------------------------------------------------------
-
-    def _why_missing(self, network_id: str, timeout: float) -> str:
-        known = next((item for item in self._tables.networks if item.id == network_id), None)
-        name = known.spec.name if known else network_id
-        if self._impossible(network_id):
-            return f"network {name} is not available on this host: {LACKING}"
-        if known is None:
-            reason = "the manager has not told this host about it"
-        elif network_id not in self._tables.own:
-            reason = "the manager has not given this host an address on it"
-        else:
-            told = [text for text in self._problems if network_id in text]
-            reason = "; ".join((*told, *self.failures)) or "it is still being made"
-        return f"network {name} is not usable on this host after {timeout:.0f} s: {reason}"
-
-    def _impossible(self, network_id: str) -> bool:
-        """Whether the network requires encryption and this host does not support it."""
-        return not self._facts.key and any(
-            item.id == network_id and is_encrypted(item) for item in self._tables.networks
-        )
-
-    def _engine_name(self, network_id: str) -> str | None:
-        for network in self._tables.networks:
-            if network.id == network_id and not network.is_overlay:
-                return network.spec.name
-        return self._attachable.get(network_id)

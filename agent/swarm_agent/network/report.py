@@ -6,15 +6,13 @@ The report uses the rows of the last round, so it shows what was sent to the ker
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
+from dataclasses import dataclass
 
 import msgspec
 
-from swarm_agent.model.rows import AddressRow, PortRow
-
 from .plan.drain import OwnedRow
-from .plan.frontends import Published, ingress_address
-from .plan.iptables_balancer import virtual_chain
+from .plan.frontends import Port, Target, Vip, ports_of, vips_of
 from .plan.names import PUBLISHED_BIT, VIP_BIT
 from .plan.state import IPV6, ChainKey, Destination, KernelState
 from .plan.tables import NetworkTables, duals_of
@@ -59,78 +57,62 @@ class MeshReport(msgspec.Struct, frozen=True):
     problems: list[str]  # what could not be planned
 
 
-def frontends(
-    rows: Iterable[OwnedRow],
-    tables: NetworkTables,
-    node_id: str,
-    state: KernelState,
-    connections: Mapping[Destination, int],
-) -> list[Frontend]:
-    """All frontends: ports sorted by number, then VIPs sorted by network."""
-    names = {network.id: network.spec.name or network.id for network in tables.networks}
-    duals = duals_of(tables.networks)
-    ingress = next((network.id for network in tables.networks if network.spec.ingress), "")
-    ports: dict[tuple[int, str, tuple[str, ...]], list[tuple[OwnedRow, AddressRow, PortRow]]] = defaultdict(list)
-    vips: dict[tuple[str, str], list[tuple[OwnedRow, AddressRow]]] = defaultdict(list)
-    for owner, row in rows:
-        own = ingress_address(row, ingress)
-        for port in row.ports:
-            if own is not None and port.published and port.mode != "host":
-                ports[port.published, port.protocol or "tcp", port.addresses].append(((owner, row), own, port))
-        for address in row.addresses:
-            if address.vip:
-                vips[names.get(address.network_id, address.network_id), address.vip].append(((owner, row), address))
+Tasks = list[tuple[OwnedRow, Target]]
 
-    def backend(owned: OwnedRow, address: AddressRow, port: int, marks: Sequence[int]) -> Backend:
-        owner, row = owned
-        known = [connections[key] for mark in marks if (key := (mark, address.ip, port)) in connections]
+
+@dataclass(frozen=True, slots=True)
+class Reporter:
+    """Describes the plan `state`, which node `node_id` made from `tables`. `connections`: the counts of IPVS."""
+
+    tables: NetworkTables
+    node_id: str
+    state: KernelState
+    connections: Mapping[Destination, int]
+
+    def frontends(self) -> list[Frontend]:
+        """All frontends: ports sorted by number, then VIPs sorted by network."""
+        names = {network.id: network.spec.name or network.id for network in self.tables.networks}
+        duals = duals_of(self.tables.networks)
+        ports: dict[Port, Tasks] = defaultdict(list)
+        vips: dict[Vip, Tasks] = defaultdict(list)
+        ingress = self.tables.ingress_id
+        for owned in sorted(self.tables.endpoints, key=lambda one: (one[1].service_name, one[1].slot, one[1].task_id)):
+            for port, target in ports_of(owned[1], ingress):
+                ports[port].append((owned, target))
+            for vip, target in vips_of(owned[1]):
+                vips[vip].append((owned, target))
+        found = []
+        for port in sorted(ports, key=lambda port: (port.number, port)):
+            name = f"{port.number}/{port.protocol}" + (f" on {', '.join(port.addresses)}" if port.addresses else "")
+            found.append(self._frontend("port", name, names.get(ingress, ""), ("nat", port.chain("P")), ports[port]))
+        for network, ip, vip in sorted((names.get(vip.network_id, vip.network_id), vip.ip, vip) for vip in vips):
+            found.append(self._frontend("vip", ip, network, ("nat", vip.chain), vips[vip]))
+            dual = duals.get(vip.network_id)
+            if dual is not None and (ip6 := dual.beside(ip)):
+                tasks = [(owned, (dual.beside(address), 0)) for owned, (address, _) in vips[vip]]
+                found.append(self._frontend("vip", ip6, network, (f"nat{IPV6}", Vip(vip.network_id, ip6).chain), tasks))
+        return found
+
+    def _frontend(self, kind: str, name: str, network: str, chain: ChainKey, tasks: Tasks) -> Frontend:
+        bit, targets = PUBLISHED_BIT if kind == "port" else VIP_BIT, {target for _, target in tasks}
+        marks = sorted({mark for mark, ip, port in self.state.destinations if mark & bit and (ip, port) in targets})
+        if marks:
+            programmed = "ipvs " + ", ".join(f"{mark:#x}" for mark in marks)
+        else:
+            programmed = " ".join(chain) if chain in self.state.chains else "nothing: no task is active"
+        return Frontend(kind, name, network, programmed, [self._backend(*task, marks) for task in tasks])
+
+    def _backend(self, owned: OwnedRow, target: Target, marks: list[int]) -> Backend:
+        (owner, row), (ip, port) = owned, target
+        counts = [self.connections[mark, ip, port] for mark in marks if (mark, ip, port) in self.connections]
         return Backend(
             task_id=row.task_id,
             service=row.service_name,
             slot=row.slot,
             node_id=owner,
-            host=tables.hosts.get(owner, ""),
-            address=f"{address.ip}:{port}" if port else address.ip,
+            host=self.tables.hosts.get(owner, ""),
+            address=f"{ip}:{port}" if port else ip,
             state="active" if row.active else "draining",
-            here=owner == node_id,
-            connections=sum(known) if known else None,
+            here=owner == self.node_id,
+            connections=sum(counts) if counts else None,
         )
-
-    found = []
-    for (number, protocol, bound), entries in sorted(ports.items(), key=lambda item: item[0]):
-        marks = _marks(state, PUBLISHED_BIT, {(address.ip, port.target) for _, address, port in entries})
-        chain = Published(protocol, number, (), addresses=bound).chain("P")
-        name = f"{number}/{protocol}" + (f" on {', '.join(bound)}" if bound else "")
-        backends = [backend(owned, address, port.target, marks) for owned, address, port in entries]
-        network = names.get(ingress, "")
-        found.append(Frontend("port", name, network, _where(state, ("nat", chain), marks), _sorted(backends)))
-    for (network, vip), tasks in sorted(vips.items()):
-        marks = _marks(state, VIP_BIT, {(address.ip, 0) for _, address in tasks})
-        backends = [backend(owned, address, 0, marks) for owned, address in tasks]
-        where = _where(state, ("nat", virtual_chain(vip)), marks)
-        found.append(Frontend("vip", vip, network, where, _sorted(backends)))
-        dual = duals.get(tasks[0][1].network_id)
-        if dual is not None and (vip6 := dual.beside(vip)):
-            backends = [
-                msgspec.structs.replace(one, address=dual.beside(one.address), connections=None) for one in backends
-            ]
-            where = _where(state, (f"nat{IPV6}", virtual_chain(vip6)), ())
-            found.append(Frontend("vip", vip6, network, where, _sorted(backends)))
-    return found
-
-
-def _sorted(backends: list[Backend]) -> list[Backend]:
-    return sorted(backends, key=lambda item: (item.service, item.slot, item.task_id))
-
-
-def _marks(state: KernelState, bit: int, targets: set[tuple[str, int]]) -> list[int]:
-    """The IPVS services that have one of these destinations."""
-    return sorted({mark for mark, ip, port in state.destinations if mark & bit and (ip, port) in targets})
-
-
-def _where(state: KernelState, key: ChainKey, marks: Sequence[int]) -> str:
-    if marks:
-        return "ipvs " + ", ".join(f"{mark:#x}" for mark in marks)
-    if key in state.chains:
-        return " ".join(key)
-    return "nothing: no task is active"

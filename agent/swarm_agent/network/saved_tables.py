@@ -8,7 +8,7 @@ file must not survive a reboot, so it belongs under /run.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -24,27 +24,19 @@ SETTLE = 10.0  # seconds after startup during which saved rows fill in for missi
 
 
 class SavedTables:
-    """Manages the file and the tables that the previous agent saved in it. Without a path, nothing is saved."""
+    """Manages the file and the tables that the previous agent saved in it."""
 
-    def __init__(self, path: Path | None, clock: Callable[[], float]) -> None:
+    def __init__(self, path: Path) -> None:
         self._path = path
-        self._clock = clock
         self._old: NetworkTables | None = None
         self._saved: NetworkTables | None = None
-        self._settled = 0.0  # when the saved rows expire
-
-    @property
-    def due(self) -> float:
-        """When the saved rows expire, which requires a new plan."""
-        return self._settled if self._old is not None else float("inf")
+        self.due = float("inf")  # when the saved rows expire, which requires a new plan
 
     def load(self) -> None:
         """Read the saved tables. Blocking."""
-        if self._path is None:
-            return
         try:
             self._old = msgspec.msgpack.decode(self._path.read_bytes(), type=NetworkTables)
-            self._settled = self._clock() + SETTLE
+            self.due = time.monotonic() + SETTLE
         except FileNotFoundError:
             pass
         except (OSError, msgspec.DecodeError) as error:
@@ -52,16 +44,14 @@ class SavedTables:
 
     def completed(self, tables: NetworkTables) -> NetworkTables:
         """The tables, plus the saved rows of hosts whose rows have not arrived yet."""
-        if self._old is None:
-            return tables
-        if self._clock() >= self._settled or is_settled(tables, self._old):
-            self._old = None
-            return tables
-        return with_saved(tables, self._old)
+        if self._old is not None and time.monotonic() < self.due and not is_settled(tables, self._old):
+            return with_saved(tables, self._old)
+        self._old, self.due = None, float("inf")
+        return tables
 
     def save(self, tables: NetworkTables) -> None:
         """Write the tables to the file if they changed. Only root can read it: it shows where tasks run. Blocking."""
-        if self._path is None or tables is self._saved or not tables.networks:
+        if tables is self._saved or not tables.networks:
             return
         try:
             write_private(self._path, msgspec.msgpack.encode(tables))
@@ -72,8 +62,7 @@ class SavedTables:
     def remove(self) -> None:
         """Delete the file and discard the saved rows."""
         self._old = None
-        if self._path is not None:
-            self._path.unlink(missing_ok=True)
+        self._path.unlink(missing_ok=True)
 
 
 def with_saved(tables: NetworkTables, saved: NetworkTables) -> NetworkTables:

@@ -6,19 +6,12 @@ chain can be removed only if no rule jumps to it, and a rule can jump only to an
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from swarm_agent.network.plan.diff import kernel_operations, link_of_sysctl, network_operations
-from swarm_agent.network.plan.operations import (
-    CreateNetwork,
-    NetworkOperation,
-    Operation,
-    Remove,
-    RemoveNetwork,
-    Restore,
-    Set,
-)
+from swarm_agent.network.engine import BridgeNetworks
+from swarm_agent.network.plan.diff import Operation, Remove, Restore, Set, kernel_operations, link_of_sysctl
 from swarm_agent.network.plan.state import (
     Bridge,
     Chain,
@@ -59,13 +52,13 @@ class KernelModel:
             dict(self.bridges),
             dict(self.vxlans),
             dict(self.fdb),
-            frozenset(self.port_fdb),
+            set(self.port_fdb),
             dict(self.neighbours),
             dict(self.routes),
-            frozenset(self.rules),
+            set(self.rules),
             dict(self.sysctls),
             dict(self.chains),
-            frozenset(self.jumps),
+            set(self.jumps),
             dict(self.services),
             dict(self.destinations),
             self.timeouts,
@@ -73,30 +66,23 @@ class KernelModel:
             dict(self.wireguard_peers),
         )
 
-    def bring_to(self, wanted: KernelState) -> list[Operation | NetworkOperation]:
+    def bring_to(self, wanted: KernelState) -> list[Operation | EngineNetwork]:
         """Reconcile like the driver: create engine networks, update the kernel, then remove engine networks."""
-        creations, removals = network_operations(self.state(), wanted)
-        for operation in creations:
-            self.apply(operation)
-        operations = kernel_operations(self.state(), wanted)
-        for operation in (*operations, *removals):
-            self.apply(operation)
-        return [*creations, *operations, *removals]
+        engine = EngineModel(self)
+        bridges = BridgeNetworks(engine, lambda: 0.0)
 
-    def apply(self, operation: Operation | NetworkOperation) -> None:
+        async def reconcile() -> list[Operation]:
+            assert not await bridges.create(wanted.networks, look=True)
+            operations = kernel_operations(self.state(), wanted)
+            for operation in operations:
+                self.apply(operation)
+            assert not await bridges.change(bridges.unwanted(wanted.networks), {}, force=False)
+            return operations
+
+        return [*asyncio.run(reconcile()), *engine.changed]
+
+    def apply(self, operation: Operation) -> None:
         match operation:
-            case CreateNetwork(network):
-                assert network.network_id not in self.networks and network.bridge not in self.bridges
-                self.networks[network.network_id] = network
-                address = f"{network.gateway}/{network.subnet.partition('/')[2]}"
-                self.bridges[network.bridge] = Bridge("aa:aa:aa:aa:aa:aa", address)
-            case RemoveNetwork(network, _):
-                del self.networks[network.network_id]
-                self.bridges.pop(network.bridge, None)
-                for name, vxlan in self.vxlans.items():
-                    if vxlan.bridge == network.bridge:
-                        self.vxlans[name] = replace(vxlan, bridge="")
-                self._forget({network.bridge})
             case Set("bridges", link, bridge):
                 assert bridge.mtu and any(network.bridge == link for network in self.networks.values())
                 self.bridges[link] = bridge
@@ -201,3 +187,27 @@ class KernelModel:
         """Flush an iptables table and delete its chains, as another program might."""
         self.chains = {key: rules for key, rules in self.chains.items() if key[0] != table}
         self.jumps = {jump for jump in self.jumps if jump.table != table}
+
+
+@dataclass
+class EngineModel:
+    """The engine of a host. `changed` holds the networks that it has created or removed."""
+
+    host: KernelModel
+    changed: list[EngineNetwork] = field(default_factory=list)
+
+    async def list(self) -> dict[str, EngineNetwork]:
+        return dict(self.host.networks)
+
+    async def create(self, network: EngineNetwork) -> EngineNetwork:
+        assert network.network_id not in self.host.networks and network.bridge not in self.host.bridges
+        self.host.networks[network.network_id] = network
+        address = f"{network.gateway}/{network.subnet.partition('/')[2]}"
+        self.host.bridges[network.bridge] = Bridge("aa:aa:aa:aa:aa:aa", address)
+        self.changed.append(network)
+        return network
+
+    async def remove(self, network: EngineNetwork, force: bool) -> None:
+        del self.host.networks[network.network_id]
+        self.host.lose_link(network.bridge)
+        self.changed.append(network)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
-from swarm_agent.network.plan.drain import LINGER, Draining, OwnedRow, advance, stale_connections
+from swarm_agent.network.plan.drain import LINGER, Draining, OwnedRow, stale_connections
 from swarm_agent.network.plan.state import RepliesFrom, Selection, SentTo
 
 HOSTS = {"a": "192.168.0.1", "b": "192.168.0.2"}
@@ -26,42 +26,47 @@ def stale(before: list[OwnedRow], after: list[OwnedRow], node_id: str = "") -> l
 
 def test_a_withdrawn_row_lingers_as_inactive_until_its_timeout() -> None:
     item = ("a", row("t"))
-    state, rows = advance(Draining(), [item], HOSTS, 0)
+    state = Draining()
+    rows = state.advance([item], HOSTS, 0)
     assert rows == [item]
-    state, rows = advance(state, [], HOSTS, 1)
+    rows = state.advance([], HOSTS, 1)
     assert rows == [inactive(item)]
     assert state.next_wake() == 1 + LINGER
-    state, rows = advance(state, [], HOSTS, 1 + LINGER / 2)
+    rows = state.advance([], HOSTS, 1 + LINGER / 2)
     assert rows == [inactive(item)]
-    state, rows = advance(state, [], HOSTS, 1 + LINGER)
+    rows = state.advance([], HOSTS, 1 + LINGER)
     assert rows == []
     assert state.next_wake() == float("inf")
 
 
 def test_rows_of_a_dead_host_do_not_linger() -> None:
-    state, _ = advance(Draining(), [("a", row("t"))], HOSTS, 0)
-    _, rows = advance(state, [], {"b": "192.168.0.2"}, 1)
+    state = Draining()
+    state.advance([("a", row("t"))], HOSTS, 0)
+    rows = state.advance([], {"b": "192.168.0.2"}, 1)
     assert rows == []
 
 
 def test_an_already_inactive_row_is_removed_at_once() -> None:
-    state, _ = advance(Draining(), [inactive(("a", row("t")))], HOSTS, 0)
-    _, rows = advance(state, [], HOSTS, 1)
+    state = Draining()
+    state.advance([inactive(("a", row("t")))], HOSTS, 0)
+    rows = state.advance([], HOSTS, 1)
     assert rows == []
 
 
 def test_a_row_that_returns_is_active_again() -> None:
     item = ("a", row("t"))
-    state, _ = advance(Draining(), [item], HOSTS, 0)
-    state, _ = advance(state, [], HOSTS, 1)
-    state, rows = advance(state, [item], HOSTS, 2)
+    state = Draining()
+    state.advance([item], HOSTS, 0)
+    state.advance([], HOSTS, 1)
+    rows = state.advance([item], HOSTS, 2)
     assert rows == [item]
     assert state.next_wake() == float("inf")
 
 
 def test_an_address_goes_to_its_next_task_at_once() -> None:
-    state, _ = advance(Draining(), [("a", row("old"))], HOSTS, 0)
-    _, rows = advance(state, [("b", row("new"))], HOSTS, 1)
+    state = Draining()
+    state.advance([("a", row("old"))], HOSTS, 0)
+    rows = state.advance([("b", row("new"))], HOSTS, 1)
     assert rows == [("b", row("new"))]
 
 

@@ -12,15 +12,13 @@ import pytest
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import PeerRow
 from swarm_agent.model.specs import Driver, NetworkSpec
-from swarm_agent.netlink import attributes
+from swarm_agent.netlink import attributes, pack
 from swarm_agent.network.kernel import wireguard
-from swarm_agent.network.plan.diff import kernel_operations
+from swarm_agent.network.plan.diff import Remove, Set, kernel_operations
 from swarm_agent.network.plan.encryption import LACKING
-from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.names import MESH_LINK, WIREGUARD_LINK, WIREGUARD_TABLE
-from swarm_agent.network.plan.operations import Remove, Set
 from swarm_agent.network.plan.plan import plan
-from swarm_agent.network.plan.state import KernelPlan, KernelState, Rule, WireGuard
+from swarm_agent.network.plan.state import KernelState, Rule, WireGuard
 from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, NetworkUnavailable, own_peer_rows
 from swarm_agent.network.reconciler import NetworkManager
 
@@ -51,37 +49,37 @@ PEERS = [
 ]
 
 
-def planned(facts: HostFacts = FACTS, *, networks: list[Network] | None = None, peers: object = PEERS) -> KernelPlan:
+def planned(facts: HostFacts = FACTS, *, networks: list[Network] | None = None, peers: object = PEERS) -> KernelState:
     tables = NetworkTables(
         networks=networks or [network("ingress", 1, False, ingress=True), SECRET, OPEN],
         own={"ingress": "10.0.1.2/24", "secret": "10.0.2.2/24", "open": "10.0.3.2/24"},
         hosts=HOSTS,
         peers=peers,  # type: ignore[arg-type]
     )
-    return plan(tables, facts, IptablesBalancer())
+    return plan(tables, facts)
 
 
 def test_vxlan_of_an_encrypted_network_uses_its_own_port_routed_through_wireguard() -> None:
-    state = planned().state
+    state = planned()
     assert (state.vxlans["swv-secret"].port, state.vxlans["swv-open"].port) == (VXLAN_PORT, 4789)
     assert Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT) in state.rules
     assert state.wireguards == {WIREGUARD_LINK: WireGuard(key(1), WIREGUARD_PORT, 1440, "169.254.77.2/32")}
 
 
 def test_only_hosts_on_an_encrypted_network_of_this_host_are_peers() -> None:
-    state = planned().state
+    state = planned()
     assert state.wireguard_peers == {(WIREGUARD_LINK, key(2)): "192.168.7.2"}
     assert {prefix for table, prefix in state.routes if table == WIREGUARD_TABLE} == {"192.168.7.2/32"}
 
 
 def test_an_encrypted_networks_packets_leave_room_for_wireguard() -> None:
-    state = planned().state
+    state = planned()
     assert (state.networks["secret"].mtu, state.networks["open"].mtu) == (1390, 1450)
     assert state.vxlans["swv-secret"].mtu == 1390
 
 
 def test_plaintext_packets_of_an_encrypted_network_are_dropped_in_both_directions() -> None:
-    chains = planned().state.chains
+    chains = planned().chains
     assert chains["mangle", "SWARM-MARK-OUT"][0] == f"! -o {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -j DROP"
     assert chains["raw", "SWARM-RAW"][:3] == (
         f"-i {WIREGUARD_LINK} -p udp -m udp --dport {VXLAN_PORT} -m addrtype --dst-type LOCAL -j RETURN",
@@ -91,40 +89,40 @@ def test_plaintext_packets_of_an_encrypted_network_are_dropped_in_both_direction
 
 
 def test_a_cluster_without_encrypted_networks_has_no_wireguard_state() -> None:
-    state = planned(networks=[OPEN]).state
+    state = planned(networks=[OPEN])
     assert not state.wireguards and not state.wireguard_peers
     assert not any(WIREGUARD_LINK in rule for chain in state.chains.values() for rule in chain)
 
 
 def test_published_ports_are_encrypted_when_the_ingress_network_is() -> None:
-    mesh = planned(networks=[network("ingress", 1, True, ingress=True)]).state.vxlans[MESH_LINK]
+    mesh = planned(networks=[network("ingress", 1, True, ingress=True)]).vxlans[MESH_LINK]
     assert (mesh.port, mesh.mtu) == (VXLAN_PORT, 1390)
-    assert planned().state.vxlans[MESH_LINK].port == 4789
+    assert planned().vxlans[MESH_LINK].port == 4789
 
 
 def test_a_host_without_wireguard_leaves_the_network_out_and_sends_nothing_in_the_clear() -> None:
     result = planned(replace(FACTS, key=""))
-    assert result.problems == (f"network secret (secret): {LACKING}",)
-    assert set(result.state.networks) == {"ingress", "open"}
-    assert not result.state.wireguards
-    assert "DROP" in result.state.chains["mangle", "SWARM-MARK-OUT"][0]
+    assert result.problems == [f"network secret (secret): {LACKING}"]
+    assert set(result.networks) == {"ingress", "open"}
+    assert not result.wireguards
+    assert "DROP" in result.chains["mangle", "SWARM-MARK-OUT"][0]
 
 
 def test_a_malformed_key_is_reported_and_its_host_is_not_a_peer() -> None:
     result = planned(peers=[("other", PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", "; rm -rf"))])
-    assert result.state.wireguard_peers == {}
+    assert result.wireguard_peers == {}
     assert "peer row of network secret from node other" in result.problems[0]
 
 
 def test_a_host_without_key_gets_no_entry_on_an_encrypted_network() -> None:
     peers = [("other", PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03")), PEERS[2]]
-    state = planned(peers=peers).state
+    state = planned(peers=peers)
     assert {link for link, _ in state.fdb} == {"swv-open", MESH_LINK}
     assert ("swv-secret", "10.0.2.3") not in state.neighbours
 
 
 def test_wireguard_links_peers_and_routes_are_set_before_fdb_entries() -> None:
-    operations = kernel_operations(KernelState(networks=planned().state.networks), planned().state)
+    operations = kernel_operations(KernelState(networks=planned().networks), planned())
     tables = [one.table for one in operations if isinstance(one, Set)]
     positions = [tables.index(table) for table in ("wireguards", "wireguard_peers", "routes", "rules", "fdb")]
     assert positions == sorted(positions)
@@ -134,7 +132,7 @@ def test_wireguard_links_peers_and_routes_are_set_before_fdb_entries() -> None:
 
 def test_a_host_that_comes_back_with_another_key_replaces_its_old_one() -> None:
     fresh = PeerRow("secret", "10.0.2.3", "02:42:0a:00:02:03", key(9))
-    before, after = planned().state, planned(peers=[PEERS[0], ("other", fresh), PEERS[2]]).state
+    before, after = planned(), planned(peers=[PEERS[0], ("other", fresh), PEERS[2]])
     assert kernel_operations(before, after) == [
         Set("wireguard_peers", (WIREGUARD_LINK, key(9)), ("192.168.7.2", WIREGUARD_PORT)),
         Remove("wireguard_peers", (WIREGUARD_LINK, key(2))),
@@ -146,7 +144,12 @@ def test_own_peer_rows_carry_the_key() -> None:
 
 
 async def test_attach_fails_at_once_on_a_host_that_cannot_encrypt() -> None:
-    manager = NetworkManager(node_id="me", underlay="192.168.7.1", engine_socket="/nonexistent/docker.sock")
+    manager = NetworkManager(
+        node_id="me",
+        underlay="192.168.7.1",
+        engine_socket="/nonexistent/docker.sock",
+        memory=Path("/nonexistent/tables"),
+    )
     manager.update(NetworkTables(networks=[SECRET], own={"secret": "10.0.2.2/24"}))
     with pytest.raises(NetworkUnavailable) as caught:
         await manager.attach("secret")
@@ -174,7 +177,7 @@ def test_the_key_is_persistent_and_readable_only_by_its_owner(tmp_path: Path) ->
 
 
 def test_a_peer_may_send_as_its_own_address_only() -> None:
-    body = wireguard.encoded(Set("wireguard_peers", (WIREGUARD_LINK, key(2)), ("192.168.7.2", WIREGUARD_PORT)))
+    body = pack(wireguard.encoded(Set("wireguard_peers", (WIREGUARD_LINK, key(2)), ("192.168.7.2", WIREGUARD_PORT))))
     ((kind, peers),) = attributes(body, 0)
     ((_, peer),) = attributes(peers, 0)
     found = dict(attributes(peer, 0))
@@ -185,6 +188,6 @@ def test_a_peer_may_send_as_its_own_address_only() -> None:
 
 
 def test_a_peer_is_removed_by_its_key() -> None:
-    ((_, peers),) = attributes(wireguard.encoded(Remove("wireguard_peers", (WIREGUARD_LINK, key(2)))), 0)
+    ((_, peers),) = attributes(pack(wireguard.encoded(Remove("wireguard_peers", (WIREGUARD_LINK, key(2))))), 0)
     ((_, peer),) = attributes(peers, 0)
     assert dict(attributes(peer, 0)) == {1: bytes([2]) * 32, 3: b"\x01\0\0\0"}

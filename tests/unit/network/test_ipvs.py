@@ -4,53 +4,61 @@ from __future__ import annotations
 
 import pytest
 
+from swarm_agent.netlink import pack
 from swarm_agent.network.choice import choose
 from swarm_agent.network.kernel.ipvs import encoded, is_ours
-from swarm_agent.network.plan.frontends import Published, Target, VirtualAddress
-from swarm_agent.network.plan.ipvs_balancer import IpvsBalancer, numbers
+from swarm_agent.network.plan.diff import Set
+from swarm_agent.network.plan.frontends import Backends, Port, Target, Vip
+from swarm_agent.network.plan.ipvs_balancer import add_frontends, numbers
 from swarm_agent.network.plan.names import LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE
-from swarm_agent.network.plan.operations import Set
-from swarm_agent.network.plan.state import Rule
+from swarm_agent.network.plan.state import EngineNetwork, KernelState, Rule
 
-A, B, C = (Target(f"10.0.0.{number}", 80) for number in (3, 4, 5))
-SUBNETS = {"net": "10.0.1.0/24"}
+A, B, C = ((f"10.0.0.{number}", 80) for number in (3, 4, 5))
+NETWORK = EngineNetwork("net", "net", "swb-net", "10.0.1.0/24", "10.0.1.2", "", 1450)
+VIP = Vip("net", "10.0.1.9")
 
 
-def port(*targets: Target, draining: tuple[Target, ...] = (), protocol: str = "tcp") -> Published:
-    return Published(protocol, 8080, targets, draining)
+def port(*targets: Target, draining: tuple[Target, ...] = (), protocol: str = "tcp") -> tuple[Port, Backends]:
+    return Port(protocol, 8080), Backends(targets, draining)
+
+
+def balance(ports: list[tuple[Port, Backends]], vips: list[tuple[Vip, Backends]]) -> KernelState:
+    state = KernelState(networks={"net": NETWORK})
+    add_frontends(state, dict(ports), dict(vips))
+    return state
 
 
 def test_a_port_is_one_mark_and_one_service_however_many_tasks_it_has() -> None:
-    few, many = (IpvsBalancer().balance([port(*tasks)], [], {}).state for tasks in ((A,), (A, B, C)))
+    few, many = (balance([port(*tasks)], []) for tasks in ((A,), (A, B, C)))
     (mark,) = many.services
     assert mark & PUBLISHED_BIT and not mark & VIP_BIT
     assert many.chains["mangle", "SWARM-PUBLISH"] == few.chains["mangle", "SWARM-PUBLISH"]
     assert many.chains["mangle", "SWARM-PUBLISH"] == (
         f"-p tcp -m tcp --dport 8080 -j MARK --set-xmark {mark:#x}/0xffffffff",
     )
-    assert many.destinations == {(mark, task.ip, 80): 1 for task in (A, B, C)}
+    assert many.destinations == {(mark, task[0], 80): 1 for task in (A, B, C)}
 
 
 def test_draining_tasks_keep_connections_and_get_no_new_ones() -> None:
-    balanced = IpvsBalancer().balance([port(A, draining=(B,))], [], {}).state
+    balanced = balance([port(A, draining=(B,))], [])
     assert sorted(balanced.destinations.values()) == [0, 1]
-    assert {ip: weight for (_, ip, _), weight in balanced.destinations.items()} == {A.ip: 1, B.ip: 0}
+    assert {ip: weight for (_, ip, _), weight in balanced.destinations.items()} == {A[0]: 1, B[0]: 0}
 
 
 def test_udp_clients_leave_a_draining_task_at_once() -> None:
-    balanced = IpvsBalancer().balance([port(A, draining=(B,), protocol="udp")], [], {}).state
-    assert [ip for _, ip, _ in balanced.destinations] == [A.ip]
+    balanced = balance([port(A, draining=(B,), protocol="udp")], [])
+    assert [ip for _, ip, _ in balanced.destinations] == [A[0]]
 
 
 def test_a_port_with_only_draining_tasks_accepts_no_new_connection() -> None:
-    balanced = IpvsBalancer().balance([port(draining=(A,))], [], {}).state
+    balanced = balance([port(draining=(A,))], [])
     assert balanced.chains["mangle", "SWARM-PUBLISH"] == ()
     assert list(balanced.destinations.values()) == [0]
 
 
 def test_a_vip_has_one_udp_service_and_one_for_other_protocols_on_all_ports() -> None:
-    vip = VirtualAddress("net", "10.0.1.9", (Target("10.0.1.3"),))
-    balanced = IpvsBalancer().balance([], [vip], SUBNETS).state
+    vip = VIP, Backends([("10.0.1.3", 0)])
+    balanced = balance([], [vip])
     assert len(balanced.services) == 2
     assert all(mark & VIP_BIT and not mark & PUBLISHED_BIT for mark in balanced.services)
     assert {(ip, port) for _, ip, port in balanced.destinations} == {("10.0.1.3", 0)}
@@ -59,7 +67,7 @@ def test_a_vip_has_one_udp_service_and_one_for_other_protocols_on_all_ports() ->
 
 
 def test_a_vip_without_tasks_rejects_connections() -> None:
-    balanced = IpvsBalancer().balance([], [VirtualAddress("net", "10.0.1.9", ())], SUBNETS).state
+    balanced = balance([], [(VIP, Backends(()))])
     assert balanced.services == {}
     assert "-d 10.0.1.9/32 -j REJECT --reject-with icmp-port-unreachable" in balanced.chains["filter", "SWARM-REFUSE"]
 
@@ -73,9 +81,9 @@ def test_mark_numbers_are_mostly_stable_and_limited() -> None:
 
 
 def test_ports_that_get_no_mark_number_are_reported() -> None:
-    ports = [Published(protocol, number, (A,)) for protocol in ("tcp", "udp") for number in range(1, 10_001)]
-    balanced = IpvsBalancer().balance(ports, [], {})
-    assert len(balanced.state.services) == 0x3FFF
+    ports = [(Port(protocol, number), Backends([A])) for protocol in ("tcp", "udp") for number in range(1, 10_001)]
+    balanced = balance(ports, [])
+    assert len(balanced.services) == 0x3FFF
     assert len(balanced.problems) == 20_000 - 0x3FFF
     assert balanced.problems[0].startswith("port ")
 
@@ -86,26 +94,27 @@ def test_services_of_other_programs_are_not_treated_as_ours() -> None:
 
 
 def test_messages_are_laid_out_as_the_kernel_reads_them() -> None:
-    assert encoded(Set("services", 0x8001, "rr")) == (1, bytes.fromhex(
+    kind, fields = encoded(Set("services", 0x8001, "rr"))
+    assert (kind, pack(fields)) == (1, bytes.fromhex(
         "38000180" "0600010002000000" "0800050001800000" "0700060072720000"
         "0c00070000000000ffffffff" "0800080000000000" "08000900ffffffff"
     ))  # fmt: skip
-    kind, body = encoded(Set("destinations", (0x8001, "10.0.0.3", 80), 1))
+    kind, fields = encoded(Set("destinations", (0x8001, "10.0.0.3", 80), 1))
     assert kind == 5
-    assert bytes.fromhex("140001000a000003000000000000000000000000") in body
-    assert bytes.fromhex("0600020000500000") in body
+    assert bytes.fromhex("140001000a000003000000000000000000000000") in pack(fields)
+    assert bytes.fromhex("0600020000500000") in pack(fields)
 
 
 def test_an_unknown_balancer_is_rejected_with_the_valid_names() -> None:
     with pytest.raises(LookupError, match="use one of auto, ipvs, iptables"):
         choose("nftables")
-    assert choose("iptables")[0].name == "iptables"
+    assert choose("iptables")[0] == "iptables"
 
 
 def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
     """Regression: the kernel reroutes a packet after IPVS. The VIP's mark sent it to this host, where it was lost."""
-    vip = VirtualAddress("net", "10.0.1.9", (Target("10.0.1.3"),))
-    chains = IpvsBalancer().balance([port(A)], [vip], SUBNETS).state.chains
+    vip = VIP, Backends([("10.0.1.3", 0)])
+    chains = balance([port(A)], [vip]).chains
     assert chains["mangle", "SWARM-FRONT-OUT"][0] == "-m ipvs --ipvs -g SWARM-CHOSEN"
     assert chains["mangle", "SWARM-CHOSEN"] == (
         "-j MARK --set-xmark 0x0/0xffff",
@@ -114,8 +123,8 @@ def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
 
 
 def test_a_port_bound_to_addresses_wins_over_an_unbound_one_and_leaves_loopback_alone() -> None:
-    bound = Published("tcp", 8080, (A,), (), ("10.9.0.5/32",))
-    chains = IpvsBalancer().balance([bound, port(B)], [], {}).state.chains
+    bound = Port("tcp", 8080, ("10.9.0.5/32",)), Backends([A])
+    chains = balance([bound, port(B)], []).chains
     first, last = chains["mangle", "SWARM-PUBLISH"]
     assert first.startswith("-p tcp") and last.startswith("-d 10.9.0.5/32 -p tcp")  # the last mark wins
     assert chains["nat", "SWARM-LOOPBACK"] == ("-p tcp -m tcp --dport 8080 -j SWARM-L-tcp-8080",)

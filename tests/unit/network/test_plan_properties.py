@@ -16,9 +16,6 @@ from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow, PortRow
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.network.plan.diff import link_of_sysctl
-from swarm_agent.network.plan.frontends import Balancer
-from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
-from swarm_agent.network.plan.ipvs_balancer import IpvsBalancer
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.plan_cache import PlanCache
 from swarm_agent.network.plan.state import KernelState
@@ -106,13 +103,13 @@ def tables(draw: Callable[..., object]) -> NetworkTables:
     )
 
 
-BALANCERS = pytest.mark.parametrize("balancer", [IptablesBalancer(), IpvsBalancer()], ids=lambda item: item.name)
+BALANCERS = pytest.mark.parametrize("balancer", ["iptables", "ipvs"])
 
 
-def wanted(state: NetworkTables, balancer: Balancer) -> KernelState:
-    planned = plan(state, FACTS, balancer)
-    assert planned.problems == ()
-    return planned.state
+def wanted(state: NetworkTables, balancer: str) -> KernelState:
+    planned = plan(state, dataclasses.replace(FACTS, balancer=balancer))
+    assert planned.problems == []
+    return planned
 
 
 LINKS = ["swmesh", "swb-alpha", "swb-beta", "swv-alpha", "swv-beta", "swseal"]
@@ -122,7 +119,7 @@ ACCIDENTS = [*LINKS, "nat", "filter", "nat6", "filter6", "ipvs", ""]
 @BALANCERS
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(tables(), st.sampled_from(ACCIDENTS)), min_size=1, max_size=6))
-def test_incremental_updates_match_a_fresh_host(balancer: Balancer, steps: list[tuple[NetworkTables, str]]) -> None:
+def test_incremental_updates_match_a_fresh_host(balancer: str, steps: list[tuple[NetworkTables, str]]) -> None:
     host = KernelModel()
     for state, accident in steps:
         fresh = KernelModel()
@@ -151,20 +148,20 @@ def without_host_settings(host: KernelModel) -> KernelState:
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(tables(), st.integers(0, 6), st.booleans()), min_size=2, max_size=6))
 def test_a_cached_plan_equals_the_plan_from_scratch(
-    balancer: Balancer, steps: list[tuple[NetworkTables, int, bool]]
+    balancer: str, steps: list[tuple[NetworkTables, int, bool]]
 ) -> None:
     """Each step keeps some endpoint rows of the previous step, and sometimes all its other tables."""
     memory, last = PlanCache(), NetworkTables()
     for state, kept, same_place in steps:
         rows = unique_by_task([*state.endpoints, *list(last.endpoints)[:kept]])
         last = dataclasses.replace(last if same_place else state, endpoints=rows)
-        assert plan(last, FACTS, balancer, memory) == plan(last, FACTS, balancer)
+        assert plan(last, dataclasses.replace(FACTS, balancer=balancer), memory) == wanted(last, balancer)
 
 
 @BALANCERS
 @settings(max_examples=30, deadline=None)
 @given(tables(), st.integers())
-def test_the_plan_does_not_depend_on_the_order_of_rows(balancer: Balancer, state: NetworkTables, seed: int) -> None:
+def test_the_plan_does_not_depend_on_the_order_of_rows(balancer: str, state: NetworkTables, seed: int) -> None:
     rng = random.Random(seed)
     shuffled = NetworkTables(
         networks=rng.sample(list(state.networks), len(state.networks)),
@@ -179,7 +176,7 @@ def test_the_plan_does_not_depend_on_the_order_of_rows(balancer: Balancer, state
 @BALANCERS
 @settings(max_examples=30, deadline=None)
 @given(tables())
-def test_leaving_the_cluster_leaves_nothing(balancer: Balancer, state: NetworkTables) -> None:
+def test_leaving_the_cluster_leaves_nothing(balancer: str, state: NetworkTables) -> None:
     host = KernelModel()
     host.bring_to(wanted(state, balancer))
     host.bring_to(wanted(NetworkTables(), balancer))
@@ -190,11 +187,11 @@ def test_leaving_the_cluster_leaves_nothing(balancer: Balancer, state: NetworkTa
 @given(tables(), tables())
 def test_a_host_may_change_its_balancer(before: NetworkTables, after: NetworkTables) -> None:
     host, fresh = KernelModel(), KernelModel()
-    host.bring_to(wanted(before, IptablesBalancer()))
-    host.bring_to(wanted(after, IpvsBalancer()))
-    fresh.bring_to(wanted(after, IpvsBalancer()))
+    host.bring_to(wanted(before, "iptables"))
+    host.bring_to(wanted(after, "ipvs"))
+    fresh.bring_to(wanted(after, "ipvs"))
     assert without_host_settings(host) == without_host_settings(fresh)
-    host.bring_to(wanted(after, IptablesBalancer()))
+    host.bring_to(wanted(after, "iptables"))
     fresh = KernelModel()
-    fresh.bring_to(wanted(after, IptablesBalancer()))
+    fresh.bring_to(wanted(after, "iptables"))
     assert without_host_settings(host) == without_host_settings(fresh)

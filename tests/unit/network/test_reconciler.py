@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.network.engine import BridgeNetworks
-from swarm_agent.network.plan.diff import NAME_TIMEOUT
-from swarm_agent.network.plan.state import EngineNetwork, KernelState
+from swarm_agent.network.engine import NAME_TIMEOUT, BridgeNetworks
+from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, NetworkUnavailable
 from swarm_agent.network.reconciler import NetworkManager
 
@@ -36,7 +37,9 @@ class Engine:
 
 
 def manager() -> NetworkManager:
-    return NetworkManager(node_id="a", underlay="192.0.2.1", engine_socket="/nonexistent/docker.sock")
+    return NetworkManager(
+        node_id="a", underlay="192.0.2.1", engine_socket="/nonexistent/docker.sock", memory=Path("/nonexistent/tables")
+    )
 
 
 async def test_attach_says_what_it_waited_for() -> None:
@@ -60,15 +63,15 @@ async def test_a_recreated_network_waits_until_the_old_one_frees_its_name() -> N
         EngineNetwork(name, "back", f"swb-{name}", "10.0.1.0/24", "10.0.1.2", "", 1450) for name in ("old", "new")
     )
     engine.networks = {"old": old}
-    both = KernelState(networks={"old": old, "new": new})
-    assert await bridges.create(both, look=True) == (["a removed network still has the name of network new"], [])
+    both = {"old": old, "new": new}
+    assert await bridges.create(both, look=True) == ["a removed network still has the name of network new"]
     del engine.networks["old"]
-    assert await bridges.create(KernelState(networks={"new": new}), look=True) == ([], [])
+    assert await bridges.create({"new": new}, look=True) == []
     assert engine.networks == {"new": new}
     engine.networks = {"old": old}
     await bridges.create(both, look=True)
     now[0] = NAME_TIMEOUT  # a container may take minutes to stop
-    assert await bridges.create(both, look=True) == ([], [])
+    assert await bridges.create(both, look=True) == []
     assert engine.networks == {"old": old, "new": new}
 
 

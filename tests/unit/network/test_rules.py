@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from swarm_agent.network.plan.rules import JUMPS, base_chains
-from swarm_agent.network.plan.state import EngineNetwork
+from swarm_agent.network.plan.rules import JUMPS, add_rules
+from swarm_agent.network.plan.state import EngineNetwork, KernelState
 from swarm_agent.network.plan.tables import HostFacts
 
 
@@ -17,11 +17,12 @@ def rules_on_arrival(size: int) -> int:
         )
         for n in range(size)
     ]  # fmt: skip
-    chains = base_chains(HostFacts("h1", "10.99.0.1"), hosts, networks, (), (), encrypted=False)
+    state = KernelState(networks={network.network_id: network for network in networks})
+    add_rules(state, HostFacts("h1", "10.99.0.1"), hosts, (), set())
     count = 0
     for jump in JUMPS:
         if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat":
-            for rule in chains[jump.table, jump.target]:
+            for rule in state.chains[jump.table, jump.target]:
                 count += 1
                 if rule == "! -i swb-+ -j RETURN":
                     break

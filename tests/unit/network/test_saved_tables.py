@@ -25,12 +25,12 @@ OLD = NetworkTables(
 
 
 def save(path: Path, tables: NetworkTables) -> None:
-    SavedTables(path, lambda: 0.0).save(tables)
+    SavedTables(path).save(tables)
 
 
 def load(path: Path) -> NetworkTables:
     """The tables that a new agent plans with before any row has arrived."""
-    saved = SavedTables(path, lambda: 0.0)
+    saved = SavedTables(path)
     saved.load()
     return saved.completed(NetworkTables())
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.network.kernel.xtables import is_first, ours, parse_save, restore_text
-from swarm_agent.network.plan.operations import Restore
+from swarm_agent.network.plan.diff import Restore
 from swarm_agent.network.plan.state import Jump
 
 SAVED = """# Generated

@@ -8,11 +8,11 @@ import tracemalloc
 from swarm_agent.gossip.types import Row, RowVersion
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.rows import ENDPOINTS, AddressRow, EndpointRow, PortRow, decode_endpoint, encode_row
-from swarm_agent.network.plan.iptables_balancer import IptablesBalancer
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.plan_cache import PlanCache
 from swarm_agent.network.plan.tables import HostFacts, NetworkTables
 from swarm_agent.node.data_plane import TrustedRows
+from tests.unit.network.test_plan import HOSTS, INGRESS
 
 
 class Gossip:
@@ -25,20 +25,20 @@ class Gossip:
         return [self._row(f"10.0.0.{slot}") for slot in range(10, 18)] if table == ENDPOINTS else []
 
     def _row(self, ip: str) -> Row:
-        task, address = f"t{self._service}-{ip}", AddressRow("ingress", ip, mac_of(ip))
+        task, address = f"t{self._service}-{ip}", AddressRow(INGRESS.id, ip, mac_of(ip))
         ports = (PortRow("tcp", 80, 8080, "ingress"),)
         row = EndpointRow(task, f"s{self._service}", f"web{self._service}", 1, task, (address,), ports)
         return Row("other", task, encode_row(row), RowVersion(1, 1))
 
 
 def test_services_that_come_and_go_leave_nothing_in_memory() -> None:
-    trusted, cache, balancer = TrustedRows(ENDPOINTS, decode_endpoint), PlanCache(), IptablesBalancer()
+    trusted, cache = TrustedRows(ENDPOINTS, decode_endpoint), PlanCache()
 
     def after(services: range) -> int:
         for service in services:
             endpoints = trusted.read(Gossip(service), "me", "")  # type: ignore[arg-type]
-            tables = NetworkTables(hosts={"me": "192.168.7.1", "other": "192.168.7.2"}, endpoints=endpoints)
-            plan(tables, HostFacts("me", "192.168.7.1"), balancer, cache)
+            tables = NetworkTables([INGRESS], {INGRESS.id: "10.0.0.2/24"}, HOSTS, endpoints)
+            plan(tables, HostFacts("me", "192.168.7.1"), cache)
         gc.collect()
         return tracemalloc.get_traced_memory()[0]
 

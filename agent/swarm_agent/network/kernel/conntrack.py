@@ -11,13 +11,11 @@ Layout: linux/netfilter/nfnetlink_conntrack.h.
 from __future__ import annotations
 
 import errno
-import ipaddress
-import os
 import socket
 import struct
 from collections.abc import Iterable
 
-from swarm_agent.netlink import Message, NetfilterSocket, attribute, attribute_map, attributes, nested, u32
+from swarm_agent.netlink import NESTED, Attributes, Fields, Message, NetfilterSocket, attributes, ip_bytes, pack
 from swarm_agent.network.plan.state import RepliesFrom, Selection
 
 _GET, _DELETE = (1 << 8) | 1, (1 << 8) | 2  # NFNL_SUBSYS_CTNETLINK, IPCTNL_MSG_CT_GET and _DELETE
@@ -38,14 +36,13 @@ PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 def drop(selections: list[Selection]) -> list[str]:
     """Delete the selected entries and return the errors. A selection that matches nothing is not an error."""
     errors = []
-    six = [one for one in selections if ":" in one.ip]
-    for selection in (one for one in selections if one not in six):
+    for selection in (one for one in selections if ":" not in one.ip):
         try:
             if _only_closed(selection) or not _drop_at_once(selection):
                 drop_each(selection)
         except OSError as error:
             errors.append(f"conntrack entries of {selection}: {error}")
-    if six:
+    if six := [one for one in selections if ":" in one.ip]:
         try:
             _drop_six(six)
         except OSError as error:
@@ -56,10 +53,10 @@ def drop(selections: list[Selection]) -> list[str]:
 def _drop_at_once(selection: Selection) -> bool:
     """Let the kernel delete the selected IPv4 entries. Returns False if it cannot select them. Raises OSError."""
     with NetfilterSocket() as link:
-        (code,) = link.send([Message(_DELETE, 0, selected(selection))])
-    if code not in (0, errno.ENOENT, errno.EINVAL):
-        raise OSError(code, os.strerror(code))
-    return code != errno.EINVAL
+        [error] = link.send([Message(_DELETE, 0, selected(selection))])
+    if error and error.errno not in (errno.ENOENT, errno.EINVAL):
+        raise error
+    return not error or error.errno != errno.EINVAL
 
 
 def drop_each(selection: Selection) -> None:
@@ -76,40 +73,34 @@ def _drop_six(selections: list[Selection]) -> None:
 
 
 def _delete(link: NetfilterSocket, entries: Iterable[bytes]) -> None:
-    for code in link.send([deletion(entry) for entry in entries]):
-        if code not in (0, errno.ENOENT):
-            raise OSError(code, os.strerror(code))
+    for error in link.send([deletion(entry) for entry in entries]):
+        if error and error.errno != errno.ENOENT:
+            raise error
 
 
 def selected(selection: Selection) -> bytes:
     """The part of a message that selects IPv4 entries."""
-    if isinstance(selection, RepliesFrom):
-        direction, flags_kind = _TUPLE_REPLY, _FILTER_REPLY_FLAGS
-        flags, address_kind, port = _BY_IP_SRC, _IP_V4_SRC, 0
-    else:
-        direction, flags_kind = _TUPLE_ORIG, _FILTER_ORIG_FLAGS
-        flags, address_kind, port = _BY_IP_DST if selection.ip else 0, _IP_V4_DST, selection.port
-    parts = b""
+    replies = isinstance(selection, RepliesFrom)
+    flags = 0
+    parts: dict[int, Fields] = {}
     if selection.ip:
-        parts += nested(_TUPLE_IP, attribute(address_kind, ipaddress.IPv4Address(selection.ip).packed))
-    proto = b""
+        flags |= _BY_IP_SRC if replies else _BY_IP_DST
+        parts[_TUPLE_IP] = {_IP_V4_SRC if replies else _IP_V4_DST: ip_bytes(selection.ip)}
     if selection.protocol:
         flags |= _BY_PROTO
-        proto += attribute(_PROTO_NUM, struct.pack("B", PROTOCOLS[selection.protocol]))
-    if port:
+        parts[_TUPLE_PROTO] = {_PROTO_NUM: bytes([PROTOCOLS[selection.protocol]])}
+    if not isinstance(selection, RepliesFrom) and selection.port:
         flags |= _BY_DST_PORT
-        proto += attribute(_PROTO_DST_PORT, struct.pack(">H", port))
-    if proto:
-        parts += nested(_TUPLE_PROTO, proto)
+        parts[_TUPLE_PROTO] = {**parts[_TUPLE_PROTO], _PROTO_DST_PORT: selection.port.to_bytes(2, "big")}
     # The kernel requires both flag words. A word of 0 adds no condition.
-    words = {_FILTER_ORIG_FLAGS: 0, _FILTER_REPLY_FLAGS: 0, flags_kind: flags}
-    return _HEAD + nested(direction, parts) + nested(_FILTER, *(u32(kind, word) for kind, word in words.items()))
+    words = {_FILTER_ORIG_FLAGS: 0 if replies else flags, _FILTER_REPLY_FLAGS: flags if replies else 0}
+    return _HEAD + pack({_TUPLE_REPLY if replies else _TUPLE_ORIG: parts, _FILTER: words})
 
 
 def matches(selection: Selection, entry: bytes) -> bool:
     """Whether an entry, as the kernel lists it, has the selected IPv6 address."""
     direction, kind = (_TUPLE_REPLY, _IP_V6_SRC) if isinstance(selection, RepliesFrom) else (_TUPLE_ORIG, _IP_V6_DST)
-    if _field(entry, direction, _TUPLE_IP, kind) != ipaddress.IPv6Address(selection.ip).packed:
+    if _field(entry, direction, _TUPLE_IP, kind) != ip_bytes(selection.ip):
         return False
     protocol = _number(entry, direction, _TUPLE_PROTO, _PROTO_NUM)
     return (not selection.protocol or PROTOCOLS[selection.protocol] == protocol) and _state_fits(selection, entry)
@@ -124,7 +115,7 @@ def _state_fits(selection: Selection, entry: bytes) -> bool:
     if not _only_closed(selection):
         return True
     asked = _field(entry, _TUPLE_ORIG, _TUPLE_IP, _IP_V6_DST if ":" in selection.ip else _IP_V4_DST)
-    balanced = asked != socket.inet_pton(entry[0], selection.ip)
+    balanced = asked != ip_bytes(selection.ip)
     return balanced and _number(entry, *_TCP_STATE) in (_TIME_WAIT, _CLOSE)
 
 
@@ -146,6 +137,6 @@ def deletion(entry: bytes) -> Message:
     The client may have reused its port since the listing, for a connection to another task. That entry has the same
     original tuple and often the same id, which is a hash of this tuple and a memory address. Only the reply differs.
     """
-    parts = attribute_map(entry, len(_HEAD))
-    body = entry[: len(_HEAD)] + nested(_TUPLE_REPLY, parts[_TUPLE_REPLY])
-    return Message(_DELETE, 0, body + b"".join(attribute(kind, parts[kind]) for kind in (_ZONE, _ID) if kind in parts))
+    found = Attributes(entry, len(_HEAD))
+    identity = {_TUPLE_REPLY | NESTED: found[_TUPLE_REPLY], _ZONE: found.get(_ZONE), _ID: found.get(_ID)}
+    return Message(_DELETE, 0, entry[: len(_HEAD)] + pack(identity))

@@ -1,24 +1,29 @@
-"""Reads, changes and watches all our state in this host's kernel. Blocking; runs in a worker thread."""
+"""Reads, changes and watches all our state in this host's kernel.
+
+It considers only links and tables with our names and numbers (names.py). A failed operation does not stop the others.
+Blocking; runs in a worker thread.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
+from pathlib import Path
 from typing import Any
 
-from swarm_agent.network.plan import operations as op
-from swarm_agent.network.plan.diff import is_damaged, kernel_operations
+from swarm_agent.netlink import NetlinkSocket
+from swarm_agent.network.plan.diff import Operation, Remove, Restore, Set, is_damaged, kernel_operations
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
 
-from . import ipvs, netlink, wireguard
+from . import ipvs, links, rtnetlink, wireguard
 from .firewall import Firewall
-from .links import open_hairpins
-from .netlink import Failure
 from .watch import Watch
 
 LOOK_PERIOD = 60.0  # seconds between full checks
+SYSCTL_ROOT = Path("/proc/sys")
 
 
 class HostKernel:
@@ -31,8 +36,8 @@ class HostKernel:
         self._firewall = Firewall()
         self._ipvs = ipvs.IpvsWatch()
         self._watch = Watch()
-        self._links: frozenset[int] = frozenset()  # interface indexes of our links
-        self._tunnels: frozenset[int] = frozenset()
+        self._links: set[int] = set()  # interface indexes of our links
+        self._tunnels: set[int] = set()
         self._bridge_netfilter = False
 
     def close(self) -> None:
@@ -46,45 +51,92 @@ class HostKernel:
             and time.monotonic() - self._looked <= LOOK_PERIOD
             and not self._watch.disturbed(self._links, self._tunnels)
             and self._firewall.undisturbed(known)
-            and netlink.bridge_netfilter() == self._bridge_netfilter
-            and netlink.read_sysctls(known.sysctls) == known.sysctls
+            and bridge_netfilter() == self._bridge_netfilter
+            and read_sysctls(known.sysctls) == known.sysctls
             and self._ipvs.undisturbed(known)
             and wireguard.undisturbed(known)
         )
 
     def apply(
-        self, wanted: KernelState, networks: Mapping[str, EngineNetwork], before: KernelState | None = None
-    ) -> tuple[list[op.Operation], list[Failure], bool]:
+        self, wanted: KernelState, networks: dict[str, EngineNetwork], before: KernelState | None
+    ) -> tuple[list[Operation], list[str], bool]:
         """Apply the plan. Returns the operations, the failures, and whether the kernel had lost a part of `before`.
 
         `networks`: the engine's current networks. `before`: the previous plan, if it was fully applied.
         """
-        there = self.known or self._observe(wanted)
-        damaged = before is not None and there is not before and is_damaged(there, before, wanted)
-        operations = kernel_operations(replace(there, networks=networks), wanted)
-        failures: list[Failure] = []
-        for execute, group in groupby(operations, self._executor):
-            failures += execute(group)
-        self._bridge_netfilter = netlink.bridge_netfilter()
-        if self._bridge_netfilter:
-            open_hairpins(netlink.numbers(wanted.bridges))
-        self._tunnels = netlink.numbers(wanted.vxlans)
-        self._links = self._tunnels | netlink.numbers([*wanted.bridges, *wanted.wireguards])
+        with NetlinkSocket() as kernel:
+            there = self.known or self._observe(kernel, wanted)
+            damaged = before is not None and there is not before and is_damaged(there, before, wanted)
+            operations = kernel_operations(replace(there, networks=networks), wanted)
+            batches = (list(batch) for _, batch in groupby(operations, lambda operation: operation.table))
+            errors = [error for batch in batches for error in self._execute(kernel, batch)]
+            self._bridge_netfilter = bridge_netfilter()
+            if self._bridge_netfilter:
+                links.open_hairpins(kernel, links.indexes(wanted.bridges))
+        self._tunnels = links.indexes(wanted.vxlans)
+        self._links = self._tunnels | links.indexes([*wanted.bridges, *wanted.wireguards])
+        failures = [
+            f"{operation}: {error.strerror or error}"
+            for operation, error in zip(operations, errors, strict=True)
+            if error and not (isinstance(operation, Remove) and error.errno in links.ALREADY_GONE)
+        ]
         return operations, failures, damaged
 
-    def _executor(self, operation: op.Operation) -> Callable[[Iterable[Any]], list[Failure]]:
-        match operation:
-            case op.Restore():
-                return self._firewall.execute
-            case op.Set("wireguards" | "wireguard_peers") | op.Remove("wireguard_peers"):
-                return self._execute_wireguard
-        return ipvs.execute if operation.table in ipvs.TABLES else netlink.execute
+    def _execute(self, kernel: NetlinkSocket, batch: list[Any]) -> list[OSError | None]:
+        """Run operations on one table and return the error of each."""
+        try:
+            if batch[0].table in rtnetlink.TABLES:
+                return rtnetlink.execute(kernel, batch)
+            if batch[0].table in ipvs.TABLES:
+                return ipvs.execute(batch)
+        except OSError as error:
+            return [error] * len(batch)
+        return [self._execute_one(kernel, operation) for operation in batch]
 
-    def _execute_wireguard(self, operations: Iterable[op.Change]) -> list[Failure]:
-        return wireguard.execute(operations, self.private_key)
+    def _execute_one(self, kernel: NetlinkSocket, operation: Operation) -> OSError | None:
+        try:
+            match operation:
+                case Restore():
+                    self._firewall.restore(operation)
+                case Set("sysctls", path, value):
+                    (SYSCTL_ROOT / path).write_text(value)
+                case Set("bridges", name, bridge):
+                    links.set_bridge(kernel, name, bridge)
+                case Set("vxlans", name, vxlan):
+                    links.add_vxlan(kernel, name, vxlan)
+                case Set("wireguards", _, link):
+                    wireguard.add(kernel, link, self.private_key)
+                case Set("wireguard_peers") | Remove("wireguard_peers"):
+                    wireguard.configure(wireguard.encoded(operation))
+                case Remove("bridges" | "vxlans" | "wireguards", name):
+                    links.remove_link(kernel, name)
+        except OSError as error:
+            return error
+        return None
 
-    def _observe(self, wanted: KernelState) -> KernelState:
+    def _observe(self, kernel: NetlinkSocket, wanted: KernelState) -> KernelState:
         self._looked = time.monotonic()
-        self._watch.forget()  # the reads below may miss later changes, so those trigger another check
-        firewall = self._firewall.observe(wanted)
-        return netlink.observe(wanted) | firewall | ipvs.observe() | wireguard.observe()
+        self._watch.disturbed((), ())  # discard old notifications; changes from now on trigger another check
+        there = self._firewall.observe(wanted)
+        there.sysctls = read_sysctls(wanted.sysctls)
+        names = links.observe(kernel, there, wanted.bridges)
+        rtnetlink.observe(kernel, there, names)
+        ipvs.observe(there)
+        wireguard.observe(there)
+        return there
+
+
+def read_sysctls(paths: Iterable[str]) -> dict[str, str]:
+    """The settings that exist, by their paths."""
+    found = {}
+    for path in paths:
+        # Not Path.read_text, which takes eight times as long: these are read every second.
+        with suppress(FileNotFoundError), open(f"{SYSCTL_ROOT}/{path}", "rb", buffering=0) as file:
+            found[path] = file.read(4096).decode().strip()
+    return found
+
+
+def bridge_netfilter() -> bool:
+    """Whether bridged packets go through iptables. False if br_netfilter is not loaded."""
+    paths = ["net/bridge/bridge-nf-call-iptables", "net/bridge/bridge-nf-call-ip6tables"]
+    return "1" in read_sysctls(paths).values()

@@ -1,4 +1,4 @@
-"""The links of this network namespace, their addresses and their options as bridge ports.
+"""Reads the links and addresses of this network namespace, and creates our bridges and tunnels.
 
 Functions raise OSError if the kernel rejects a request. Layout: linux/if_link.h, if_addr.h. Blocking; runs in a
 worker thread.
@@ -7,25 +7,17 @@ worker thread.
 from __future__ import annotations
 
 import errno
-import os
+import ipaddress
 import socket
 import struct
-from collections.abc import Container, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from swarm_agent.netlink import (
-    CREATE,
-    EXCLUSIVE,
-    REPLACE,
-    Message,
-    NetlinkSocket,
-    attribute,
-    attribute_map,
-    integer,
-    nested,
-    u32,
-)
-from swarm_agent.network.plan.state import Vxlan
+from swarm_agent import netlink
+from swarm_agent.netlink import Attributes, Fields, NetlinkSocket, ip_bytes, mac_bytes, pack
+from swarm_agent.network.plan.names import BRIDGE_PREFIX, MESH_LINK, VXLAN_PREFIX, WIREGUARD_LINK
+from swarm_agent.network.plan.state import Bridge, KernelState, Vxlan, WireGuard
 
 ALREADY_GONE = (errno.ENOENT, errno.ESRCH, errno.ENODEV, errno.EADDRNOTAVAIL)
 _NEW_LINK, _DEL_LINK, _GET_LINK, _SET_LINK = 16, 17, 18, 19
@@ -38,8 +30,9 @@ _PORT_HAIRPIN, _PORT_LEARNING = 4, 8
 _VXLAN_ID, _VXLAN_LOCAL, _VXLAN_LEARNING, _VXLAN_PROXY, _VXLAN_PORT = 1, 4, 7, 11, 15
 
 _ADDRESS, _LOCAL, _BROADCAST = 1, 2, 4
-NO_CHECK, TENTATIVE = 0x02, 0x40  # address flags: skip duplicate address detection; detection in progress
-SCOPE_LINK = 253
+_NO_CHECK, _TENTATIVE = 0x02, 0x40  # address flags: skip duplicate address detection; detection in progress
+_SCOPE_LINK = 253
+_UPSERT = netlink.CREATE | netlink.REPLACE
 
 _LINK = struct.Struct("=BxHiII")
 _ADDRESS_HEAD = struct.Struct("=BBBBi")
@@ -55,24 +48,18 @@ class Link:
     mtu: int
     master: int  # the bridge's index; 0 if none
     kind: str
-    data: Mapping[int, bytes]  # attributes specific to `kind`
-    peer: int  # the index of a veth's peer
-    namespace: int | None  # id of the peer's namespace, as seen from this one; None: this namespace
+    found: Attributes  # all attributes
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
     link: int
     address: str
-    length: int
+    cidr: str
     flags: int
 
-    @property
-    def cidr(self) -> str:
-        return f"{self.address}/{self.length}"
 
-
-# --- links -----------------------------------------------------------------------------------------------------------
+# --- reading ---------------------------------------------------------------------------------------------------------
 
 
 def index_of(name: str) -> int:
@@ -83,162 +70,180 @@ def index_of(name: str) -> int:
         return 0
 
 
+def indexes(names: Iterable[str]) -> set[int]:
+    """The indexes of those links that exist."""
+    return set(map(index_of, names)) - {0}
+
+
 def links(kernel: NetlinkSocket) -> list[Link]:
     """All links, sorted by index."""
     return sorted(map(_link, kernel.dump(_GET_LINK, _head())), key=lambda link: link.index)
 
 
-def link(kernel: NetlinkSocket, index: int, namespace: int | None = None) -> Link:
+def get_link(kernel: NetlinkSocket, index: int, namespace: int | None = None) -> Link:
     """One link, in this namespace or in the namespace with the given id."""
-    there = b"" if namespace is None else u32(_IN_NAMESPACE, namespace)
-    [body] = kernel.ask(Message(_GET_LINK, 0, _head(index) + there))
+    [body] = kernel.ask(_GET_LINK, _head(index) + pack({_IN_NAMESPACE: namespace}))
     return _link(body)
 
 
 def _link(body: bytes) -> Link:
     _, _, index, flags, _ = _LINK.unpack_from(body)
-    found = attribute_map(body, _LINK.size)
-    about = attribute_map(found.get(_INFO, b""))
+    found = Attributes(body, _LINK.size)
     return Link(
         index=index,
-        name=_text(found.get(_NAME, b"")),
+        name=found.text(_NAME),
         up=bool(flags & _UP),
         loopback=bool(flags & _LOOPBACK),
-        mac=found.get(_MAC, b"").hex(":"),
-        mtu=integer(found.get(_MTU)),
-        master=integer(found.get(_MASTER)),
-        kind=_text(about.get(_KIND, b"")),
-        data=attribute_map(about.get(_DATA, b"")),
-        peer=integer(found.get(_PEER)),
-        namespace=integer(found[_PEER_NAMESPACE]) if _PEER_NAMESPACE in found else None,
+        mac=found[_MAC].hex(":"),
+        mtu=found.number(_MTU),
+        master=found.number(_MASTER),
+        kind=found.nested(_INFO).text(_KIND),
+        found=found,
     )
-
-
-def vxlan_of(found: Link) -> Vxlan | None:
-    """The link's VXLAN options, or None if it is not a VXLAN tunnel. A tunnel that is down or learns has VNI 0."""
-    if found.kind != "vxlan":
-        return None
-    data = found.data
-    return Vxlan(
-        vni=integer(data.get(_VXLAN_ID)) if found.up and not integer(data.get(_VXLAN_LEARNING)) else 0,
-        port=int.from_bytes(data.get(_VXLAN_PORT, b""), "big"),
-        local=socket.inet_ntoa(data[_VXLAN_LOCAL]) if _VXLAN_LOCAL in data else "",
-        mtu=found.mtu,
-        proxy=bool(integer(data.get(_VXLAN_PROXY))),
-    )
-
-
-def add_link(kernel: NetlinkSocket, name: str, kind: str, *, mac: str = "", mtu: int = 0, data: bytes = b"") -> int:
-    """Create a link and return its index. `data`: attributes specific to `kind`."""
-    info = nested(_INFO, attribute(_KIND, kind.encode()), nested(_DATA, data) if data else b"")
-    body = _name(name) + _mac(mac) + info + (u32(_MTU, mtu) if mtu else b"")
-    kernel.ask(Message(_NEW_LINK, CREATE | EXCLUSIVE, _head() + body))
-    return socket.if_nametoindex(name)
-
-
-def add_vxlan(kernel: NetlinkSocket, name: str, vxlan: Vxlan) -> int:
-    """Create a VXLAN tunnel that does not learn MAC addresses, and return its index."""
-    data = u32(_VXLAN_ID, vxlan.vni) + attribute(_VXLAN_PORT, struct.pack(">H", vxlan.port))
-    data += attribute(_VXLAN_LEARNING, b"\0") + attribute(_VXLAN_PROXY, bytes([vxlan.proxy]))
-    if vxlan.local:
-        data += attribute(_VXLAN_LOCAL, socket.inet_aton(vxlan.local))
-    return add_link(kernel, name, "vxlan", mac=vxlan.mac, mtu=vxlan.mtu, data=data)
-
-
-def set_link_up(kernel: NetlinkSocket, index: int, *, mac: str = "") -> None:
-    """Set a link up, and give it a MAC address."""
-    kernel.ask(Message(_SET_LINK, 0, _head(index, flags=_UP) + _mac(mac)))
-
-
-def remove_link(kernel: NetlinkSocket, name: str) -> None:
-    kernel.ask(Message(_DEL_LINK, 0, _head() + _name(name)))
-
-
-def _head(index: int = 0, family: int = socket.AF_UNSPEC, flags: int = 0) -> bytes:
-    return _LINK.pack(family, 0, index, flags, flags)
-
-
-def _name(name: str) -> bytes:
-    return attribute(_NAME, name.encode() + b"\0")
-
-
-def _mac(mac: str) -> bytes:
-    return attribute(_MAC, bytes.fromhex(mac.replace(":", ""))) if mac else b""
-
-
-def _text(data: bytes) -> str:
-    return data.rstrip(b"\0").decode()
-
-
-# --- bridge ports ----------------------------------------------------------------------------------------------------
-
-
-def join_bridge(kernel: NetlinkSocket, index: int, bridge: int) -> None:
-    """Make a link a port of a bridge."""
-    kernel.ask(Message(_SET_LINK, 0, _head(index) + u32(_MASTER, bridge)))
-
-
-def stop_learning(kernel: NetlinkSocket, index: int) -> None:
-    """Disable the bridge's MAC address learning on this port."""
-    kernel.ask(_port_option(index, _PORT_LEARNING, b"\0"))
-
-
-def open_hairpins(bridges: Container[int]) -> None:
-    """Enable hairpin mode on the container ports of these bridges.
-
-    With bridge netfilter on, a packet to a VIP is bridged, not routed, if the chosen task is on the same bridge. If
-    that task is the sender, the packet must leave through the port where it entered. That requires hairpin mode.
-    """
-    with NetlinkSocket() as kernel:
-        codes = kernel.send([_port_option(port, _PORT_HAIRPIN, b"\1") for port in _closed_ports(kernel, bridges)])
-    for code in codes:
-        if code and code not in ALREADY_GONE:
-            raise OSError(code, f"cannot set the options of a bridge port: {os.strerror(code)}")
-
-
-def _closed_ports(kernel: NetlinkSocket, bridges: Container[int]) -> Iterator[int]:
-    """The container ports of these bridges that have hairpin mode off."""
-    for body in kernel.dump(_GET_LINK, _head()):
-        found = attribute_map(body, _LINK.size)
-        if integer(found.get(_MASTER)) in bridges:
-            about = attribute_map(found.get(_INFO, b""))
-            mode = attribute_map(about.get(_PORT_DATA, b"")).get(_PORT_HAIRPIN)
-            if mode == b"\0" and _text(about.get(_KIND, b"")) == "veth":
-                yield _LINK.unpack_from(body)[2]
-
-
-def _port_option(index: int, option: int, value: bytes) -> Message:
-    return Message(_SET_LINK, 0, _head(index, socket.AF_BRIDGE) + nested(_PORT, attribute(option, value)))
-
-
-# --- addresses -------------------------------------------------------------------------------------------------------
 
 
 def addresses(kernel: NetlinkSocket, family: int = socket.AF_UNSPEC) -> Iterator[Address]:
     """The addresses of all links, in the kernel's order."""
     for body in kernel.dump(_GET_ADDRESS, _ADDRESS_HEAD.pack(family, 0, 0, 0, 0)):
         kind, length, flags, _, index = _ADDRESS_HEAD.unpack_from(body)
-        found = attribute_map(body, _ADDRESS_HEAD.size)
-        packed = found.get(_LOCAL) or found.get(_ADDRESS)
-        if packed and kind in (socket.AF_INET, socket.AF_INET6):
-            yield Address(index, socket.inet_ntop(kind, packed), length, flags)
+        found = Attributes(body, _ADDRESS_HEAD.size)
+        address = found.ip(_LOCAL) or found.ip(_ADDRESS)
+        if address and kind in (socket.AF_INET, socket.AF_INET6):
+            yield Address(index, address, f"{address}/{length}", flags)
 
 
-def set_address(
-    kernel: NetlinkSocket, index: int, cidr: str, *, flags: int = 0, scope: int = 0, broadcast: str = ""
-) -> None:
-    """Add an address to a link, or update its flags if it exists."""
-    more = attribute(_BROADCAST, socket.inet_aton(broadcast)) if broadcast else b""
-    kernel.ask(Message(_NEW_ADDRESS, CREATE | REPLACE, _address(index, cidr, flags, scope) + more))
+def observe(kernel: NetlinkSocket, there: KernelState, wanted: Mapping[str, Bridge]) -> dict[int, str]:
+    """Add our links, except for WireGuard's key and port. Returns the names of all links, by index.
+
+    A bridge has the `wanted` addresses if they are among its addresses. A tunnel that is down or learns has VNI 0.
+    """
+    present = links(kernel)
+    names = {link.index: link.name for link in present}
+    cidrs = defaultdict(list)
+    for address in addresses(kernel):
+        cidrs[address.link].append(address.cidr)
+    for link in present:
+        own = cidrs[link.index]
+        first = next((cidr for cidr in own if ":" not in cidr), "")
+        if link.name.startswith(BRIDGE_PREFIX):
+            bridge = wanted.get(link.name, Bridge("", ""))
+            cidr = bridge.address if bridge.address in own else first
+            cidr6 = bridge.address6 if bridge.address6 in own else ""
+            there.bridges[link.name] = Bridge(link.mac, cidr if link.up else "", cidr6)
+        elif link.name.startswith(VXLAN_PREFIX) or link.name == MESH_LINK:
+            there.vxlans[link.name] = _vxlan(link, names.get(link.master, ""), first)
+        elif link.name == WIREGUARD_LINK:
+            there.wireguards[link.name] = WireGuard("", 0, link.mtu, first if link.up else "")
+    return names
 
 
-def remove_address(kernel: NetlinkSocket, index: int, cidr: str) -> None:
-    kernel.ask(Message(_DEL_ADDRESS, 0, _address(index, cidr)))
+def _vxlan(link: Link, bridge: str, address: str) -> Vxlan:
+    data = link.found.nested(_INFO).nested(_DATA) if link.kind == "vxlan" else Attributes(b"")
+    return Vxlan(
+        vni=data.number(_VXLAN_ID) if link.up and not data.number(_VXLAN_LEARNING) else 0,
+        port=int.from_bytes(data[_VXLAN_PORT], "big"),
+        local=data.ip(_VXLAN_LOCAL),
+        mtu=link.mtu,
+        bridge=bridge,
+        mac=link.mac if link.name == MESH_LINK else "",
+        address=address if link.name == MESH_LINK else "",
+        proxy=bool(data.number(_VXLAN_PROXY)),
+    )
+
+
+# --- writing ---------------------------------------------------------------------------------------------------------
+
+
+def add_link(
+    kernel: NetlinkSocket, name: str, kind: str, *, mac: str = "", mtu: int = 0, data: Fields | None = None
+) -> int:
+    """Create a link and return its index. `data`: attributes specific to `kind`."""
+    info: Fields = {_KIND: kind.encode(), _DATA: data}
+    body = _head() + pack({_NAME: name, _MAC: mac_bytes(mac) or None, _INFO: info, _MTU: mtu or None})
+    kernel.ask(_NEW_LINK, body, netlink.CREATE | netlink.EXCLUSIVE)
+    return socket.if_nametoindex(name)
+
+
+def remove_link(kernel: NetlinkSocket, name: str) -> None:
+    kernel.ask(_DEL_LINK, _head() + pack({_NAME: name}))
+
+
+def start_tunnel(kernel: NetlinkSocket, index: int, cidr: str) -> None:
+    """Set a tunnel up. `cidr`: its link-local address, or ""."""
+    if cidr:
+        kernel.ask(_NEW_ADDRESS, _address(index, cidr, scope=_SCOPE_LINK), _UPSERT)
+    kernel.ask(_SET_LINK, _head(index, flags=_UP))
+
+
+def add_vxlan(kernel: NetlinkSocket, name: str, vxlan: Vxlan) -> None:
+    """Create a VXLAN tunnel. Neither the tunnel nor its bridge port learns MAC addresses."""
+    data: Fields = {
+        _VXLAN_ID: vxlan.vni,
+        _VXLAN_PORT: vxlan.port.to_bytes(2, "big"),
+        _VXLAN_LEARNING: b"\0",
+        _VXLAN_PROXY: bytes([vxlan.proxy]),
+        _VXLAN_LOCAL: ip_bytes(vxlan.local) if vxlan.local else None,
+    }
+    index = add_link(kernel, name, "vxlan", mac=vxlan.mac, mtu=vxlan.mtu, data=data)
+    if vxlan.bridge:
+        kernel.ask(_SET_LINK, _head(index) + pack({_MASTER: socket.if_nametoindex(vxlan.bridge)}))
+        kernel.ask(_SET_LINK, _head(index, socket.AF_BRIDGE) + pack({_PORT: {_PORT_LEARNING: b"\0"}}))
+    start_tunnel(kernel, index, vxlan.address)
+
+
+def set_bridge(kernel: NetlinkSocket, name: str, bridge: Bridge) -> None:
+    """Set a bridge up with its addresses. Recreate it if another program deleted it."""
+    existing = index_of(name)
+    index = existing or add_link(kernel, name, "bridge", mac=bridge.mac, mtu=bridge.mtu)
+    kernel.ask(_SET_LINK, _head(index, flags=_UP) + pack({_MAC: mac_bytes(bridge.mac)}))
+    subnet = ipaddress.IPv4Interface(bridge.address).network
+    broadcast = pack({_BROADCAST: subnet.broadcast_address.packed})
+    kernel.ask(_NEW_ADDRESS, _address(index, bridge.address) + broadcast, _UPSERT)
+    if bridge.address6:
+        # This address is unique, so skip duplicate address detection. If the engine has already started the
+        # detection, only removing the address stops it.
+        for found in list(addresses(kernel, socket.AF_INET6)):
+            if (found.link, found.cidr) == (index, bridge.address6) and found.flags & _TENTATIVE:
+                kernel.ask(_DEL_ADDRESS, _address(index, bridge.address6))
+        kernel.ask(_NEW_ADDRESS, _address(index, bridge.address6, _NO_CHECK), _UPSERT)
+    if not existing:
+        _reattach_containers(kernel, index, subnet)
+
+
+def _reattach_containers(kernel: NetlinkSocket, bridge: int, subnet: ipaddress.IPv4Network) -> None:
+    """Attach the host ends of the containers' veth pairs to the recreated bridge.
+
+    The MAC of the container's end encodes the container's address (model.addresses).
+    """
+    for link in links(kernel):
+        peer = link.found.number(_PEER)
+        if link.kind == "veth" and not link.master and peer and _PEER_NAMESPACE in link.found:
+            mac = get_link(kernel, peer, link.found.number(_PEER_NAMESPACE)).found[_MAC]
+            if mac.startswith(b"\x02\x42") and ipaddress.IPv4Address(mac[2:]) in subnet:
+                kernel.ask(_SET_LINK, _head(link.index) + pack({_MASTER: bridge}))
+
+
+def open_hairpins(kernel: NetlinkSocket, bridges: Container[int]) -> None:
+    """Enable hairpin mode on the container ports of these bridges.
+
+    With bridge netfilter on, a packet to a VIP is bridged, not routed, if the chosen task is on the same bridge. If
+    that task is the sender, the packet must leave through the port where it entered. That requires hairpin mode.
+    """
+    for link in links(kernel):
+        ours = link.kind == "veth" and link.master in bridges
+        if ours and link.found.nested(_INFO).nested(_PORT_DATA)[_PORT_HAIRPIN] == b"\0":
+            try:
+                kernel.ask(_SET_LINK, _head(link.index, socket.AF_BRIDGE) + pack({_PORT: {_PORT_HAIRPIN: b"\1"}}))
+            except OSError as error:
+                if error.errno not in ALREADY_GONE:
+                    raise OSError(error.errno, f"cannot set the options of a bridge port: {error.strerror}") from None
+
+
+def _head(index: int = 0, family: int = socket.AF_UNSPEC, flags: int = 0) -> bytes:
+    return _LINK.pack(family, 0, index, flags, flags)
 
 
 def _address(index: int, cidr: str, flags: int = 0, scope: int = 0) -> bytes:
-    address, _, length = cidr.partition("/")
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    packed = socket.inet_pton(family, address)
-    head = _ADDRESS_HEAD.pack(family, int(length), flags, scope, index)
-    return head + attribute(_LOCAL, packed) + attribute(_ADDRESS, packed)
+    ip, _, length = cidr.partition("/")
+    head = _ADDRESS_HEAD.pack(netlink.family_of(ip), int(length), flags, scope, index)
+    return head + pack({_LOCAL: ip_bytes(ip), _ADDRESS: ip_bytes(ip)})

@@ -1,7 +1,7 @@
 """Detects external changes to our kernel state cheaply, so that a full check runs only when needed.
 
-The kernel sends notifications for links, addresses, neighbours, routes and rules. With iptables-nft, nftables counts
-its changes. The kernel also reports our own changes, so each of them causes one full check that finds nothing.
+The kernel sends notifications for links, addresses, neighbours, routes and rules. It also reports our own changes, so
+each of them causes one full check that finds nothing.
 
 Blocking, but never for long; runs in a worker thread.
 """
@@ -13,7 +13,7 @@ import socket
 import struct
 from collections.abc import Collection
 
-from swarm_agent.netlink import Message, NetfilterSocket, attribute_map, integer, split
+from swarm_agent.netlink import Attributes, split
 from swarm_agent.network.plan.names import is_our_table
 
 _GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100  # links, neighbours, IPv4 addresses, routes, rules; IPv6 addresses
@@ -24,8 +24,6 @@ _INDEX = 4  # offset of the link index in ifinfomsg, ifaddrmsg and ndmsg
 _TABLE_ATTRIBUTE = 15  # RTA_TABLE and FRA_TABLE
 _TABLE_HEADER = 12  # bytes of rtmsg and of fib_rule_hdr
 
-_NFT_GET_GENERATION = (10 << 8) | 16
-
 
 def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> bool:
     """Whether notifications report a change to these links, these tunnels' entries, or our routes and rules."""
@@ -33,7 +31,7 @@ def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> b
         if kind in _OF_LINKS or kind in _OF_NEIGHBOURS:
             if struct.unpack_from("=i", body, _INDEX)[0] in (links if kind in _OF_LINKS else tunnels):
                 return True
-        elif kind in _OF_TABLES and is_our_table(integer(attribute_map(body, _TABLE_HEADER).get(_TABLE_ATTRIBUTE))):
+        elif kind in _OF_TABLES and is_our_table(Attributes(body, _TABLE_HEADER).number(_TABLE_ATTRIBUTE)):
             return True
     return False
 
@@ -62,20 +60,5 @@ class Watch:
                 continue
             found = found or disturbs(data, links, tunnels)
 
-    def forget(self) -> None:
-        """Discard pending notifications before a full check."""
-        self.disturbed((), ())
-
     def close(self) -> None:
         self._link.close()
-
-
-def firewall_generation() -> int | None:
-    """A number that changes with every change of nftables in this namespace; None when the kernel has none."""
-    try:
-        with NetfilterSocket() as link:
-            answers = link.ask(Message(_NFT_GET_GENERATION, 0, bytes(4)))
-    except OSError:
-        return None
-    found = attribute_map(answers[0], 4) if answers else {}
-    return int.from_bytes(found[1], "big") if 1 in found else None

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from swarm_agent.network.plan.diff import Restore
 from swarm_agent.network.plan.names import CHAIN_PREFIX
-from swarm_agent.network.plan.operations import Restore
 from swarm_agent.network.plan.state import IPV6, ChainKey, Jump
 
 Printed = dict[ChainKey, list[str]]  # parsed iptables-save output: each chain with its rules, in order

@@ -6,12 +6,14 @@ Removals come last, top down, so no rule ever points at something missing.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections import Counter
+from collections.abc import Collection, Mapping
 from dataclasses import replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from . import operations as op
-from .state import IPV6, EngineNetwork, KernelState
+import msgspec
+
+from .state import IPV6, Chain, Jump, KernelState
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -23,8 +25,54 @@ NEW_FIRST = (
     "services", "destinations",
 )  # fmt: skip
 OLD_LAST = ("destinations", "services", "rules", "routes", "neighbours", "fdb", "port_fdb", "wireguard_peers")
-NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
-CHOSEN_ONCE = ("name", "mtu", "ip_range", "ip_range6")  # a change in these does not recreate an engine network
+MAX_NAMES = 12  # most links and chains to name in one log line
+
+
+class Set(msgspec.Struct, frozen=True):
+    """Create or change a kernel entry. `table` names a field of KernelState; `key` and `value` are an entry of it.
+
+    The value of `wireguard_peers` also has the other host's UDP port. `timeouts` has no key, and sets have no values.
+    """
+
+    table: str
+    key: Any
+    value: Any = None
+
+
+class Remove(msgspec.Struct, frozen=True):
+    """Remove an entry, as in `Set`."""
+
+    table: str
+    key: Any
+
+
+class Restore(msgspec.Struct, frozen=True):
+    """One transaction on one iptables table: chains to (re)write, chains to drop, jumps to put first or to remove."""
+
+    table: str
+    chains: tuple[tuple[str, Chain], ...] = ()
+    removed: tuple[str, ...] = ()
+    jumps: tuple[Jump, ...] = ()
+    removed_jumps: tuple[Jump, ...] = ()
+
+
+Change = Set | Remove
+Operation = Change | Restore
+
+
+def summary(operations: list[Operation]) -> str:
+    """Operations counted by kind, "Set vxlans 2, Set fdb 14", with the names of the first links and chains."""
+    counts = Counter(f"{type(operation).__name__} {operation.table}" for operation in operations)
+    names: list[str] = []
+    for operation in operations:
+        if isinstance(operation, Restore):
+            chains = [*(name for name, _ in operation.chains), *(jump.parent for jump in operation.jumps)]
+            names += [f"{operation.table} {chain}" for chain in chains]
+        elif isinstance(operation, Set) and operation.table in ("bridges", "vxlans", "wireguards"):
+            names.append(operation.key)
+    if len(names) > MAX_NAMES:
+        names[MAX_NAMES:] = [f"{len(names) - MAX_NAMES} more"]
+    return ", ".join(f"{kind} {count}" for kind, count in counts.items()) + (f" ({', '.join(names)})" if names else "")
 
 
 def changed(there: Mapping[K, V], wanted: Mapping[K, V]) -> list[tuple[K, V]]:
@@ -35,52 +83,13 @@ def changed(there: Mapping[K, V], wanted: Mapping[K, V]) -> list[tuple[K, V]]:
     return [(key, value) for key, value in wanted.items() if get(key) != value]
 
 
-def gone(there: Mapping[K, object] | frozenset[K], wanted: Mapping[K, object] | frozenset[K]) -> list[K]:
+def gone(there: Mapping[K, object] | set[K], wanted: Mapping[K, object] | set[K]) -> list[K]:
     """The keys to remove, in the order of `there`."""
-    keys, kept = (item if isinstance(item, frozenset) else item.keys() for item in (there, wanted))
+    keys, kept = (item if isinstance(item, set) else item.keys() for item in (there, wanted))
     return [] if keys <= kept else [key for key in there if key not in wanted]
 
 
-def network_operations(
-    there: KernelState, wanted: KernelState
-) -> tuple[list[op.NetworkOperation], list[op.NetworkOperation]]:
-    """(creations, removals) of engine networks.
-
-    Recreating a network disconnects its containers, so it happens only if the subnet, gateway, bridge or isolation is
-    wrong. A removal waits until the network has no containers, unless this host is leaving its cluster.
-    """
-    creations: list[op.NetworkOperation] = []
-    for network_id, network in wanted.networks.items():
-        present = there.networks.get(network_id)
-        if present is None:
-            creations.append(op.CreateNetwork(network))
-        elif replace(present, **{name: getattr(network, name) for name in CHOSEN_ONCE}) != network:
-            creations += [op.RemoveNetwork(present, force=True), op.CreateNetwork(network)]
-    leaves = not wanted.vxlans  # in a cluster there is always the mesh tunnel
-    removals: list[op.NetworkOperation] = [
-        op.RemoveNetwork(there.networks[network_id], force=leaves)
-        for network_id in gone(there.networks, wanted.networks)
-    ]
-    return creations, removals
-
-
-def postpone_name_conflicts(
-    creations: Sequence[op.NetworkOperation], there: Mapping[str, EngineNetwork], since: Mapping[str, float], now: float
-) -> tuple[list[op.NetworkOperation], dict[str, float]]:
-    """Postpone new networks whose name is in use. Returns (operations to run now, network id → start of its wait). A
-    removed network keeps its name until its last container ends. After NAME_TIMEOUT the new one uses its id."""
-    names = {network.name: network.network_id for network in there.values()}
-    waiting = {
-        one.network.network_id: since.get(one.network.network_id, now)
-        for one in creations
-        if isinstance(one, op.CreateNetwork) and names.get(one.network.name, "") not in ("", one.network.network_id)
-    }
-    waiting = {network_id: began for network_id, began in waiting.items() if now - began < NAME_TIMEOUT}
-    due = [one for one in creations if not isinstance(one, op.CreateNetwork) or one.network.network_id not in waiting]
-    return due, waiting
-
-
-def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operation]:
+def kernel_operations(there: KernelState, wanted: KernelState) -> list[Operation]:
     """The operations for everything except engine networks.
 
     A tunnel without its bridge waits for the next round. A deleted bridge is recreated while its engine network exists.
@@ -93,12 +102,12 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operat
     waiting = (wanted.bridges.keys() - bridges.keys()) | (wanted.vxlans.keys() - vxlans.keys())
     wanted = without_links(replace(wanted, bridges=bridges, vxlans=vxlans), waiting)
 
-    operations: list[op.Operation] = []
+    operations: list[Operation] = []
     if there.networks or not wanted.vxlans:
         operations += [one for one in removals(there, wanted, "bridges") if one.key not in used]
     operations += additions(there, wanted, "bridges")
     old_links = [
-        op.Remove(table, link)
+        Remove(table, link)
         for table in ("vxlans", "wireguards")
         for link, present in sorted(getattr(there, table).items())
         if getattr(wanted, table).get(link) != present
@@ -108,7 +117,7 @@ def kernel_operations(there: KernelState, wanted: KernelState) -> list[op.Operat
     for table in NEW_FIRST:
         operations += additions(there, wanted, table)
     if wanted.timeouts is not None and wanted.timeouts != there.timeouts:
-        operations.append(op.Set("timeouts", None, wanted.timeouts))
+        operations.append(Set("timeouts", None, wanted.timeouts))
     operations += restores(there, wanted)
     for table in OLD_LAST:
         operations += removals(there, wanted, table)
@@ -124,27 +133,27 @@ def is_damaged(there: KernelState, before: KernelState, wanted: KernelState) -> 
     )
 
 
-def additions(there: KernelState, wanted: KernelState, table: str) -> list[op.Set]:
+def additions(there: KernelState, wanted: KernelState, table: str) -> list[Set]:
     """The operations that create or change entries in a table."""
     old, new = getattr(there, table), getattr(wanted, table)
-    if isinstance(new, frozenset):
-        return [op.Set(table, key) for key in sorted(new - old)]
+    if isinstance(new, set):
+        return [Set(table, key) for key in sorted(new - old)]
     if table == "wireguard_peers":
-        return [op.Set(table, key, (to, wanted.wireguards[key[0]].port)) for key, to in changed(old, new)]
-    return [op.Set(table, key, value) for key, value in changed(old, new)]
+        return [Set(table, key, (to, wanted.wireguards[key[0]].port)) for key, to in changed(old, new)]
+    return [Set(table, key, value) for key, value in changed(old, new)]
 
 
-def removals(there: KernelState, wanted: KernelState, table: str) -> list[op.Remove]:
+def removals(there: KernelState, wanted: KernelState, table: str) -> list[Remove]:
     """The operations that remove entries from a table."""
-    return [op.Remove(table, key) for key in gone(getattr(there, table), getattr(wanted, table))]
+    return [Remove(table, key) for key in gone(getattr(there, table), getattr(wanted, table))]
 
 
-def restores(there: KernelState, wanted: KernelState) -> list[op.Restore]:
+def restores(there: KernelState, wanted: KernelState) -> list[Restore]:
     """One transaction for each iptables table that differs."""
     chains, removed = changed(there.chains, wanted.chains), gone(there.chains, wanted.chains)
     jumps, old_jumps = (sorted(some) for some in (wanted.jumps - there.jumps, there.jumps - wanted.jumps))
     transactions = [
-        op.Restore(
+        Restore(
             table,
             tuple((chain, content) for (owner, chain), content in chains if owner == table),
             tuple(chain for owner, chain in removed if owner == table),
@@ -153,17 +162,17 @@ def restores(there: KernelState, wanted: KernelState) -> list[op.Restore]:
         )
         for table in TABLES
     ]
-    return [one for one in transactions if one != op.Restore(one.table)]
+    return [one for one in transactions if one != Restore(one.table)]
 
 
-def without_links(state: KernelState, links: Set[str]) -> KernelState:
+def without_links(state: KernelState, links: Collection[str]) -> KernelState:
     """The state without the entries that the kernel deletes with these links. The links themselves stay listed."""
     if not links:
         return state
     return replace(
         state,
         fdb={key: value for key, value in state.fdb.items() if key[0] not in links},
-        port_fdb=frozenset(key for key in state.port_fdb if key[0] not in links),
+        port_fdb={key for key in state.port_fdb if key[0] not in links},
         neighbours={key: value for key, value in state.neighbours.items() if key[0] not in links},
         routes={key: value for key, value in state.routes.items() if value[1] not in links},
         wireguard_peers={key: value for key, value in state.wireguard_peers.items() if key[0] not in links},

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 import msgspec
 
@@ -22,39 +22,31 @@ LINGER = 30.0  # seconds; with a longer stop grace period, other hosts cut the r
 OwnedRow = tuple[str, EndpointRow]
 
 
-@dataclass(frozen=True, slots=True)
 class Draining:
     """The rows of the last round, and the withdrawn rows with their expiry times."""
 
-    rows: Mapping[str, OwnedRow] = field(default_factory=dict)  # task id → row, as in the tables
-    leaving: Mapping[str, tuple[float, OwnedRow]] = field(default_factory=dict)
+    def __init__(self) -> None:
+        self._rows: dict[str, OwnedRow] = {}  # by task id
+        self._leaving: dict[str, tuple[float, str, EndpointRow]] = {}  # task id → (expiry time, owner, inactive row)
 
     def next_wake(self) -> float:
         """When the next withdrawn row expires."""
-        return min((deadline for deadline, _ in self.leaving.values()), default=float("inf"))
+        return min((deadline for deadline, _, _ in self._leaving.values()), default=float("inf"))
 
-
-def advance(
-    before: Draining, endpoints: Sequence[OwnedRow], hosts: Mapping[str, str], now: float
-) -> tuple[Draining, list[OwnedRow]]:
-    """The next state and the rows to plan with: the current rows, plus the withdrawn rows marked inactive."""
-    rows = {row.task_id: (owner, row) for owner, row in endpoints}
-    withdrawn = {
-        task_id: (now + LINGER, (owner, row))
-        for task_id, (owner, row) in before.rows.items()
-        if task_id not in rows and row.active
-    }
-    leaving = withdrawn | {task_id: entry for task_id, entry in before.leaving.items() if task_id not in rows}
-    # This scans all rows, so skip it unless a row is leaving.
-    used = {address.ip for _, row in endpoints for address in row.addresses} if leaving else set()
-    leaving = {
-        task_id: (deadline, (owner, row))
-        for task_id, (deadline, (owner, row)) in leaving.items()
-        # Drop the row if another task already uses one of its addresses.
-        if deadline > now and owner in hosts and not any(address.ip in used for address in row.addresses)
-    }
-    inactive = [(owner, msgspec.structs.replace(row, active=False)) for _, (owner, row) in leaving.values()]
-    return Draining(rows, leaving), [*endpoints, *inactive]
+    def advance(self, endpoints: Sequence[OwnedRow], hosts: Mapping[str, str], now: float) -> list[OwnedRow]:
+        """The rows to plan with: the current rows, plus the withdrawn rows marked inactive."""
+        rows = {item[1].task_id: item for item in endpoints}
+        for task_id, (owner, row) in self._rows.items():
+            if task_id not in rows and row.active:
+                self._leaving[task_id] = (now + LINGER, owner, msgspec.structs.replace(row, active=False))
+        self._rows = rows
+        # This scans all rows, so skip it unless a row is leaving.
+        used = {address.ip for _, row in endpoints for address in row.addresses} if self._leaving else set()
+        for task_id, (deadline, owner, row) in list(self._leaving.items()):
+            reassigned = any(address.ip in used for address in row.addresses)
+            if task_id in rows or deadline <= now or owner not in hosts or reassigned:
+                del self._leaving[task_id]
+        return [*endpoints, *((owner, row) for _, owner, row in self._leaving.values())]
 
 
 def stale_connections(

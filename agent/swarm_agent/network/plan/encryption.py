@@ -2,10 +2,10 @@
 
 The path of a frame from host A to host B:
 
-    A  VXLAN         to B's UDP port encrypted_vxlan_port(), which no other network uses
+    A  VXLAN         to B's UDP port (the data path port less 1), which no unencrypted network uses
     A  routing       a rule for packets to this port leads to table WIREGUARD_TABLE: B is reached through WIREGUARD_LINK
     A  OUTPUT mangle drops packets that would leave by another link (if a route or rule was removed externally)
-    the wire         WireGuard, from and to wireguard_port()
+    the wire         WireGuard, from and to the data path port plus 1
     B  WIREGUARD_LINK     the key must belong to the host that has the source address
     B  PREROUTING    raw: drops packets to this port from other links, and all other packets from WIREGUARD_LINK
 
@@ -15,19 +15,10 @@ Each host generates a key pair when its agent first starts after boot, and gossi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
-from swarm_agent.model.rows import PeerRow
-
-from .names import (
-    WIREGUARD_ADDRESS,
-    WIREGUARD_LINK,
-    WIREGUARD_OVERHEAD,
-    WIREGUARD_TABLE,
-    encrypted_vxlan_port,
-    wireguard_port,
-)
-from .state import Chain, KernelState, Rule, WireGuard
+from .names import WIREGUARD_ADDRESS, WIREGUARD_LINK, WIREGUARD_OVERHEAD, WIREGUARD_TABLE
+from .state import KernelState, Rule, WireGuard
 from .tables import HostFacts
 
 LACKING = (
@@ -36,33 +27,25 @@ LACKING = (
 )
 
 
-def guards(port: int) -> tuple[Chain, Chain]:
-    """The rules for raw PREROUTING and mangle OUTPUT that block unencrypted packets. `port`: the VXLAN port."""
-    to_port = f"-p udp -m udp --dport {encrypted_vxlan_port(port)}"
-    return (
+def add_guards(state: KernelState, facts: HostFacts) -> None:
+    """Block unencrypted packets of encrypted networks, before all other rules of rules.py."""
+    to_port = f"-p udp -m udp --dport {facts.tunnel_port(encrypted=True)}"
+    incoming, outgoing = ("raw", "SWARM-RAW"), ("mangle", "SWARM-MARK-OUT")
+    state.chains[incoming] = (
         f"-i {WIREGUARD_LINK} {to_port} -m addrtype --dst-type LOCAL -j RETURN",
         f"-i {WIREGUARD_LINK} -j DROP",
         f"{to_port} -m addrtype --dst-type LOCAL -j DROP",
-    ), (f"! -o {WIREGUARD_LINK} {to_port} -j DROP",)
-
-
-def plan_encryption(facts: HostFacts, peers: Iterable[tuple[str, PeerRow]], hosts: Mapping[str, str]) -> KernelState:
-    """This host's WireGuard link, with the other hosts as peers. Empty if this host has no key.
-
-    peers: (owner, row) of the other hosts on the encrypted networks that this host is also on.
-    """
-    if not facts.key:
-        return KernelState()
-    keys = {hosts[owner]: row.key for owner, row in peers if row.key}  # one for each host
-    known = {key: underlay for underlay, key in keys.items() if key != facts.key}
-    return KernelState(
-        wireguards={
-            WIREGUARD_LINK: WireGuard(
-                facts.key, wireguard_port(facts.port), facts.mtu - WIREGUARD_OVERHEAD, WIREGUARD_ADDRESS
-            )
-        },
-        wireguard_peers={(WIREGUARD_LINK, key): underlay for key, underlay in known.items()},
-        routes={(WIREGUARD_TABLE, f"{underlay}/32"): (underlay, WIREGUARD_LINK) for underlay in known.values()},
-        rules=frozenset({Rule(0, 0, WIREGUARD_TABLE, encrypted_vxlan_port(facts.port))}),
-        sysctls={f"net/ipv4/conf/{WIREGUARD_LINK}/rp_filter": "2"},  # the route back to a host uses another link
+        *state.chains[incoming],
     )
+    state.chains[outgoing] = (f"! -o {WIREGUARD_LINK} {to_port} -j DROP", *state.chains[outgoing])
+
+
+def add_wireguard(state: KernelState, facts: HostFacts, keys: Mapping[str, str]) -> None:
+    """Add this host's WireGuard link and its peers. `keys`: underlay address of another host → its public key."""
+    link = WireGuard(facts.key, facts.port + 1, facts.mtu - WIREGUARD_OVERHEAD, WIREGUARD_ADDRESS)
+    state.wireguards[WIREGUARD_LINK] = link
+    state.wireguard_peers = {(WIREGUARD_LINK, key): underlay for underlay, key in keys.items() if key != facts.key}
+    for underlay in state.wireguard_peers.values():
+        state.routes[WIREGUARD_TABLE, f"{underlay}/32"] = (underlay, WIREGUARD_LINK)
+    state.rules.add(Rule(0, 0, WIREGUARD_TABLE, facts.tunnel_port(encrypted=True)))
+    state.sysctls[f"net/ipv4/conf/{WIREGUARD_LINK}/rp_filter"] = "2"  # the route back to a host uses another link

@@ -7,106 +7,91 @@ packet of a connection traverses the nat chains. A change to a service rewrites 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
-from .frontends import Published, Target, VirtualAddress, cached
-from .names import PUBLISHED_BIT, VIP_BIT, chain_name
-from .state import Chain, ChainKey, KernelPlan, KernelState
+from .frontends import Backends, Port, Target, Vip, cached
+from .names import PUBLISHED_BIT, PUBLISHED_MARK, VIP_MARK, chain_name
+from .state import Chain, KernelState
 
 PUBLISH_CHAIN = "SWARM-PUBLISH"  # entered for packets to addresses of the host
 VIRTUAL_CHAIN = "SWARM-VIP"  # entered for packets to addresses of cluster networks
 REFUSE_CHAIN = "SWARM-REFUSE"  # filter: VIPs without targets
 _RESTORE_PUBLISHED = (
-    f"-m connmark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x} -m conntrack --ctdir ORIGINAL "
+    f"-m connmark --mark {PUBLISHED_MARK} -m conntrack --ctdir ORIGINAL "
     f"-j CONNMARK --restore-mark --nfmask {PUBLISHED_BIT:#x} --ctmask {PUBLISHED_BIT:#x}"
 )
 
 
-def _mark(target: str, bit: int) -> str:
-    """A rule that sets a bit in the packet's mark (MARK: for routing) or in its connection's (CONNMARK)."""
-    return f"-j {target} --set-xmark {bit:#x}/{bit:#x}"
+def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapping[Vip, Backends]) -> None:
+    """Balance these ports and VIPs with nat chains."""
+    entries: list[str] = []
+    for port, backends in ports.items():
+        if backends.active:
+            chain, jumps, rules = _port_rules(backends, port)
+            state.chains["nat", chain] = rules
+            entries += jumps
+    state.chains |= {
+        ("mangle", "SWARM-FRONT"): (_RESTORE_PUBLISHED,),
+        ("mangle", "SWARM-FRONT-OUT"): (_RESTORE_PUBLISHED,),
+        ("nat", "SWARM-PRE"): (f"-j {VIRTUAL_CHAIN}", f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}"),
+        ("nat", PUBLISH_CHAIN): tuple(entries),
+    }
+    add_vips(state, vips)
 
 
-def spread(targets: tuple[Target, ...], protocol: str = "") -> Chain:
+@cached
+def _port_rules(backends: Backends, port: Port) -> tuple[str, Chain, Chain]:
+    """The port's chain, the rules that jump to it, and the rules in it. The packet's mark selects its route."""
+    chain = port.chain("P")
+    marks = (f"-j {target} --set-xmark {PUBLISHED_MARK}" for target in ("CONNMARK", "MARK"))
+    jumps = tuple(f"{match} -j {chain}" for match in port.matches)
+    return chain, jumps, (*marks, *spread(backends.active, port.protocol))
+
+
+def add_vips(state: KernelState, vips: Mapping[Vip, Backends], family: str = "") -> None:
+    """Add the chains of VIPs, for iptables or for ip6tables (`family` IPV6)."""
+    nat, length = f"nat{family}", 128 if family else 32
+    entries: dict[str, list[str]] = defaultdict(list)
+    for vip, backends in vips.items():
+        if backends.active:
+            chain = vip.chain
+            entries[vip.network_id].append(f"-d {vip.ip}/{length} -j {chain}")
+            state.chains[nat, chain] = _vip_rules(backends)
+    state.chains[nat, VIRTUAL_CHAIN] = add_network_chains(state, nat, entries, family)
+    state.chains[f"filter{family}", REFUSE_CHAIN] = refusals(vips, family)
+
+
+@cached
+def _vip_rules(backends: Backends) -> Chain:
+    """Mark only the connection. A packet mark would be copied to the outer VXLAN packet, and a host that balances IPv4
+    VIPs with IPVS would then route that packet to itself."""
+    return f"-j CONNMARK --set-xmark {VIP_MARK}", *spread(backends.active)
+
+
+def add_network_chains(state: KernelState, table: str, rules: Mapping[str, list[str]], family: str = "") -> Chain:
+    """Add a chain for each network in `rules` (by network id). Returns the rules that jump to them by subnet."""
+    jumps = []
+    for network_id, content in sorted(rules.items()):
+        network, chain = state.networks[network_id], chain_name("N", network_id)
+        state.chains[table, chain] = tuple(content)
+        jumps.append(f"-d {network.subnet6 if family else network.subnet} -j {chain}")
+    return tuple(jumps)
+
+
+def spread(targets: Sequence[Target], protocol: str = "") -> Chain:
     """DNAT rules that choose a target at random, each equally often."""
     match = f"-p {protocol} " if protocol else ""
     rules = []
-    for position, target in enumerate(targets):
+    for position, (ip, port) in enumerate(targets):
         left = len(targets) - position
         chance = f"-m statistic --mode random --probability {1 / left:.11f} " if left > 1 else ""
-        destination = f"{target.ip}:{target.port}" if target.port else target.ip
+        destination = f"{ip}:{port}" if port else ip
         rules.append(f"{match}{chance}-j DNAT --to-destination {destination}")
     return tuple(rules)
 
 
-def refusals(vips: Iterable[VirtualAddress], family: str = "") -> Chain:
+def refusals(vips: Mapping[Vip, Backends], family: str = "") -> Chain:
     """Filter rules that reject packets to VIPs without an active task."""
     length, icmp = (128, "icmp6") if family else (32, "icmp")
-    return tuple(
-        f"-d {vip.vip}/{length} -j REJECT --reject-with {icmp}-port-unreachable" for vip in vips if not vip.targets
-    )
-
-
-class IptablesBalancer:
-    """Balances with nat chains. See frontends.Balancer."""
-
-    name = "iptables"
-
-    def balance(
-        self, published: Iterable[Published], virtual: Iterable[VirtualAddress], subnets: Mapping[str, str]
-    ) -> KernelPlan:
-        chains: dict[ChainKey, Chain] = {
-            ("mangle", "SWARM-FRONT"): (_RESTORE_PUBLISHED,),
-            ("mangle", "SWARM-FRONT-OUT"): (_RESTORE_PUBLISHED,),
-            ("nat", "SWARM-PRE"): (f"-j {VIRTUAL_CHAIN}", f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}"),
-        }
-        entries: list[str] = []
-        for port in published:
-            if port.targets:
-                jumps, chains["nat", port.chain("P")] = _port_rules(port)
-                entries += jumps
-        chains["nat", PUBLISH_CHAIN] = tuple(entries)
-        return KernelPlan(KernelState(chains=chains | virtual_chains(virtual, subnets)))
-
-
-@cached
-def _port_rules(port: Published) -> tuple[Chain, Chain]:
-    """The rules that jump to the port's chain, and the rules in that chain."""
-    jumps = tuple(f"{match} -j {port.chain('P')}" for match in port.matches)
-    marks = (_mark("CONNMARK", PUBLISHED_BIT), _mark("MARK", PUBLISHED_BIT))
-    return jumps, (*marks, *spread(port.targets, port.protocol))
-
-
-def virtual_chains(
-    virtual: Iterable[VirtualAddress], subnets: Mapping[str, str], family: str = ""
-) -> dict[ChainKey, Chain]:
-    """The chains of VIPs, for iptables or for ip6tables (`family` IPV6). `subnets`: network id → subnet."""
-    vips = list(virtual)
-    nat, length = f"nat{family}", 128 if family else 32
-    chains: dict[ChainKey, Chain] = {}
-    entries: dict[str, list[str]] = defaultdict(list)
-    for vip in vips:
-        if vip.targets:
-            chain = virtual_chain(vip.vip)
-            entries[vip.network_id].append(f"-d {vip.vip}/{length} -j {chain}")
-            chains[nat, chain] = _vip_rules(vip)
-    networks = []
-    for network_id, jumps in sorted(entries.items()):
-        chain = chain_name("N", network_id)
-        networks.append(f"-d {subnets[network_id]} -j {chain}")
-        chains[nat, chain] = tuple(jumps)
-    chains[nat, VIRTUAL_CHAIN] = tuple(networks)
-    chains[f"filter{family}", REFUSE_CHAIN] = refusals(vips, family)
-    return chains
-
-
-def virtual_chain(vip: str) -> str:
-    """The name of a VIP's chain."""
-    return chain_name("V", vip) if ":" in vip else f"SWARM-V-{vip}"
-
-
-@cached
-def _vip_rules(vip: VirtualAddress) -> Chain:
-    """Mark only the connection. A packet mark would be copied to the outer VXLAN packet, and a host that balances IPv4
-    VIPs with IPVS would then route that packet to itself."""
-    return _mark("CONNMARK", VIP_BIT), *spread(vip.targets)
+    empty = (vip.ip for vip, backends in vips.items() if not backends.active)
+    return tuple(f"-d {ip}/{length} -j REJECT --reject-with {icmp}-port-unreachable" for ip in empty)

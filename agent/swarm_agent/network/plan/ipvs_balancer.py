@@ -28,10 +28,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-from .frontends import Published, VirtualAddress, cached
-from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, refusals, spread
-from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE, bridge_name, chain_name
-from .state import Chain, ChainKey, Destination, Jump, KernelPlan, KernelState, Rule, Timeouts
+from .frontends import Backends, Port, Vip, cached
+from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, refusals, spread
+from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE
+from .state import Chain, ChainKey, Destination, Jump, KernelState, Rule, Timeouts
 
 SCHEDULER = "rr"
 LOOPBACK_TASKS = 2  # tasks of a port that answer on 127.0.0.1
@@ -46,16 +46,30 @@ SYSCTLS = {
     "net/ipv4/vs/expire_quiescent_template": "1",
 }
 _ANY_BIT = PUBLISHED_BIT | VIP_BIT
-_MARKED = f"-m mark ! --mark 0x0/{_ANY_BIT:#x}"
-_PUBLISHED = f"-m mark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"
-_VIRTUAL = f"-m connmark --mark {VIP_BIT:#x}/{VIP_BIT:#x}"
-_RESTORE = (
-    f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -m conntrack --ctdir ORIGINAL "
-    f"-j CONNMARK --restore-mark --nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}"
-)
+_VIRTUAL = f"-m connmark --mark {VIP_MARK}"
+_MASKS = f"--nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}"
+_RESTORE = f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -m conntrack --ctdir ORIGINAL -j CONNMARK --restore-mark {_MASKS}"
 _NEW = "-m conntrack --ctstate NEW -j SWARM-NEW"
-_ANSWER_PING = f"-p icmp -m icmp --icmp-type 8 -m mark --mark {VIP_BIT:#x}/{VIP_BIT:#x} -j REDIRECT"
-_ACCEPT: Chain = (f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -j ACCEPT",)
+_ANSWER_PING = f"-p icmp -m icmp --icmp-type 8 -m mark --mark {VIP_MARK} -j REDIRECT"
+_FIXED_CHAINS: dict[ChainKey, Chain] = {
+    ("mangle", "SWARM-FRONT"): (_RESTORE, _NEW),
+    ("mangle", "SWARM-FRONT-OUT"): (
+        "-m ipvs --ipvs -g SWARM-CHOSEN",
+        _RESTORE,
+        _NEW,
+        f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK",
+    ),
+    # Second pass: IPVS has chosen the task. The nat hook that follows repeats the route lookup, by mark.
+    ("mangle", "SWARM-CHOSEN"): (
+        f"-j MARK --set-xmark 0x0/{BALANCED_MASK:#x}",
+        f"-m connmark --mark {PUBLISHED_MARK} -j MARK --set-xmark {PUBLISHED_MARK}",
+    ),
+    ("mangle", "SWARM-LOOPMARK"): tuple(
+        f"-j {target} --set-xmark {PUBLISHED_BIT:#x}/{BALANCED_MASK:#x}" for target in ("CONNMARK", "MARK")
+    ),
+    ("nat", "SWARM-PRE"): ("-d 127.0.0.0/8 -j SWARM-LOOPBACK", _ANSWER_PING),
+    ("filter", "SWARM-BALANCED"): (f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -j ACCEPT",),
+}
 
 
 def numbers(keys: Iterable[str], highest: int) -> dict[str, int]:
@@ -79,134 +93,81 @@ def _first_choice(key: str, highest: int) -> int:
     return int.from_bytes(hashlib.blake2s(key.encode(), digest_size=4).digest(), "big") % highest + 1
 
 
-class IpvsBalancer:
-    """Balances with IPVS. See frontends.Balancer."""
-
-    name = "ipvs"
-
-    def balance(
-        self, published: Iterable[Published], virtual: Iterable[VirtualAddress], subnets: Mapping[str, str]
-    ) -> KernelPlan:
-        chains: dict[ChainKey, Chain] = {
-            ("mangle", "SWARM-FRONT"): (_RESTORE, _NEW),
-            ("mangle", "SWARM-FRONT-OUT"): (
-                "-m ipvs --ipvs -g SWARM-CHOSEN",
-                _RESTORE,
-                _NEW,
-                f"-d 127.0.0.0/8 {_PUBLISHED} -j SWARM-LOOPMARK",
-            ),
-            # Second pass: IPVS has chosen the task. The nat hook that follows repeats the route lookup, by mark.
-            ("mangle", "SWARM-CHOSEN"): (
-                f"-j MARK --set-xmark 0x0/{BALANCED_MASK:#x}",
-                f"-m connmark --mark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x} "
-                f"-j MARK --set-xmark {PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}",
-            ),
-            ("mangle", "SWARM-LOOPMARK"): tuple(
-                f"-j {target} --set-xmark {PUBLISHED_BIT:#x}/{BALANCED_MASK:#x}" for target in ("CONNMARK", "MARK")
-            ),
-            ("filter", "SWARM-BALANCED"): _ACCEPT,
-            ("filter", "SWARM-INPUT"): (
-                f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
-                # A VIP is reachable only from its own network.
-                *(
-                    f"! -i {bridge_name(network_id)} -d {subnet} {_VIRTUAL} -j DROP"
-                    for network_id, subnet in sorted(subnets.items())
-                ),
-                "-j SWARM-BALANCED",
-            ),
-        }
-        destinations: dict[Destination, int] = {}
-        problems = [
-            *_published(published, chains, destinations),
-            *_virtual(list(virtual), subnets, chains, destinations),
-        ]
-        state = KernelState(
-            chains=chains,
-            jumps=frozenset({Jump("filter", "INPUT", "SWARM-INPUT")}),
-            services=dict.fromkeys((mark for mark, _, _ in destinations), SCHEDULER),
-            destinations=destinations,
-            timeouts=TIMEOUTS,
-            routes={(VIP_TABLE, "0.0.0.0/0"): (LOCAL, "lo")},
-            rules=frozenset({Rule(VIP_BIT, VIP_BIT, VIP_TABLE)}),
-            sysctls=SYSCTLS,
-        )
-        return KernelPlan(state, tuple(problems))
+def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapping[Vip, Backends]) -> None:
+    """Balance these ports and VIPs with IPVS."""
+    state.chains |= _FIXED_CHAINS
+    _add_ports(state, ports)
+    _add_vips(state, vips)
+    state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT"))
+    state.services = dict.fromkeys((mark for mark, _, _ in state.destinations), SCHEDULER)
+    state.timeouts = TIMEOUTS
+    state.routes[VIP_TABLE, "0.0.0.0/0"] = (LOCAL, "lo")
+    state.rules.add(Rule(VIP_BIT, VIP_BIT, VIP_TABLE))
+    state.sysctls |= SYSCTLS
 
 
-def _published(
-    published: Iterable[Published], chains: dict[ChainKey, Chain], destinations: dict[Destination, int]
-) -> list[str]:
-    """Add the chains and destinations of published ports; returns problems."""
-    ports = list(published)
+def _add_ports(state: KernelState, ports: Mapping[Port, Backends]) -> None:
     found = numbers((port.name for port in ports), PORT_NUMBERS)
     marks: list[str] = []
     loopback: list[str] = []
-    problems = []
-    for port in ports:
+    for port, backends in ports.items():
         number = found.get(port.name)
         if number is None:
-            problems.append(f"port {port.port}/{port.protocol}: IPVS takes {PORT_NUMBERS} published ports")
+            state.problems.append(f"port {port.number}/{port.protocol}: IPVS takes {PORT_NUMBERS} published ports")
             continue
-        tasks, rules, jumps, content = _port_part(port, PUBLISHED_BIT | number)
-        destinations.update(tasks)
+        tasks, rules, jumps, content = _port_part(backends, port, PUBLISHED_BIT | number)
+        state.destinations |= tasks
         marks += rules
         loopback += jumps
         if jumps:
-            chains["nat", port.chain("L")] = content
-    chains["mangle", PUBLISH_CHAIN] = tuple(reversed(marks))  # the last matching rule wins
-    chains["nat", "SWARM-LOOPBACK"] = tuple(loopback)
-    chains["nat", "SWARM-PRE"] = ("-d 127.0.0.0/8 -j SWARM-LOOPBACK", _ANSWER_PING)
-    return problems
+            state.chains["nat", port.chain("L")] = content
+    state.chains["mangle", PUBLISH_CHAIN] = tuple(reversed(marks))  # the last matching rule wins
+    state.chains["nat", "SWARM-LOOPBACK"] = tuple(loopback)
 
 
 @cached
-def _port_part(port: Published, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
+def _port_part(backends: Backends, port: Port, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
     """The port's destinations and marking rules, then the jumps and the chain for 127.0.0.1."""
-    tasks = _weights(port, mark, udp=port.protocol == "udp")
-    if not port.targets:
+    tasks = _weights(backends, mark, udp=port.protocol == "udp")
+    if not backends.active:
         return tasks, (), (), ()
     jumps = tuple(f"{match} -j {port.chain('L')}" for match in port.matches) if port.on_loopback else ()
     marks = tuple(_mark(match, mark) for match in port.matches)
-    return tasks, marks, jumps, spread(port.targets[:LOOPBACK_TASKS], port.protocol)
+    return tasks, marks, jumps, spread(backends.active[:LOOPBACK_TASKS], port.protocol)
 
 
-def _virtual(
-    vips: list[VirtualAddress],
-    subnets: Mapping[str, str],
-    chains: dict[ChainKey, Chain],
-    destinations: dict[Destination, int],
-) -> list[str]:
-    """Add the chains and destinations of VIPs; returns problems."""
-    found = numbers((vip.vip for vip in vips), VIP_NUMBERS)
+def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
+    found = numbers((vip.ip for vip in vips), VIP_NUMBERS)
     marks: dict[str, list[str]] = defaultdict(list)
-    problems = []
-    for vip in vips:
-        number = found.get(vip.vip)
+    for vip, backends in vips.items():
+        number = found.get(vip.ip)
         if number is None:
-            problems.append(f"VIP {vip.vip}: IPVS takes {VIP_NUMBERS} VIPs")
+            state.problems.append(f"VIP {vip.ip}: IPVS takes {VIP_NUMBERS} VIPs")
             continue
-        tasks, rules = _vip_part(vip, VIP_BIT | number)
-        destinations.update(tasks)
-        if rules:
+        tasks, rules = _vip_part(backends, vip.ip, VIP_BIT | number)
+        state.destinations |= tasks
+        if backends.active:
             marks[vip.network_id] += rules
-    new = [f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}"]
-    for network_id, entries in sorted(marks.items()):
-        chain = chain_name("N", network_id)
-        new.append(f"-d {subnets[network_id]} -j {chain}")
-        chains["mangle", chain] = tuple(entries)
-    new.append(f"{_MARKED} -j CONNMARK --save-mark --nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}")
-    chains["mangle", "SWARM-NEW"] = tuple(new)
-    chains["filter", REFUSE_CHAIN] = (*refusals(vips), "-j SWARM-BALANCED")
-    return problems
+    state.chains["mangle", "SWARM-NEW"] = (
+        f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}",
+        *add_network_chains(state, "mangle", marks),
+        f"-m mark ! --mark 0x0/{_ANY_BIT:#x} -j CONNMARK --save-mark {_MASKS}",
+    )
+    state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), "-j SWARM-BALANCED")
+    state.chains["filter", "SWARM-INPUT"] = (
+        f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
+        # A VIP is reachable only from its own network.
+        *(f"! -i {network.bridge} -d {network.subnet} {_VIRTUAL} -j DROP" for network in state.networks.values()),
+        "-j SWARM-BALANCED",
+    )
 
 
 @cached
-def _vip_part(vip: VirtualAddress, mark: int) -> tuple[dict[Destination, int], Chain]:
+def _vip_part(backends: Backends, vip: str, mark: int) -> tuple[dict[Destination, int], Chain]:
     """The VIP's destinations, and the rules that mark its packets."""
     udp_mark = mark | _UDP_BIT
-    tasks = _weights(vip, mark, udp=False) | _weights(vip, udp_mark, udp=True)
-    rules = (_mark(f"-d {vip.vip}/32 ! -p udp", mark), _mark(f"-d {vip.vip}/32 -p udp", udp_mark))
-    return tasks, rules if vip.targets else ()
+    tasks = _weights(backends, mark, udp=False) | _weights(backends, udp_mark, udp=True)
+    return tasks, (_mark(f"-d {vip}/32 ! -p udp", mark), _mark(f"-d {vip}/32 -p udp", udp_mark))
 
 
 def _mark(match: str, mark: int) -> str:
@@ -214,7 +175,7 @@ def _mark(match: str, mark: int) -> str:
     return f"{match} -j MARK --set-xmark {mark:#x}/0xffffffff"
 
 
-def _weights(frontend: Published | VirtualAddress, mark: int, *, udp: bool) -> dict[Destination, int]:
+def _weights(backends: Backends, mark: int, *, udp: bool) -> dict[Destination, int]:
     """The destinations of one service. A draining task has weight 0; with UDP it is removed at once."""
-    weights = {} if udp else {(mark, target.ip, target.port): 0 for target in frontend.draining}
-    return weights | {(mark, target.ip, target.port): 1 for target in frontend.targets}
+    weights = {} if udp else {(mark, ip, port): 0 for ip, port in backends.draining}
+    return weights | {(mark, ip, port): 1 for ip, port in backends.active}

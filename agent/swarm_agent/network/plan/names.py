@@ -21,7 +21,8 @@ NETWORK_LABEL = "com.docker.swarm.network.id"  # on engine networks that we crea
 HOST_MASK = 0xFFFF0000
 PUBLISHED_BIT = 0x8000  # this host sent the connection from a published port to a task
 VIP_BIT = 0x4000  # this host sent the connection from a service's VIP to a task
-VIP_MARK = f"{VIP_BIT:#x}/{VIP_BIT:#x}"  # value and mask, for iptables
+PUBLISHED_MARK = f"{PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"  # value and mask, for iptables
+VIP_MARK = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
 BALANCED_MASK = 0xFFFF  # the two bits above, and with IPVS the number of the port or VIP (ipvs_balancer.py)
 
 TABLE_BASE = 0x73770000  # "sw": our routing tables; + host index, or + 0 for the tasks of published ports
@@ -36,16 +37,6 @@ WIREGUARD_LINK = "swseal"  # the WireGuard link that carries encrypted networks 
 WIREGUARD_ADDRESS = "169.254.77.2/32"  # on every host; the kernel drops remote packets on a link without an address
 WIREGUARD_TABLE = VIP_TABLE + 1  # host → WIREGUARD_LINK, for VXLAN packets of encrypted networks
 WIREGUARD_OVERHEAD = 60  # bytes that WireGuard over IPv4 adds to a packet: 20 IP, 8 UDP, 16 header, 16 tag
-
-
-def encrypted_vxlan_port(data_path_port: int) -> int:
-    """The VXLAN port of encrypted networks. It never appears on the wire: its packets use WIREGUARD_LINK."""
-    return data_path_port - 1
-
-
-def wireguard_port(data_path_port: int) -> int:
-    """The UDP port for WireGuard traffic between hosts."""
-    return data_path_port + 1
 
 
 def is_our_table(table: int) -> bool:

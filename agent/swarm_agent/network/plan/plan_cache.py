@@ -16,19 +16,9 @@ from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.rows import EndpointRow
 
 from .drain import OwnedRow
-from .frontends import (
-    Published,
-    PublishedKey,
-    TaskPort,
-    VirtualAddress,
-    VirtualKey,
-    ingress_address,
-    merged,
-    published_ports,
-    task_ports,
-    virtual_addresses,
-)
+from .frontends import Backends, Port, TaskPort, Vip, grouped, ports_of, task_ports, vips_of
 from .names import MESH_LINK, PUBLISH_TABLE, vxlan_name
+from .state import KernelState
 
 MAC = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 _PROTOCOLS = ("", "tcp", "udp", "sctp")
@@ -43,6 +33,8 @@ class PlanContext:
     hosts: Mapping[str, str]  # node id → underlay address
     networks: frozenset[str]  # ids of the networks on this host
     duals: Mapping[str, DualStack]  # for the networks with IPv6
+    encrypted: frozenset[str]  # ids of the encrypted networks
+    keyed: frozenset[str]  # underlay addresses of the WireGuard peers
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +46,9 @@ class ForwardingEntries:
     routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)
 
     def remote(self, context: PlanContext, network_id: str, ip: str, mac: str, underlay: str) -> None:
-        """Add the entries for an address on the host at `underlay`."""
+        """Add the entries for an address on the host at `underlay`. Encrypted networks skip hosts without a key."""
+        if network_id not in context.networks or (network_id in context.encrypted and underlay not in context.keyed):
+            return
         link = vxlan_name(network_id)
         self.fdb[link, mac] = underlay
         self.neighbours[link, ip] = mac
@@ -62,22 +56,23 @@ class ForwardingEntries:
         if dual is not None and (ip6 := dual.beside(ip)):
             self.neighbours[link, ip6] = mac
 
-    def update(self, other: ForwardingEntries) -> None:
-        self.fdb.update(other.fdb)
-        self.neighbours.update(other.neighbours)
-        self.routes.update(other.routes)
+    def add_to(self, state: KernelState) -> None:
+        state.fdb |= self.fdb
+        state.neighbours |= self.neighbours
+        state.routes |= self.routes
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ServicePart:
     """One service's part of the plan. Inactive rows are kept separate, so that an active row wins a shared address."""
 
+    rows: Sequence[OwnedRow]
     errors: Mapping[EndpointRow, str]  # the result of `endpoint_error` for each row
-    problems: tuple[str, ...]
+    problems: Sequence[str]
     inactive: ForwardingEntries
     active: ForwardingEntries
-    published: Mapping[PublishedKey, Published]
-    virtual: Mapping[VirtualKey, VirtualAddress]
+    ports: Mapping[Port, Backends]
+    vips: Mapping[Vip, Backends]
     task_ports: frozenset[TaskPort]  # of the tasks on this host
 
 
@@ -86,7 +81,6 @@ class PlanCache:
 
     def __init__(self) -> None:
         self._context: PlanContext | None = None
-        self._rows: dict[str, list[OwnedRow]] = {}
         self._parts: dict[str, ServicePart] = {}
 
     def parts(self, endpoints: Iterable[OwnedRow], context: PlanContext) -> list[ServicePart]:
@@ -98,38 +92,32 @@ class PlanCache:
         parts = {}
         for service_id in sorted(rows):
             part = self._parts.get(service_id)
-            if part is None or not same_context or self._rows[service_id] != rows[service_id]:
+            if part is None or not same_context or part.rows != rows[service_id]:
                 part = _part(rows[service_id], context, part.errors if part else {})
             parts[service_id] = part
-        self._context, self._rows, self._parts = context, rows, parts
+        self._context, self._parts = context, parts
         return list(parts.values())
 
 
 def _part(owned: Sequence[OwnedRow], context: PlanContext, checked: Mapping[EndpointRow, str]) -> ServicePart:
     """`checked`: the errors of the service's previous part, so that no row is validated twice."""
     errors = {row: checked[row] if row in checked else endpoint_error(row) for _, row in owned}
-    usable, problems = [], []
+    usable, own, problems = [], [], []
+    inactive, active = ForwardingEntries(), ForwardingEntries()
     for owner, row in sorted(owned, key=lambda item: (item[1].active, item[1].task_id, item[0])):
         if owner not in context.hosts:
             continue
         if reason := errors[row]:
             problems.append(f"endpoint row of task {row.task_id} from node {owner}: {reason}")
+            continue
+        usable.append(row)
+        if owner == context.node_id:
+            own.append(row)
         else:
-            usable.append((owner, row))
-    inactive, active = ForwardingEntries(), ForwardingEntries()
-    for owner, row in usable:
-        if owner != context.node_id:
             _add_remote(active if row.active else inactive, context, context.hosts[owner], row)
-    rows = [row for _, row in usable]
-    return ServicePart(
-        errors,
-        tuple(problems),
-        inactive,
-        active,
-        published_ports(rows, context.ingress_id),
-        virtual_addresses(rows, context.networks),
-        task_ports(row for owner, row in usable if owner == context.node_id),
-    )
+    ports = grouped(usable, lambda row: ports_of(row, context.ingress_id))
+    vips = {vip: backends for vip, backends in grouped(usable, vips_of).items() if vip.network_id in context.networks}
+    return ServicePart(owned, errors, problems, inactive, active, ports, vips, task_ports(own))
 
 
 def endpoint_error(row: EndpointRow) -> str:
@@ -160,20 +148,6 @@ def _is_network(text: str) -> bool:
 
 def _add_remote(forwarding: ForwardingEntries, context: PlanContext, underlay: str, row: EndpointRow) -> None:
     for address in row.addresses:
-        if address.network_id in context.networks:
-            forwarding.remote(context, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
-    target = ingress_address(row, context.ingress_id)
-    if target and any(port.published and port.mode != "host" for port in row.ports):
-        forwarding.routes[PUBLISH_TABLE, f"{target.ip}/32"] = (underlay, MESH_LINK)
-
-
-def all_published(parts: Iterable[ServicePart]) -> list[Published]:
-    """All ports, in a fixed order. For the same port, entries bound to addresses come first."""
-    found = merged(part.published for part in parts)
-    return [found[key] for key in sorted(found, key=lambda key: (key[0], key[1], not key[2], key[2]))]
-
-
-def all_virtual(parts: Iterable[ServicePart]) -> list[VirtualAddress]:
-    """All VIPs, in a fixed order."""
-    found = merged(part.virtual for part in parts)
-    return [found[key] for key in sorted(found)]
+        forwarding.remote(context, address.network_id, address.ip, address.mac or mac_of(address.ip), underlay)
+    for _, (ip, _) in ports_of(row, context.ingress_id):
+        forwarding.routes[PUBLISH_TABLE, f"{ip}/32"] = (underlay, MESH_LINK)

@@ -22,16 +22,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from .encryption import guards
 from .frontends import TaskPort
 from .iptables_balancer import REFUSE_CHAIN
-from .names import BRIDGE_PREFIX, HOST_MASK, MESH_LINK, PUBLISHED_BIT, VIP_MARK, mesh_mac
-from .state import Chain, ChainKey, EngineNetwork, Jump
+from .names import BRIDGE_PREFIX, HOST_MASK, MESH_LINK, PUBLISHED_MARK, VIP_MARK, mesh_mac
+from .state import Chain, ChainKey, EngineNetwork, Jump, KernelState
 from .tables import HostFacts
 
 BRIDGES = BRIDGE_PREFIX + "+"  # iptables' wildcard for our bridges
 _FROM_HOST = f"-m connmark ! --mark 0x0/{HOST_MASK:#x}"
-_PUBLISHED = f"{PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"
 _KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
 _PORTED = ("tcp", "udp", "sctp")
 MESH_PORTS = "1024-32767"
@@ -41,56 +39,42 @@ The task's host may also be an entry host for the same client. IPVS identifies c
 so it would otherwise capture replies that must go back through the tunnel (ipvs_balancer.py).
 """
 
-JUMPS = frozenset(
-    {
-        Jump("raw", "PREROUTING", "SWARM-RAW"),
-        Jump("mangle", "PREROUTING", "SWARM-MARK"),
-        Jump("mangle", "OUTPUT", "SWARM-MARK-OUT"),
-        Jump("mangle", "POSTROUTING", "SWARM-UNMARK"),
-        Jump("nat", "PREROUTING", "SWARM-PRE"),
-        Jump("nat", "OUTPUT", "SWARM-PRE"),
-        Jump("nat", "POSTROUTING", "SWARM-POST"),
-        Jump("filter", "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD"),
-        Jump("filter", "OUTPUT", REFUSE_CHAIN),
-        Jump("filter", "INPUT", "SWARM-NAMES"),
-    }
+JUMPS = (
+    Jump("raw", "PREROUTING", "SWARM-RAW"),
+    Jump("mangle", "PREROUTING", "SWARM-MARK"),
+    Jump("mangle", "OUTPUT", "SWARM-MARK-OUT"),
+    Jump("mangle", "POSTROUTING", "SWARM-UNMARK"),
+    Jump("nat", "PREROUTING", "SWARM-PRE"),
+    Jump("nat", "OUTPUT", "SWARM-PRE"),
+    Jump("nat", "POSTROUTING", "SWARM-POST"),
+    Jump("filter", "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD"),
+    Jump("filter", "OUTPUT", REFUSE_CHAIN),
+    Jump("filter", "INPUT", "SWARM-NAMES"),
 )
 
 
-def base_chains(
-    facts: HostFacts,
-    others: Mapping[str, int],
-    networks: Iterable[EngineNetwork],
-    task_ports: Iterable[TaskPort],
-    sources: Iterable[str],
-    *,
-    encrypted: bool,
-) -> dict[ChainKey, Chain]:
-    """The chains that do not depend on endpoints. They jump to the balancer's chains (frontends.Balancer).
+def add_rules(
+    state: KernelState, facts: HostFacts, others: Mapping[str, int], task_ports: Iterable[TaskPort], sources: set[str]
+) -> None:
+    """Add the chains around the balancer's chains (frontends.py), and the jumps to them.
 
-    others: underlay address of every other host → its number; networks: every overlay network here; task_ports:
-    published ports of the tasks here; sources: additional source addresses of other hosts' VXLAN packets; encrypted:
-    whether the cluster has encrypted networks.
+    others: underlay address of every other host → its number; task_ports: published ports of the tasks here; sources:
+    additional source addresses of other hosts' VXLAN packets.
     """
-    raw_guard, output_guard = guards(facts.port) if encrypted else ((), ())
-    overlays = sorted(networks, key=lambda network: network.bridge)
+    overlays = list(state.networks.values())
     entry_hosts = [(f"-m mac --mac-source {mesh_mac(address)}", number) for address, number in sorted(others.items())]
-    return {
-        **_raw_table(facts.port, entry_hosts, sorted({*others, *sources}), raw_guard),
-        **_mangle_table(entry_hosts, task_ports, output_guard),
-        **_nat_table(facts.underlay, sorted(others), overlays),
-        **_filter_table(overlays),
-    }
+    state.chains |= _raw_table(facts.port, entry_hosts, sorted({*others, *sources}))
+    state.chains |= _mangle_table(entry_hosts, task_ports)
+    state.chains |= _nat_table(facts.underlay, sorted(others), overlays)
+    state.chains |= _filter_table(overlays)
+    state.jumps.update(JUMPS)
 
 
-def _raw_table(
-    port: int, entry_hosts: list[tuple[str, int]], senders: list[str], raw_guard: Chain
-) -> dict[ChainKey, Chain]:
+def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]) -> dict[ChainKey, Chain]:
     """Guard the data path, and give each entry host (its match, its number) a conntrack zone."""
     zones = [f"{match} -j CT --zone-orig {number}" for match, number in entry_hosts]
     return {
         ("raw", "SWARM-RAW"): (
-            *raw_guard,
             f"-p udp -m udp --dport {port} -j SWARM-PATH",
             f"-i {BRIDGES} -j SWARM-LINKS",
             f"-i {MESH_LINK} -j SWARM-ZONES",
@@ -99,13 +83,17 @@ def _raw_table(
         # Engines from 28 on drop packets for a container that do not enter through its bridge. That would affect mesh
         # packets and replies to plain containers. Accept them here; SWARM-FORWARD filters them.
         ("raw", "SWARM-LINKS"): ("-d 127.0.0.0/8 -j DROP", "-j ACCEPT"),
-        ("raw", "SWARM-PATH"): _data_path(senders),
+        # Accept VXLAN packets only from other cluster hosts, on the link that routes back to them. Block those sent by
+        # containers, because other hosts would see this host's address as the source.
+        ("raw", "SWARM-PATH"): (
+            *(f"-s {address}/32 -m rpfilter -j RETURN" for address in senders),
+            "-m addrtype --dst-type LOCAL -j DROP",
+            *(f"-d {address}/32 -j DROP" for address in senders),
+        ),
     }
 
 
-def _mangle_table(
-    entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskPort], output_guard: Chain
-) -> dict[ChainKey, Chain]:
+def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskPort]) -> dict[ChainKey, Chain]:
     """Mark mesh connections with their entry host, and limit them to published ports."""
     hosts = [f"{match} -j CONNMARK --set-xmark {number << 16:#x}/{HOST_MASK:#x}" for match, number in entry_hosts]
     return {
@@ -123,7 +111,7 @@ def _mangle_table(
             ),
             "-j DROP",
         ),
-        ("mangle", "SWARM-MARK-OUT"): (*output_guard, "-j SWARM-FRONT-OUT"),
+        ("mangle", "SWARM-MARK-OUT"): ("-j SWARM-FRONT-OUT",),
         # Outer VXLAN packets inherit the inner packet's mark and would be routed into the tunnel again.
         ("mangle", "SWARM-UNMARK"): (f"-o {MESH_LINK} -j MARK --set-xmark 0x0/{HOST_MASK:#x}",),
     }
@@ -144,7 +132,7 @@ def _nat_table(underlay: str, others: list[str], overlays: list[EngineNetwork]) 
                 f"-o {network.bridge} -m connmark --mark {VIP_MARK} -j SNAT --to-source {network.gateway}"
                 for network in overlays
             ),
-            f"-m mark --mark {_PUBLISHED} -j SWARM-SOURCE",
+            f"-m mark --mark {PUBLISHED_MARK} -j SWARM-SOURCE",
         ),
         ("nat", "SWARM-SOURCE"): (f"-o {MESH_LINK} -j SWARM-TUNNEL", *masquerade),
         ("nat", "SWARM-TUNNEL"): tuple(tunnel),
@@ -157,7 +145,7 @@ def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
     return {
         ("filter", "SWARM-FORWARD"): (
             f"-i {BRIDGES} -o {BRIDGES} {_KNOWN} -j ACCEPT",  # most packets
-            f"-m connmark --mark {_PUBLISHED} -j ACCEPT",
+            f"-m connmark --mark {PUBLISHED_MARK} -j ACCEPT",
             f"-i {MESH_LINK} {_FROM_HOST} -j ACCEPT",
             f"-o {MESH_LINK} {_FROM_HOST} -j ACCEPT",
             f"-j {REFUSE_CHAIN}",
@@ -176,17 +164,6 @@ def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
             ),
         ),
     }
-
-
-def _data_path(others: Iterable[str]) -> Chain:
-    """Accept VXLAN packets only from other cluster hosts, on the link that routes back to them. Block those sent by
-    containers, because other hosts would see this host's address as the source."""
-    hosts = list(others)
-    return (
-        *(f"-s {address}/32 -m rpfilter -j RETURN" for address in hosts),
-        "-m addrtype --dst-type LOCAL -j DROP",
-        *(f"-d {address}/32 -j DROP" for address in hosts),
-    )
 
 
 def guard(networks: Iterable[EngineNetwork]) -> Chain:

@@ -6,26 +6,28 @@ is a comparison of dictionaries. Links are identified by name, because a recreat
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
-from typing import Any
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
 class EngineNetwork:
-    """The engine's bridge network for a cluster network. All fields except diff.CHOSEN_ONCE must match the plan."""
+    """The engine's bridge network for a cluster network.
+
+    Recreating it disconnects its containers, so only the subnets, gateways, bridge and isolation must match the plan.
+    """
 
     network_id: str
-    name: str
+    name: str = field(compare=False)
     bridge: str
     subnet: str
     gateway: str
-    ip_range: str
-    mtu: int
+    ip_range: str = field(compare=False)
+    mtu: int = field(compare=False)
     internal: bool = False
     subnet6: str = ""  # "" without IPv6
     gateway6: str = ""
-    ip_range6: str = ""
+    ip_range6: str = field(default="", compare=False)
+    engine_id: str = field(default="", compare=False)  # "" in a plan
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,40 +106,27 @@ class Timeouts:
 Destination = tuple[int, str, int]  # IPVS service (its packet mark), task address, task port (0: unchanged)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class KernelState:
-    networks: Mapping[str, EngineNetwork] = field(default_factory=dict)  # by network id
-    bridges: Mapping[str, Bridge] = field(default_factory=dict)  # by link
-    vxlans: Mapping[str, Vxlan] = field(default_factory=dict)  # by link
-    fdb: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (vxlan link, MAC) → underlay address
-    port_fdb: frozenset[tuple[str, str]] = frozenset()  # (vxlan link, MAC): the bridge finds this MAC behind the link
-    neighbours: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (link, address) → MAC
-    routes: Mapping[tuple[int, str], tuple[str, str]] = field(default_factory=dict)  # (table, prefix) → (via, link)
-    rules: frozenset[Rule] = frozenset()
-    sysctls: Mapping[str, str] = field(default_factory=dict)  # path under /proc/sys → value
-    chains: Mapping[ChainKey, Chain] = field(default_factory=dict)
-    jumps: frozenset[Jump] = frozenset()
-    services: Mapping[int, str] = field(default_factory=dict)  # IPVS: packet mark → scheduler
-    destinations: Mapping[Destination, int] = field(default_factory=dict)  # IPVS: weight (0: no new connections)
+    """Each planner or reader adds its entries. A finished state is never changed."""
+
+    networks: dict[str, EngineNetwork] = field(default_factory=dict)  # by network id
+    bridges: dict[str, Bridge] = field(default_factory=dict)  # by link
+    vxlans: dict[str, Vxlan] = field(default_factory=dict)  # by link
+    fdb: dict[tuple[str, str], str] = field(default_factory=dict)  # (vxlan link, MAC) → underlay address
+    port_fdb: set[tuple[str, str]] = field(default_factory=set)  # (vxlan link, MAC) in the bridge's own table
+    neighbours: dict[tuple[str, str], str] = field(default_factory=dict)  # (link, address) → MAC
+    routes: dict[tuple[int, str], tuple[str, str]] = field(default_factory=dict)  # (table, prefix) → (via, link)
+    rules: set[Rule] = field(default_factory=set)
+    sysctls: dict[str, str] = field(default_factory=dict)  # path under /proc/sys → value
+    chains: dict[ChainKey, Chain] = field(default_factory=dict)
+    jumps: set[Jump] = field(default_factory=set)
+    services: dict[int, str] = field(default_factory=dict)  # IPVS: packet mark → scheduler
+    destinations: dict[Destination, int] = field(default_factory=dict)  # IPVS: weight (0: no new connections)
     timeouts: Timeouts | None = None  # IPVS: None leaves them as they are
-    wireguards: Mapping[str, WireGuard] = field(default_factory=dict)  # by link
-    wireguard_peers: Mapping[tuple[str, str], str] = field(default_factory=dict)  # (link, public key) → underlay
-
-    def __or__(self, other: KernelState) -> KernelState:
-        """The union of both states. On conflict, `other` wins."""
-        values: dict[str, Any] = {}
-        for one in fields(self):
-            mine, others = getattr(self, one.name), getattr(other, one.name)
-            values[one.name] = mine | others if mine and others else mine or others
-        return KernelState(**values)
-
-
-@dataclass(frozen=True, slots=True)
-class KernelPlan:
-    """A host's desired state, and the reasons why parts could not be planned (for the log)."""
-
-    state: KernelState
-    problems: tuple[str, ...] = ()
+    wireguards: dict[str, WireGuard] = field(default_factory=dict)  # by link
+    wireguard_peers: dict[tuple[str, str], str] = field(default_factory=dict)  # (link, public key) → underlay
+    problems: list[str] = field(default_factory=list)  # why parts of a plan are missing, for the log
 
 
 @dataclass(frozen=True, slots=True)

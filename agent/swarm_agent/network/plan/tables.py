@@ -10,7 +10,7 @@ from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 
-from .names import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD, encrypted_vxlan_port
+from .names import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -37,6 +37,10 @@ class NetworkTables:
     endpoints: Sequence[tuple[str, EndpointRow]] = ()
     peers: Sequence[tuple[str, PeerRow]] = ()
 
+    @property
+    def ingress_id(self) -> str:
+        return next((network.id for network in self.networks if network.spec.ingress), "")
+
 
 @dataclass(frozen=True, slots=True)
 class Ipv6Limitations:
@@ -58,6 +62,7 @@ class HostFacts:
     lacking: Ipv6Limitations = Ipv6Limitations()
     key: str = ""  # public WireGuard key, base64; "" if the host does not support encrypted networks
     behind_nat: bool = False  # the other hosts reach this one at `underlay`, but no link has it
+    balancer: str = "iptables"  # or "ipvs"
 
     @property
     def source(self) -> str:
@@ -65,7 +70,8 @@ class HostFacts:
         return "" if self.behind_nat else self.underlay
 
     def tunnel_port(self, *, encrypted: bool) -> int:
-        return encrypted_vxlan_port(self.port) if encrypted else self.port
+        """The VXLAN port. That of encrypted networks never appears on the wire: its packets use WireGuard."""
+        return self.port - 1 if encrypted else self.port
 
     def tunnel_mtu(self, *, encrypted: bool) -> int:
         return self.mtu - (WIREGUARD_OVERHEAD if encrypted else 0) - VXLAN_OVERHEAD

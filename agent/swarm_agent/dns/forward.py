@@ -22,6 +22,7 @@ from pathlib import Path
 from dnslib import RCODE
 
 from swarm_agent.background import end
+from swarm_agent.netlink import family_of
 
 from .messages import HEADER, STREAM_SIZE, Question, aged, lifetime, make_answer
 
@@ -177,7 +178,7 @@ class Forwarder:
         loop = asyncio.get_running_loop()
         query = secrets.token_bytes(2) + question.data[2:]
         kind = socket.SOCK_STREAM if question.stream else socket.SOCK_DGRAM
-        with self.open_socket(address_family(server), kind) as link:
+        with self.open_socket(family_of(server), kind) as link:
             link.setblocking(False)
             await loop.sock_connect(link, (server, self.port))
             await loop.sock_sendall(link, framed(query) if question.stream else query)
@@ -209,7 +210,3 @@ def _answers(packet: bytes, message_id: bytes, question: Question) -> bool:
         return False
     asked = packet[HEADER : HEADER + len(question.raw)]
     return asked.lower() == question.raw.lower() or (packet[4:6] == b"\0\0" and packet[3] & 15 != RCODE.NOERROR)
-
-
-def address_family(address: str) -> socket.AddressFamily:
-    return socket.AF_INET6 if ":" in address else socket.AF_INET

@@ -15,9 +15,10 @@ from functools import lru_cache
 from dnslib import RCODE
 
 from swarm_agent.background import end, spawn
+from swarm_agent.netlink import family_of
 
 from .answers import ZoneView
-from .forward import Forwarder, address_family, framed
+from .forward import Forwarder, framed
 from .messages import Answer, Question, make_answer, read_question
 
 IP_FREEBIND = 15  # <linux/in.h>; the socket module has no name for it
@@ -149,7 +150,7 @@ class Listener:
 
 
 def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
-    bound = socket.socket(address_family(address), kind | socket.SOCK_NONBLOCK)
+    bound = socket.socket(family_of(address), kind | socket.SOCK_NONBLOCK)
     try:
         bound.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
         if kind is socket.SOCK_STREAM:

@@ -20,7 +20,6 @@ changed services.
 from __future__ import annotations
 
 import ipaddress
-import socket
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -30,6 +29,7 @@ from typing import NamedTuple
 from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
+from swarm_agent.netlink import ip_bytes
 
 SHORT_ID = 12  # length of a short container id
 Subnet = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -210,11 +210,11 @@ def _task_name(owner: str, row: EndpointRow) -> str:
 def _packed(ip: str, dual: DualStack | None) -> tuple[bytes, ...]:
     """The packed address and the matching IPv6 address, if any. Empty for an invalid address from another agent."""
     try:
-        packed = socket.inet_pton(socket.AF_INET6 if ":" in ip else socket.AF_INET, ip)
+        packed = ip_bytes(ip)
     except OSError:
         return ()
     ip6 = dual.beside(ip) if dual is not None and len(packed) == 4 else ""
-    return (packed, socket.inet_pton(socket.AF_INET6, ip6)) if ip6 else (packed,)
+    return (packed, ip_bytes(ip6)) if ip6 else (packed,)
 
 
 def _subnets(network: Network) -> tuple[Subnet, ...]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 
 import pytest
 from dnslib import RCODE, DNSRecord
@@ -179,6 +180,19 @@ async def test_answers_with_a_wrong_id_or_name_are_ignored(outside):
         assert await asked(forwarder) == ["192.0.2.2"]
         for resolver in resolvers:
             resolver.stop()
+
+
+async def test_a_link_local_resolver_is_asked_on_its_link():
+    """Regression: UDP queries lost the scope of the address, so the kernel refused to send them."""
+    scopes = []
+
+    class Recording(socket.socket):
+        def connect(self, address):
+            scopes.append(address[3:])
+            raise ConnectionRefusedError
+
+    assert await asked(Forwarder(lambda: ["fe80::1%lo"], open_socket=Recording)) == RCODE.SERVFAIL
+    assert scopes == [(socket.if_nametoindex("lo"),)]
 
 
 def test_resolv_conf_is_reread_and_our_own_addresses_are_skipped(tmp_path):

@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
-from typing import Any
+import logging
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, TypeVar
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 
 async def end(*tasks: asyncio.Task[Any] | None) -> list[Any]:
@@ -33,3 +38,28 @@ async def is_set_within(event: asyncio.Event, seconds: float | None) -> bool:
             return await event.wait()
     except TimeoutError:
         return False
+
+
+class Listeners(Generic[T]):
+    """Callbacks for one kind of event, named by `about`. A failing callback is logged and does not affect others."""
+
+    def __init__(self, about: str) -> None:
+        self._about = about
+        self._callbacks: list[Callable[[T], None]] = []
+
+    def add(self, callback: Callable[[T], None]) -> Callable[[], None]:
+        """Register a callback. Return a function that removes it."""
+
+        def unsubscribe() -> None:
+            if callback in self._callbacks:
+                self._callbacks.remove(callback)
+
+        self._callbacks.append(callback)
+        return unsubscribe
+
+    def notify(self, value: T) -> None:
+        for callback in tuple(self._callbacks):
+            try:
+                callback(value)
+            except Exception:
+                log.exception("a callback for %s failed", self._about)

@@ -97,41 +97,31 @@ def _no_collector() -> Iterator[None]:
 @_no_collector()
 def load(chunks: Iterable[bytes]) -> Tables:
     """Build tables from a snapshot stream, split into chunks of any size. Raises SnapshotError if it is invalid."""
-    tables = Tables()
-    head: SnapshotHead | None = None
-    end: End | None = None
+    frames = _read_frames(chunks)
+    head = next(frames, None)
+    if not isinstance(head, SnapshotHead):
+        raise SnapshotError("store snapshot: it does not begin with its header")
+    if head.format != FORMAT:
+        raise SnapshotError(f"store snapshot: format {head.format}, this version reads {FORMAT}")
+    tables = Tables(head.index)
     count = 0
-    for body in _split(chunks):
-        if end is not None:
-            raise SnapshotError("store snapshot: data after the end mark")
-        try:
-            frame = _decoder.decode(body)
-        except msgspec.DecodeError as error:
-            raise SnapshotError(f"store snapshot: unreadable frame: {error}") from None
-        if isinstance(frame, SnapshotHead):
-            if frame.format != FORMAT:
-                raise SnapshotError(f"store snapshot: format {frame.format}, this version reads {FORMAT}")
-            head = frame
-        elif head is None:
-            raise SnapshotError("store snapshot: it does not begin with its header")
-        elif isinstance(frame, Objects):
-            kind = BY_NAME.get(frame.kind)
-            if kind is None:
-                raise SnapshotError(f"store snapshot: unknown kind {frame.kind!r}; made by a newer version?")
-            table = tables.tables[kind]
-            for raw in frame.objects:
-                obj = tables.parts.share(msgspec.json.decode(raw, type=kind.type))
-                table.put(obj.id, obj)
-            count += len(frame.objects)
-        else:
-            end = frame
-    if head is None or end is None or end.count != count:
+    while isinstance(frame := next(frames, None), Objects):
+        kind = BY_NAME.get(frame.kind)
+        if kind is None:
+            raise SnapshotError(f"store snapshot: unknown kind {frame.kind!r}; made by a newer version?")
+        table = tables.tables[kind]
+        for raw in frame.objects:
+            obj = tables.parts.share(msgspec.json.decode(raw, type=kind.type))
+            table.put(obj.id, obj)
+        count += len(frame.objects)
+    if frame != End(count):
         raise SnapshotError(f"store snapshot: cut short after {count} objects")
-    tables.index = head.index
+    if next(frames, None) is not None:
+        raise SnapshotError("store snapshot: data after the end mark")
     return tables
 
 
-def _split(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def _read_frames(chunks: Iterable[bytes]) -> Iterator[Frame]:
     buffer = bytearray()
     for chunk in chunks:
         buffer += chunk
@@ -139,7 +129,10 @@ def _split(chunks: Iterable[bytes]) -> Iterator[bytes]:
             end = 4 + int.from_bytes(buffer[:4], "big")
             if len(buffer) < end:
                 break
-            yield bytes(buffer[4:end])
+            try:
+                yield _decoder.decode(bytes(buffer[4:end]))
+            except msgspec.DecodeError as error:
+                raise SnapshotError(f"store snapshot: unreadable frame: {error}") from None
             del buffer[:end]
     if buffer:
         raise SnapshotError("store snapshot: it ends inside a frame")

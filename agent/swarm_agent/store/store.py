@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
+from swarm_agent.background import Listeners
 from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
@@ -33,7 +34,6 @@ log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 T = TypeVar("T")
-Subscriber = Callable[[list[Change]], None]
 
 MAX_QUEUE = 10_000
 """Maximum number of queued writes. Further writes are refused, because their callers would time out before they are
@@ -76,7 +76,7 @@ class Store:
         self._tables = Tables()
         self._queue: deque[tuple[Callable[[Tx], Any], asyncio.Future[Any]]] = deque()
         self._pump: asyncio.Task[None] | None = None
-        self._subscribers: list[Subscriber] = []
+        self._subscribers: Listeners[list[Change]] = Listeners("store changes")
         self._skipped = 0
         self._proposed: tuple[bytes, StoreEntry, dict[str, Any]] | None = None
         """The entry in flight: encoded, not encoded, and its tasks by id. The leader need not decode it again."""
@@ -206,33 +206,38 @@ class Store:
                 break
             except Exception as error:
                 waiting.append((future, None, error))
-        entry = batch.entry()
-        failure: BaseException | None = None
-        if entry is not None:
-            skipped, began = self._skipped, time.monotonic()
-            data = encode_entry(entry)
-            self._proposed = data, entry, batch.overlay.get(TASKS, {})
-            try:
-                # Since next_index() nothing was awaited, and propose() appends before it awaits: the index is right.
-                await self._proposer.propose(data)
-            except BaseException as error:
-                failure = error
-            self._proposed = None
-            self.entry_times.observe(time.monotonic() - began)
-            if failure is None and self._skipped != skipped:
-                failure = OutOfSequence()  # every member skipped the entry; the callers may retry
-        for future, result, refusal in waiting:
+        try:
+            # Since next_index() nothing was awaited, and propose() appends before it awaits: the index is right.
+            await self._commit(batch)
+        except Exception as error:
+            waiting = [(future, None, error) for future, _, _ in waiting]
+        except BaseException:
+            for future, _, _ in waiting:
+                future.cancel()
+            raise
+        for future, result, failure in waiting:
             if future.done():
                 continue
-            wrong = failure or refusal
-            if wrong is None:
+            if failure is None:
                 future.set_result(result)
-            elif isinstance(wrong, Exception):
-                future.set_exception(wrong)
             else:
-                future.cancel()
-        if failure is not None and not isinstance(failure, Exception):
-            raise failure
+                future.set_exception(failure)
+
+    async def _commit(self, batch: Batch) -> None:
+        """Propose the batch's changes, if it has any, and wait until they are applied."""
+        entry = batch.entry()
+        if entry is None:
+            return
+        skipped, began = self._skipped, time.monotonic()
+        data = encode_entry(entry)
+        self._proposed = data, entry, batch.overlay.get(TASKS, {})
+        try:
+            await self._proposer.propose(data)
+        finally:
+            self._proposed = None
+            self.entry_times.observe(time.monotonic() - began)
+        if self._skipped != skipped:
+            raise OutOfSequence  # every member skipped the entry; the callers may retry
 
     def _fail_queue(self, error: Exception) -> None:
         while self._queue:
@@ -255,7 +260,7 @@ class Store:
             )
             self._skipped += 1
             return
-        self._notify(self._tables.apply(index, entry.objects(index, tasks)))
+        self._subscribers.notify(self._tables.apply(index, entry.objects(index, tasks)))
 
     def snapshot(self) -> Iterator[bytes]:
         """The whole state as a stream. Call it in the loop's thread, consume the iterator in any."""
@@ -278,24 +283,11 @@ class Store:
                 if was is None or was.version.index != new.version.index:
                     changes.append(Change(kind.type, was, new))
         if changes:
-            self._notify(changes)
+            self._subscribers.notify(changes)
 
     # --- subscribers -------------------------------------------------------------------------------------------------
 
-    def subscribe(self, callback: Subscriber) -> Callable[[], None]:
+    def subscribe(self, callback: Callable[[list[Change]], None]) -> Callable[[], None]:
         """Call `callback(changes)` right after each applied entry, in order. It must be quick and must not raise: wake
         a loop, count, forward. Returns a function that unsubscribes."""
-        self._subscribers.append(callback)
-
-        def unsubscribe() -> None:
-            if callback in self._subscribers:
-                self._subscribers.remove(callback)
-
-        return unsubscribe
-
-    def _notify(self, changes: list[Change]) -> None:
-        for callback in tuple(self._subscribers):
-            try:
-                callback(changes)
-            except Exception:
-                log.exception("a subscriber of the store failed to process %d changes", len(changes))
+        return self._subscribers.add(callback)

@@ -1,7 +1,7 @@
 """Transactions: reads and writes on top of the tables, turned into one log entry.
 
-A `Batch` collects several transactions for one entry. Each sees the writes of earlier ones, and a failure rolls back
-only its own writes. Objects are stamped here with the log index that the entry will get. So if two writers both read
+A `Batch` collects several transactions for one entry. Each works on a copy of the earlier ones' writes, so a failure
+discards only its own. Objects are stamped here with the log index that the entry will get. So if two writers both read
 version 7, the second gets "update out of sequence", even within one entry.
 
 A transaction's function may run twice, when its changes no longer fit into the batch. It must do nothing but read and
@@ -86,12 +86,13 @@ class BatchFull(Exception):
 class Tx(Reader):
     """Reads (own writes are seen) and writes of one transaction. Valid only inside the function it is passed to."""
 
-    __slots__ = ("_batch", "now")
+    __slots__ = ("_version", "now", "written")
 
-    def __init__(self, tables: Tables, batch: Batch, now: str) -> None:
-        super().__init__(tables, batch.overlay, tables.index)
-        self._batch = batch
+    def __init__(self, tables: Tables, earlier: Overlay, version: Version, now: str) -> None:
+        super().__init__(tables, {kind: objects.copy() for kind, objects in earlier.items()}, tables.index)
+        self._version = version
         self.now = now
+        self.written: dict[tuple[Kind, str], Any] = {}
 
     def create(self, obj: T) -> T:
         """Add an object; it is returned with version and times. Raises AlreadyExists for a taken id or unique name."""
@@ -118,7 +119,7 @@ class Tx(Reader):
         kind = kind_of(type_)
         if self.get(type_, id_) is None:
             raise NotFound(f"{kind.name} {id_} not found")
-        self._batch.write(kind, id_, None)
+        self._write(kind, id_, None)
 
     def _put(self, kind: Kind, given: T, old: Any) -> T:
         obj: Any = given
@@ -126,14 +127,17 @@ class Tx(Reader):
             holder = self.by_name(kind.type, key)
             if holder is not None and holder.id != obj.id:
                 raise AlreadyExists(kind.conflict.format(obj.spec.name))
-        version = self._batch.version
+        version = self._version
         if isinstance(given, Declared):
             same = old is not None and (obj.spec is old.spec or obj.spec == old.spec)
             obj = replace(obj, spec_index=old.spec_index if same else version.index)
         created_at = self.now if old is None else old.created_at
         new: T = replace(obj, version=version, created_at=created_at, updated_at=self.now)
-        self._batch.write(kind, new.id, new)
+        self._write(kind, new.id, new)
         return new
+
+    def _write(self, kind: Kind, id_: str, obj: Any) -> None:
+        self.overlay.setdefault(kind, {})[id_] = self.written[kind, id_] = obj
 
 
 class Batch:
@@ -145,7 +149,6 @@ class Batch:
         self.overlay: Overlay = {}
         self.size = 0
         self._puts: dict[tuple[Kind, str], Put] = {}
-        self._journal: dict[tuple[Kind, str], tuple[bool, Any]] = {}
 
     @property
     def full(self) -> bool:
@@ -157,29 +160,21 @@ class Batch:
 
         Raises what `fn` raises, TooLarge, or BatchFull if it only fits into an empty batch.
         """
-        self._journal = {}
-        before = len(self._puts)
-        try:
-            result = fn(Tx(self._tables, self, now))
-            puts = {key: self._put(key) for key in self._journal}
-            grown = sum(_size(put) for put in puts.values())
-            if grown > MAX_ENTRY:
-                raise TooLarge
-            size = self.size + grown - sum(_size(self._puts[key]) for key in puts if key in self._puts)
-            if before and size > MAX_ENTRY:
-                raise BatchFull
-        except BaseException:
-            self._roll_back()
-            raise
+        tx = Tx(self._tables, self.overlay, self.version, now)
+        result = fn(tx)
+        puts = {
+            (kind, id_): Put(kind.name, id_, REMOVED if obj is None else msgspec.Raw(encode_stored(obj)))
+            for (kind, id_), obj in tx.written.items()
+        }
+        grown = sum(_size(put) for put in puts.values())
+        if grown > MAX_ENTRY:
+            raise TooLarge
+        size = self.size + grown - sum(_size(self._puts[key]) for key in puts if key in self._puts)
+        if size > MAX_ENTRY:
+            raise BatchFull
         self._puts.update(puts)
-        self.size = size
+        self.overlay, self.size = tx.overlay, size
         return result
-
-    def write(self, kind: Kind, id_: str, obj: Any) -> None:
-        """Used by `Tx`: remember the object's new state (None: removed)."""
-        over = self.overlay.setdefault(kind, {})
-        self._journal.setdefault((kind, id_), (id_ in over, over.get(id_)))
-        over[id_] = obj
 
     def entry(self) -> StoreEntry | None:
         """The log entry of all changes, or None if there are none."""
@@ -189,18 +184,6 @@ class Batch:
             if put.object is not REMOVED or id_ in self._tables.tables[kind].objects
         ]
         return StoreEntry(self._tables.index, puts) if puts else None
-
-    def _put(self, key: tuple[Kind, str]) -> Put:
-        kind, id_ = key
-        obj = self.overlay[kind][id_]
-        return Put(kind.name, id_, REMOVED if obj is None else msgspec.Raw(encode_stored(obj)))
-
-    def _roll_back(self) -> None:
-        for (kind, id_), (was_there, old) in self._journal.items():
-            if was_there:
-                self.overlay[kind][id_] = old
-            else:
-                del self.overlay[kind][id_]
 
 
 def _size(put: Put) -> int:

@@ -122,26 +122,22 @@ class SharedParts:
 class Tables:
     """The live state of the store: one `Table` per kind. `index` is the last applied log index."""
 
-    def __init__(self) -> None:
-        self.index = 0
+    def __init__(self, index: int = 0) -> None:
+        self.index = index
         self.tables: dict[Kind, Table] = {kind: Table(kind) for kind in KINDS}
-        self._views: weakref.WeakSet[View] = weakref.WeakSet()
-        self._current: weakref.ref[View] | None = None
+        self._views: weakref.WeakValueDictionary[int, View] = weakref.WeakValueDictionary()  # by index
         self.parts = SharedParts()
 
     def view(self) -> View:
         """A consistent view as of now. The same one is handed out until something changes."""
-        current = self._current() if self._current is not None else None
-        if current is None:
-            current = View(self, {}, self.index)
-            self._views.add(current)
-            self._current = weakref.ref(current)
-        return current
+        view = self._views.get(self.index)
+        if view is None:
+            view = self._views[self.index] = View(self, {}, self.index)
+        return view
 
     def apply(self, index: int, puts: Iterable[tuple[Kind, str, Any]]) -> list[Change]:
         """Apply one log entry and return its changes in order."""
-        self._current = None
-        changes, views = [], list(self._views)
+        changes, views = [], list(self._views.values())
         for kind, id_, put in puts:
             table = self.tables[kind]
             new = self.parts.share(put, table.objects.get(id_))

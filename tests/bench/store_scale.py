@@ -48,9 +48,9 @@ class Nowhere:
 async def start(path: Path) -> tuple[RaftNode, Store]:
     """Start the raft member as a manager does, and wait until it is the leader."""
     store = Store()
-    node = await RaftNode.start(
-        OsFiles(path), 1, [b"k" * 32], store, Nowhere(), rng=random.Random(1), bootstrap="10.0.0.1:2377"
-    )
+    files = OsFiles(path)
+    bootstrap = None if files.names() else "10.0.0.1:2377"
+    node = await RaftNode.start(files, 1, [b"k" * 32], store, Nowhere(), rng=random.Random(1), bootstrap=bootstrap)
     store.proposer = node
     leads = asyncio.Event()
     node.on_leadership(lambda led: leads.set() if led else None)

@@ -271,7 +271,7 @@ class DriverWorld:
             self.violations.append(f"two members applied different entries up to {index}")
 
     def observe(self, host: Host) -> None:
-        core = host.node._core if host.node is not None else None
+        core = host.node.core if host.node is not None else None
         leads = core is not None and core.leadership is not None
         if core is not None and leads and self.leaders.setdefault(core.term, host.id) != host.id:
             self.violations.append(f"two leaders in term {core.term}")

@@ -24,12 +24,11 @@ from swarm_agent.raft.messages import (
     RaftMembership,
     SnapshotChunk,
     SnapshotMeta,
-    SnapshotReply,
     decode_message,
     encode_membership,
     encode_message,
 )
-from swarm_agent.raft.snapshots import SnapshotReader, SnapshotWriter
+from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.raft.storage import Storage
 from swarm_agent.raft.transfer import Incoming, Outgoing
 from swarm_agent.raft.wal import WriteBatch
@@ -109,8 +108,8 @@ class Host:
         self.storage = self._storage()
         loaded = self.storage.load()
         self.machine = Machine()
-        if loaded.reader is not None:
-            self.machine = self.machine.load(loaded.reader.chunks())
+        if (reader := self.storage.snapshots.newest()) is not None:
+            self.machine = self.machine.load(reader.read_all())
         log = RaftLog(loaded.snapshot, loaded.entries, loaded.hard_state.commit)
         self._check_recovered(loaded.hard_state, log)
         self.core = RaftCore(
@@ -129,9 +128,7 @@ class Host:
         self.read_id = self.world.rng.getrandbits(40)
         self.snapshot_index = loaded.snapshot.index
         self.outgoing: dict[int, tuple[Outgoing, SnapshotReader, int]] = {}
-        self.incoming = Incoming()
-        self.writer: SnapshotWriter | None = None
-        self.received: tuple[SnapshotMeta, Machine] | None = None
+        self.incoming = Incoming(self.storage.snapshots)
         self.files.effect = self.effect
         self.world.after(self.world.rng.uniform(0, 100), self._tick, self)
 
@@ -243,11 +240,6 @@ class Host:
                 self.queue.append(ready)
             else:
                 self._written(ready)
-            if ready.snapshot is not None:
-                assert self.received is not None and self.received[0] == ready.snapshot
-                self.machine = self.received[1]
-                self.snapshot_index = ready.snapshot.index
-                self.world.oracle.applied(self.id, self.machine.index, self.machine.chain)
             for entry in ready.committed:
                 self._apply(entry)
             self._answer_reads(ready.reads)
@@ -319,53 +311,32 @@ class Host:
     # --- snapshots ---------------------------------------------------------------------------------------------------
 
     def _make_snapshot(self, index: int) -> None:
-        meta = SnapshotMeta(index, self.core.log.term(index) or 0, self.core.log.membership_at(index))
-        writer = self.storage.snapshots.writer(meta, "own")
-        for data in self.machine.snapshot():
-            writer.add(data)
-        writer.finish()
+        self.storage.snapshots.write(self.core.log.applied_meta(), self.machine.snapshot())
+        self.storage.snapshots.prune(0)
         self.snapshot_index = index
         self.core.log.compact(index - KEEP_ENTRIES)
         if not self.writing:  # removing segments runs between writes, as in the driver's one thread
-            self.storage.compacted(index - KEEP_ENTRIES, 0)
+            self.storage.wal.release(index - KEEP_ENTRIES)
 
     def _begin_transfer(self, member: int) -> None:
         reader = self.storage.snapshots.newest()
         if reader is not None and member not in self.outgoing:
-            self.outgoing[member] = (Outgoing(reader.meta), reader, self.core.term)
+            self.outgoing[member] = (Outgoing(reader.meta, reader.parts), reader, self.core.term)
             self._drive_transfers()
 
     def _drive_transfers(self) -> None:
         for member, (outgoing, reader, term) in list(self.outgoing.items()):
             while self.core.leadership is not None and (number := outgoing.next_part()) is not None:
-                data = reader.chunk(number)
-                if data is None:
-                    outgoing.parts = number
-                    break
-                last = reader.chunk(number + 1) is None
+                data, last = reader.part(number), number == reader.parts - 1
                 self.send(SnapshotChunk(self.id, member, term, reader.meta, number, data, last))
             if outgoing.ended or self.core.leadership is None or self.core.term != term:
                 del self.outgoing[member]
                 self.core.snapshot_ended(member, reader.meta.index if outgoing.delivered else 0)
 
     def _receive(self, chunk: SnapshotChunk) -> None:
-        accepted = self.incoming.accept(chunk)
-        done = False
-        if accepted and chunk.number == 0:
-            if self.writer is not None:
-                self.writer.abort()
-            self.writer = self.storage.snapshots.writer(chunk.meta, "received")
-        if accepted and self.writer is not None:
-            self.writer.add(chunk.data)
-            if chunk.last:
-                done = True
-                name = self.writer.finish()
-                self.writer = None
-                reader = self.storage.snapshots.open(name)
-                assert reader is not None
-                self.received = (reader.meta, Machine().load(reader.chunks()))
-                self.core.install(reader.meta)
-        wanted = self.incoming.wanted(chunk)
-        if done:
-            self.incoming.reset()
-        self.send(SnapshotReply(self.id, chunk.sender, chunk.term, chunk.meta.index, wanted, done))
+        reply, complete = self.incoming.add(chunk)
+        if complete is not None and self.core.install(complete.meta):
+            self.machine = Machine().load(complete.read_all())
+            self.snapshot_index = complete.meta.index
+            self.world.oracle.applied(self.id, self.machine.index, self.machine.chain)
+        self.send(reply)

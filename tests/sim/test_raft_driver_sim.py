@@ -12,7 +12,7 @@ import pytest
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import DiskFailed
 from swarm_agent.raft.storage import Storage
-from swarm_agent.raft.wal import WriteBatch
+from swarm_agent.raft.wal import Wal, WriteBatch
 from swarm_agent.raft.writing import Writer
 
 from .driver_world import simulate
@@ -33,8 +33,9 @@ def test_the_driver_keeps_what_it_acknowledged(first):
 
 def answers_do_not_wait_for_the_disk(patch):
     def hasty(self, ready):
-        batches = [WriteBatch(ready.hard_state, ready.snapshot, tuple(ready.entries))] if ready.persists else []
-        self._worker.submit(lambda: self._storage.write(batches), lambda _, error: error and self._failed(error))
+        if ready.persists:
+            batches = [WriteBatch(ready.hard_state, ready.snapshot, ready.entries)]
+            self._worker.submit(lambda: self._storage.write(batches), lambda _, error: error and self._failed(error))
         self._on_written((ready,))
 
     patch.setattr(Writer, "add", hasty)
@@ -61,15 +62,15 @@ def any_entry_at_the_index_is_the_answer(patch):
 
 
 def reads_do_not_wait_until_they_are_applied(patch):
-    async def at_once(self, index, deadline):
+    async def at_once(self, index):
         return None
 
     patch.setattr(RaftNode, "_wait_applied", at_once)
 
 
 def turning_keys_forgets_the_open_entries(patch):
-    rotate = Storage.rotate
-    patch.setattr(Storage, "rotate", lambda self, keys, rest: rotate(self, keys, []))
+    rotate = Wal.rotate
+    patch.setattr(Wal, "rotate", lambda self, keys, rest: rotate(self, keys, []))
 
 
 def callers_are_forgotten_when_the_node_stops(patch):

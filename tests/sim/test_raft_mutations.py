@@ -63,15 +63,13 @@ def votes_go_to_any_log(patch):
 
 
 def followers_commit_what_the_leader_has_committed_whatever_they_have(patch):
-    on_append = RaftCore._HANDLERS
-    handler = next(call for kind, call in on_append.items() if kind.__name__ == "Append")
+    handler = RaftCore._on_append
 
     def eager(self, append):
         handler(self, append)
         self.log.commit_to(append.commit)
 
-    kind = next(kind for kind in on_append if kind.__name__ == "Append")
-    patch.setitem(on_append, kind, eager)
+    patch.setattr(RaftCore, "_on_append", eager)
 
 
 def cut_entries_count_as_written(patch):

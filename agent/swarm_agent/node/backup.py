@@ -106,10 +106,7 @@ def write_initial_snapshot(
     only = RaftMembership((RaftMember(state.raft_id, state.advertise_addr),))
     files = OsFiles(folder.raft)
     try:
-        writer = Snapshots(files, keys).writer(SnapshotMeta(head.index, head.term, only), "restored")
-        for part in parts:
-            writer.add(part)
-        writer.finish()
+        Snapshots(files, keys).write(SnapshotMeta(head.index, head.term, only), parts)
     finally:
         files.close()
 

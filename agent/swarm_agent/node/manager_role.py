@@ -169,7 +169,6 @@ class ManagerRole:
             self.transport,
             rng=random.Random(secrets.randbits(64)),
             bootstrap=self.state.advertise_addr if bootstrap else None,
-            force_new_cluster=bootstrap,
             fatal=self.on_fatal,
         )
         self.store.proposer = raft

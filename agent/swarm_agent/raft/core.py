@@ -7,7 +7,7 @@ The driver must do the following with each `Ready`:
 1. Send `messages` at once.
 2. Write `snapshot`, `hard_state` and `entries` to disk, in the order of the Readys. Several writes may be under way.
 3. When they are synced, send `after_persist` and call `advance`.
-4. Apply `snapshot` and then `committed`, in order. They are on this member's disk already.
+4. Apply `committed`, in order. They are on this member's disk already.
 
 The core has no clock, socket, thread or randomness of its own. The same calls give the same results, so tests/sim can
 simulate it. A member has one of three roles. A candidate has a `Candidacy`, a leader has a `Leadership` (leader.py), a
@@ -26,9 +26,7 @@ term and unsynced entries, ask again in the same term with a shorter log, and wi
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any
+from dataclasses import InitVar, dataclass, field
 
 from .errors import InvariantBroken, NotLeader
 from .leader import Leadership
@@ -93,28 +91,21 @@ class Ready:
         return self.hard_state is not None or bool(self.entries) or self.snapshot is not None
 
 
+@dataclass(eq=False, repr=False)
 class RaftCore:
     """One member. `log` and `hard_state` are as loaded from disk. An election timeout is 1-2 times `election_ticks`."""
 
-    def __init__(
-        self,
-        id_: int,
-        log: RaftLog,
-        hard_state: HardState,
-        rng: random.Random,
-        *,
-        election_ticks: int = 10,
-        heartbeat_ticks: int = 1,
-        max_append_bytes: int = MAX_APPEND_BYTES,
-    ) -> None:
-        self.id = id_
-        self.log = log
-        self.election_ticks = election_ticks
-        self.heartbeat_ticks = heartbeat_ticks
-        self.max_append_bytes = max_append_bytes
-        self._rng = rng
+    id: int
+    log: RaftLog
+    hard_state: InitVar[HardState]
+    rng: random.Random
+    election_ticks: int = 10
+    heartbeat_ticks: int = 1
+    max_append_bytes: int = MAX_APPEND_BYTES
+
+    def __post_init__(self, hard_state: HardState) -> None:
         # A snapshot may be from a term whose hard state was never written. No vote was given in it.
-        self.term = max(hard_state.term, log.last_term)
+        self.term = max(hard_state.term, self.log.last_term)
         self.vote = hard_state.vote if self.term == hard_state.term else NOBODY
         self.leader = NOBODY
         self.candidacy: Candidacy | None = None
@@ -182,7 +173,7 @@ class RaftCore:
             self.leadership.snapshot_ended(member, index)
 
     def install(self, meta: SnapshotMeta) -> bool:
-        """Replace the log by a leader's snapshot, which is on disk. False: the snapshot is not needed."""
+        """Replace the log by a leader's snapshot, which is on disk. True: the driver must now use its state."""
         if meta.index <= self.log.committed or self.leadership is not None:
             return False
         if self.log.term(meta.index) == meta.term:
@@ -202,11 +193,25 @@ class RaftCore:
         elif message.term < self.term:
             self._older_term(message)
             return
-        if (for_leader := self._LEADER_HANDLERS.get(type(message))) is not None:
-            if self.leadership is not None:
-                for_leader(self.leadership, message)
-        else:
-            self._HANDLERS[type(message)](self, message)
+        match message:
+            case AppendReply() | HeartbeatReply() | SnapshotReply() if self.leadership is not None:
+                self.leadership.on_reply(message)
+            case Append():
+                self._on_append(message)
+            case RaftHeartbeat():
+                self._on_heartbeat(message)
+            case ReadRequest() if self.leadership is not None:
+                self.leadership.on_read_request(message)
+            case ReadReply():
+                self.next.reads.append((message.id, message.index))
+            case SnapshotChunk():
+                self._on_chunk(message)
+            case VoteRequest():
+                self._on_vote_request(message)
+            case VoteReply():
+                self._on_vote_reply(message)
+            case TimeoutNow() if self.leadership is None and self.promotable:
+                self._campaign(pre=False, transfer=True)
 
     # --- outputs -----------------------------------------------------------------------------------------------------
 
@@ -348,10 +353,6 @@ class RaftCore:
             return
         self._poll(self.candidacy, reply.sender, reply.granted)
 
-    def _on_timeout_now(self, message: TimeoutNow) -> None:
-        if self.leadership is None and self.promotable:
-            self._campaign(pre=False, transfer=True)
-
     # --- following ---------------------------------------------------------------------------------------------------
 
     def _follow(self, leader: int) -> None:
@@ -391,29 +392,10 @@ class RaftCore:
         else:
             self.next.chunks.append(chunk)
 
-    def _on_read_reply(self, reply: ReadReply) -> None:
-        self.next.reads.append((reply.id, reply.index))
-
     def _reply_append(self, to: int, index: int) -> None:
         if to != NOBODY:
             self.send(AppendReply(self.id, to, self.term, index))
 
     def _reset_timer(self) -> None:
         self._elapsed = 0
-        self._timeout = self.election_ticks + self._rng.randrange(self.election_ticks)
-
-    _HANDLERS: dict[type[Any], Callable[[RaftCore, Any], None]] = {
-        VoteRequest: _on_vote_request,
-        VoteReply: _on_vote_reply,
-        TimeoutNow: _on_timeout_now,
-        Append: _on_append,
-        RaftHeartbeat: _on_heartbeat,
-        ReadReply: _on_read_reply,
-        SnapshotChunk: _on_chunk,
-    }
-    _LEADER_HANDLERS: dict[type[Any], Callable[[Leadership, Any], None]] = {
-        AppendReply: Leadership.on_append_reply,
-        HeartbeatReply: Leadership.on_heartbeat_reply,
-        ReadRequest: Leadership.on_read_request,
-        SnapshotReply: Leadership.on_snapshot_reply,
-    }
+        self._timeout = self.election_ticks + self.rng.randrange(self.election_ticks)

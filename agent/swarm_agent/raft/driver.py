@@ -17,7 +17,8 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Generic, Protocol, TypeVar
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
 
 from swarm_agent import background
 from swarm_agent.model.errors import NoLeader
@@ -25,12 +26,13 @@ from swarm_agent.model.errors import NoLeader
 from .core import RaftCore, Ready
 from .errors import FatalError, InvariantBroken, LeadershipLost, NotLeader, Stopped
 from .files import OsFiles
+from .leader import Leadership
 from .log import RaftLog, entry_size
 from .members import MemberChanges
 from .messages import NOBODY, EntryKind, LogEntry, Message, RaftMembership, decode_message, encode_message
 from .settings import RaftSettings, Status
 from .snapshotting import SnapshotWork
-from .storage import Loaded, StateMachine, Storage, boot
+from .storage import StateMachine, Storage
 from .writing import DiskThread, Writer
 
 log = logging.getLogger(__name__)
@@ -45,82 +47,41 @@ class Transport(Protocol):
         """Send a message to a member, or drop it. Must not block. Addresses are in `RaftNode.membership`."""
 
 
-class Listeners(Generic[T]):
-    """Callbacks for one kind of event, named by `about`. A failing callback is logged and does not affect others."""
-
-    def __init__(self, about: str) -> None:
-        self._about = about
-        self._callbacks: list[Callable[[T], None]] = []
-
-    def add(self, callback: Callable[[T], None]) -> Callable[[], None]:
-        """Register a callback. Return a function that removes it."""
-
-        def unsubscribe() -> None:
-            if callback in self._callbacks:
-                self._callbacks.remove(callback)
-
-        self._callbacks.append(callback)
-        return unsubscribe
-
-    def notify(self, value: T) -> None:
-        for callback in tuple(self._callbacks):
-            try:
-                callback(value)
-            except Exception:
-                log.exception("a callback for raft %s failed", self._about)
-
-
+@dataclass(eq=False, repr=False)
 class RaftNode:
     """One member. Create it with `RaftNode.start`."""
 
     WORKER = DiskThread
     """The class of its threads. Simulations replace it."""
 
-    def __init__(
-        self,
-        member_id: int,
-        storage: Storage,
-        loaded: Loaded,
-        machine: StateMachine,
-        transport: Transport,
-        rng: random.Random,
-        settings: RaftSettings,
-        fatal: Callable[[FatalError], None] | None,
-    ) -> None:
-        self.id = member_id
-        self.settings = settings
-        self._storage = storage
-        self._machine = machine
-        self._transport = transport
-        self._fatal = fatal
-        self._core = RaftCore(
-            member_id,
-            RaftLog(loaded.snapshot, loaded.entries, loaded.hard_state.commit),
-            loaded.hard_state,
-            rng,
-            election_ticks=settings.election_ticks,
-            heartbeat_ticks=settings.heartbeat_ticks,
-        )
+    core: RaftCore
+    storage: Storage
+    machine: StateMachine
+    _transport: Transport
+    settings: RaftSettings
+    _fatal: Callable[[FatalError], None] | None
+
+    def __post_init__(self) -> None:
+        self.id = self.core.id
         self.error: FatalError | None = None
         self._loop = asyncio.get_running_loop()
         self.disk = self.WORKER("raft-disk")  # writes the log, in order
         self.files = self.WORKER("raft-snapshots")  # for snapshots, which can take long: the log does not wait for them
-        self._writer = Writer(self.disk, storage, lambda readys: self.input(self._written, readys), self._failed)
+        self._writer = Writer(self.disk, self.storage, lambda readys: self.input(self._written, readys), self._die)
         self._tasks: set[asyncio.Task[Any]] = set()
         self.stopping = False  # also set after a failure
         self._pumping = False
         self._known_leader = NOBODY
-        self._changed = asyncio.Event()
+        self.changed = asyncio.Event()  # wakes its waiters at each tick, leader change, apply and snapshot reply
         self._proposals: dict[int, tuple[int, asyncio.Future[int]]] = {}  # by index: the entry's term and its caller
         self._reads: dict[int, asyncio.Future[int]] = {}  # by id; the result is the index at which the read is safe
-        self._applied = asyncio.Event()  # set and replaced whenever entries are applied
         # A restarted member must not reuse read ids: old replies may still be in flight.
-        self._read_id = rng.getrandbits(60)
+        self._read_id = self.core.rng.getrandbits(60)
         self.is_leader = False  # true only after all entries of earlier terms are applied
-        self._on_leadership: Listeners[bool] = Listeners("leadership")
-        self._on_membership: Listeners[RaftMembership] = Listeners("membership")
-        self.members = MemberChanges(self, self._core)
-        self._snapshots = SnapshotWork(self, self._core, storage, machine, loaded.snapshot.index)
+        self._on_leadership: background.Listeners[bool] = background.Listeners("raft leadership")
+        self._on_membership: background.Listeners[RaftMembership] = background.Listeners("raft membership")
+        self.members = MemberChanges(self)
+        self._snapshots = SnapshotWork(self)
 
     @classmethod
     async def start(
@@ -133,23 +94,19 @@ class RaftNode:
         *,
         rng: random.Random,
         bootstrap: str | None = None,
-        force_new_cluster: bool = False,
         settings: RaftSettings | None = None,
         fatal: Callable[[FatalError], None] | None = None,
     ) -> RaftNode:
         """Start from what is on disk. Raises FatalError if that cannot be used.
 
         `keys`: 32 bytes each. The first encrypts, all decrypt.
-        `bootstrap`: this member's address. If the directory is empty, create a cluster. If None, wait to be added.
-        `force_new_cluster`: make this the only member. For use after the quorum is permanently lost.
+        `bootstrap`: this member's address. It becomes the only member: of a new cluster, or of the one on disk after
+        its quorum is permanently lost. If None, a member with an empty directory waits to be added.
         `fatal`: called when the process must end.
         """
         settings = settings or RaftSettings()
         storage = Storage(files, keys, member_id, settings.segment_size)
-
-        booting = asyncio.ensure_future(
-            asyncio.to_thread(boot, storage, machine, member_id, bootstrap, force_new_cluster=force_new_cluster)
-        )
+        booting = asyncio.ensure_future(asyncio.to_thread(storage.boot, machine, bootstrap))
         try:
             loaded, state = await asyncio.shield(booting)
         except BaseException:
@@ -158,17 +115,20 @@ class RaftNode:
             raise
         if state is not None:
             machine.install(state)
-        node = cls(member_id, storage, loaded, machine, transport, rng, settings, fatal)
+        log_ = RaftLog(loaded.snapshot, loaded.entries, loaded.hard_state.commit)
+        core = RaftCore(member_id, log_, loaded.hard_state, rng, settings.election_ticks, settings.heartbeat_ticks)
+        node = cls(core, storage, machine, transport, settings, fatal)
+        node.spawn(node._snapshots.receive(), "raft-snapshot-receiver")
         node._schedule_tick()
-        # The first member of a cluster leads after two syncs, without waiting for a timeout.
-        alone = node._core.log.membership.voters == (member_id,)
-        node.input(node._core.campaign if alone else node._core.has_ready)
+        if log_.membership.voters == (member_id,):
+            core.campaign()  # the only member leads after two syncs, without waiting for a timeout
+        node._pump()
         return node
 
     def configure(self, settings: RaftSettings) -> None:
         """Apply new tick and snapshot settings."""
         self.settings = settings
-        self._core.configure(settings.election_ticks, settings.heartbeat_ticks)
+        self.core.configure(settings.election_ticks, settings.heartbeat_ticks)
 
     async def stop(self) -> None:
         """Stop without notifying other members (see `members.transfer_leadership`). Callers get LeadershipLost."""
@@ -177,20 +137,20 @@ class RaftNode:
         # A call that runs in a thread cannot be cancelled. Close and unlock files only after it.
         await self.disk.stop()
         await self.files.stop()
-        self._storage.close()
+        self.storage.close()
 
     @property
     def leader_id(self) -> int:
         """The leader as far as this member knows, or 0."""
-        return NOBODY if self.stopping else self._core.leader
+        return NOBODY if self.stopping else self.core.leader
 
     @property
     def membership(self) -> RaftMembership:
         """The newest membership, committed or not. It lists the members to communicate with."""
-        return self._core.log.membership
+        return self.core.log.membership
 
     def status(self) -> Status:
-        core = self._core
+        core = self.core
         indexes = core.log.first, core.log.last, core.log.committed, core.log.applied
         return Status(self.id, core.term, core.leader, self.is_leader, *indexes, self.members.status())
 
@@ -204,58 +164,65 @@ class RaftNode:
     def on_membership(self, callback: Callable[[RaftMembership], None]) -> Callable[[], None]:
         """Call back with the membership now and after every committed change. Return an unsubscribe function."""
         unsubscribe = self._on_membership.add(callback)
-        callback(self._core.log.membership)
+        callback(self.core.log.membership)
         return unsubscribe
 
     def next_index(self) -> int:
         """See `store.Proposer`."""
         if self.stopping or not self.is_leader:
             raise NotLeader(self.leader_id)
-        return self._core.log.last + 1
+        return self.core.log.last + 1
 
     async def propose(self, data: bytes) -> int:
         """Replicate an entry. Returns its index when it is committed and applied here.
 
         Raises NotLeader and ProposalDropped (nothing happened), LeadershipLost (it may still be committed).
         """
-        return await self.proposed(lambda: self._core.leading().propose(data))
+        return await self.proposed(Leadership.propose, data)
 
     async def barrier(self, timeout: float = 5.0) -> None:
         """Wait until this member has applied every entry committed before the call. Raises NoLeader."""
-        deadline = self._loop.time() + timeout
-        retry = self.settings.tick * self.settings.election_ticks
-        while not self.stopping and (left := deadline - self._loop.time()) > 0:
-            self._read_id += 1
-            id_ = self._read_id
-            future = self._reads[id_] = self._loop.create_future()
+        try:
+            async with asyncio.timeout(timeout):
+                await self._wait_applied(await self._read_index())
+        except (TimeoutError, NotLeader):
+            raise NoLeader from None
+
+    async def _read_index(self) -> int:
+        """Ask the leader for the index at which a read is safe, until it answers."""
+        while True:
+            await self.until(lambda: self.core.leader != NOBODY)
+            id_ = self._read_id = self._read_id + 1
+            self._reads[id_] = self._loop.create_future()
             try:
-                self.input(self._core.read, id_)
-                async with asyncio.timeout(min(left, retry)):
-                    index = await future
-                await self._wait_applied(index, deadline)
-                return
-            except NotLeader:
-                await self.changed(left)
+                self.input(self.core.read, id_)
+                async with asyncio.timeout(self.settings.election_timeout):
+                    return await self._reads[id_]
             except TimeoutError:
                 continue  # the request or reply was lost, or the leader changed: retry
             finally:
                 del self._reads[id_]
-        raise NoLeader
 
-    async def proposed(self, append: Callable[[], int]) -> int:
+    async def _wait_applied(self, index: int) -> None:
+        await self.until(lambda: self.core.log.applied >= index)
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        """Wait until a condition holds; see `changed` for when it is checked. Raises NotLeader if the node stops."""
+        while not self.stopping:
+            if condition():
+                return
+            await self.changed.wait()
+        raise NotLeader(NOBODY)
+
+    async def proposed(self, append: Callable[[Leadership, T], int], content: T) -> int:
         """Append an entry and wait until it is applied here; see `propose`."""
         if self.stopping:
             raise NotLeader(NOBODY)
-        index = append()
+        index = append(self.core.leading(), content)
         future: asyncio.Future[int] = self._loop.create_future()
-        self._proposals[index] = (self._core.term, future)
+        self._proposals[index] = (self.core.term, future)
         self._pump()
         return await future
-
-    async def _wait_applied(self, index: int, deadline: float) -> None:
-        async with asyncio.timeout(max(0.0, deadline - self._loop.time())):
-            while self._core.log.applied < index:
-                await self._applied.wait()
 
     async def rotate_keys(self, keys: Sequence[bytes]) -> None:
         """Re-encrypt with the first of these keys. When this returns, nothing on disk needs any other key.
@@ -263,7 +230,8 @@ class RaftNode:
         Store the new key beside the old one, pass both here (the new one first), then delete the old one. After an
         interruption, both keys are needed to start. Raises Stopped if the node stops before the rotation ends.
         """
-        await self._snapshots.rotate(keys)
+        if not self.stopping:  # otherwise its threads take no more work, and the rotation would never end
+            await asyncio.wait([self.spawn(self._snapshots.rotate(keys), "raft-key-rotation")])
         if self.error is not None:
             raise self.error
         if self.stopping:
@@ -281,7 +249,7 @@ class RaftNode:
         if message.sender != sender:
             log.warning("dropped a raft message that member %x sent in the name of %x", sender, message.sender)
             return
-        self.input(self._core.step, message)
+        self.input(self.core.step, message)
 
     def _schedule_tick(self) -> None:
         # A leader has nothing to do between its heartbeats, and an idle one should not wake for that.
@@ -293,14 +261,14 @@ class RaftNode:
         if self.stopping:
             return
         self._schedule_tick()
-        self._changed.set()
-        if self._writer.hanging > self.settings.stall and self._core.leadership is not None:
+        self._wake()
+        if self._writer.hanging > self.settings.stall and self.core.leadership is not None:
             log.error("a write to the raft log has been blocked for %.0f s; giving up leadership", self._writer.hanging)
-            self._core.become_follower(self._core.term, NOBODY)
+            self.core.become_follower(self.core.term, NOBODY)
         for _ in range(ticks):
             self._snapshots.tick()
             if not self._writer.full:
-                self.input(self._core.tick)
+                self.input(self.core.tick)
 
     def input(self, call: Callable[..., object], *arguments: Any) -> None:
         """Call the core and process its Readys. A FatalError stops the node and is not raised here."""
@@ -317,9 +285,8 @@ class RaftNode:
 
     def send(self, message: Message) -> None:
         """Send a message, unless the node has stopped or failed. Its tasks may still call this after that."""
-        if self.stopping:
-            return
-        self._transport.send(message.to, encode_message(message))
+        if not self.stopping:
+            self._transport.send(message.to, encode_message(message))
 
     def _pump(self) -> None:
         """Process all Readys. A nested call from a callback returns at once and leaves the work to the outer call.
@@ -330,10 +297,10 @@ class RaftNode:
             return
         self._pumping = True
         try:
-            while self._core.has_ready() and not self.stopping:
-                ready = self._core.ready()
+            while self.core.has_ready() and not self.stopping:
+                ready = self.core.ready()
                 self._handle_ready(ready)
-                if ready.committed and self._core.has_ready():
+                if ready.committed and self.core.has_ready():
                     self._loop.call_soon(self._pump)
                     break
         except FatalError as error:
@@ -346,40 +313,38 @@ class RaftNode:
     def _handle_ready(self, ready: Ready) -> None:
         for message in ready.messages:
             self.send(message)
-        if ready.persists or not self._writer.idle:
-            self._writer.add(ready)
-        else:
-            self._written((ready,))
+        self._writer.add(ready)
         if ready.snapshot is not None:
-            self._snapshots.install(ready.snapshot)
             self._on_membership.notify(ready.snapshot.membership)
-            self._after_apply()
         for entry in ready.committed:
             self._apply(entry)
         if ready.committed:
-            self._after_apply()
+            self._snapshots.make_if_due()
+        if ready.committed or ready.snapshot or ready.snapshot_replies:
+            self._wake()
         for id_, index in ready.reads:
             if id_ in self._reads and not self._reads[id_].done():
                 self._reads[id_].set_result(index)
         for member in ready.snapshots_wanted:
-            self._snapshots.send_to(member)
+            self.spawn(self._snapshots.send_to(member), f"raft-snapshot-to-{member:x}")
         for reply in ready.snapshot_replies:
             self._snapshots.on_reply(reply)
-        self._snapshots.on_chunks(ready.chunks)
+        for chunk in ready.chunks:
+            self._snapshots.on_chunk(chunk)
 
     def _written(self, readys: Sequence[Ready]) -> None:
         for ready in readys:
             for message in ready.after_persist:
                 if message.to != self.id:
                     self.send(message)
-            self._core.advance(ready)
+            self.core.advance(ready)
 
     def _apply(self, entry: LogEntry) -> None:
         if entry.kind is EntryKind.MEMBERSHIP:
-            self._on_membership.notify(self._core.log.membership_at(entry.index))
+            self._on_membership.notify(self.core.log.membership_at(entry.index))
         elif entry.data:
             try:
-                self._machine.apply(entry.index, entry.data)
+                self.machine.apply(entry.index, entry.data)
             except Exception as error:
                 raise InvariantBroken(f"raft: entry {entry.index} could not be applied: {error!r}") from error
         self._snapshots.log_size += entry_size(entry)
@@ -401,17 +366,12 @@ class RaftNode:
                 future.set_exception(LeadershipLost())
         self._proposals.clear()
 
-    def _after_apply(self) -> None:
-        self._applied.set()
-        self._applied = asyncio.Event()
-        self._snapshots.make_if_due()
-
     def _observe(self) -> None:
         """Notify callers and listeners when the leader changes."""
-        core = self._core
+        core = self.core
         if core.leader != self._known_leader:
             self._known_leader = core.leader
-            self._changed.set()
+            self._wake()
             if core.leader != NOBODY:
                 log.info("raft member %x follows leader %x in term %d", self.id, core.leader, core.term)
         if core.leadership is None:
@@ -432,20 +392,16 @@ class RaftNode:
 
     def _task_done(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._failed(error)
+            self._die(error)
 
-    def _failed(self, error: BaseException) -> None:
+    def _wake(self) -> None:
+        self.changed.set()
+        self.changed.clear()
+
+    def _die(self, error: BaseException) -> None:
         if not isinstance(error, FatalError):
             log.error("a task of raft member %x failed", self.id, exc_info=error)
             error = InvariantBroken(f"raft: a background task failed: {error!r}")
-        self._die(error)
-
-    async def changed(self, seconds: float) -> None:
-        """Wait for the next tick or leader change, at most `seconds`."""
-        self._changed.clear()
-        await background.is_set_within(self._changed, max(0.0, seconds))
-
-    def _die(self, error: FatalError) -> None:
         if self.error is not None:
             return
         self.error = error
@@ -460,6 +416,6 @@ class RaftNode:
         self.stopping = True
         self._writer.stop()
         self._fail_proposals()
-        self._changed.set()
+        self._wake()
         if self.is_leader:
             self._set_leading(False)

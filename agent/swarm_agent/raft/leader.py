@@ -95,9 +95,6 @@ class Leadership:
         self._quorum_elapsed = 0
         self.transferee = NOBODY
         self._reads = Reads()
-        self._uncommitted = sum(
-            map(entry_size, core.log.slice(core.log.committed + 1, core.log.last, MAX_UNCOMMITTED_BYTES * 4))
-        )
         self.progress: dict[int, Progress] = {}
         self.start = core.log.last + 1
         self._sync_progress()
@@ -114,7 +111,9 @@ class Leadership:
         """Append an entry, send it to all, and return its index. Raises ProposalDropped."""
         if self.transferee:
             raise ProposalDropped("raft: leadership is being handed over; try again")
-        if self._uncommitted and self._uncommitted + len(data) > MAX_UNCOMMITTED_BYTES:
+        log = self._core.log
+        uncommitted = sum(map(entry_size, log.slice(log.committed + 1, log.last)))
+        if uncommitted and uncommitted + len(data) > MAX_UNCOMMITTED_BYTES:
             raise ProposalDropped("raft: too much is waiting to be committed; try again")
         return self._append(EntryKind.DATA, data)
 
@@ -173,12 +172,21 @@ class Leadership:
             commit = min(progress.match, core.log.committed)
             core.send(RaftHeartbeat(core.id, to, core.term, commit, self._reads.round))
 
-    def on_append_reply(self, reply: AppendReply) -> None:
-        core = self._core
+    def on_reply(self, reply: AppendReply | HeartbeatReply | SnapshotReply) -> None:
+        """Handle a member's reply. Any reply shows that the member is active."""
         progress = self.progress.get(reply.sender)
         if progress is None:
             return
         progress.active = True
+        if isinstance(reply, AppendReply):
+            self._on_append_reply(reply, progress)
+        elif isinstance(reply, HeartbeatReply):
+            self._on_heartbeat_reply(reply, progress)
+        else:
+            self._core.next.snapshot_replies.append(reply)
+
+    def _on_append_reply(self, reply: AppendReply, progress: Progress) -> None:
+        core = self._core
         if reply.rejected:
             hint = reply.hint_index
             if reply.hint_term:
@@ -205,11 +213,7 @@ class Leadership:
         if reply.sender == self.transferee and progress.match == core.log.last:
             core.send(TimeoutNow(core.id, reply.sender, core.term))
 
-    def on_heartbeat_reply(self, reply: HeartbeatReply) -> None:
-        progress = self.progress.get(reply.sender)
-        if progress is None:
-            return
-        progress.active = True
+    def _on_heartbeat_reply(self, reply: HeartbeatReply, progress: Progress) -> None:
         progress.probing = False
         if progress.match < self._core.log.last:
             # An append may have been lost. An empty append detects that, even when the window is full.
@@ -221,12 +225,6 @@ class Leadership:
         """Start confirming a read. The result is a `ReadReply`, or an item of `Ready.reads` for a local read."""
         self._reads.add(request)
         self._advance_reads()
-
-    def on_snapshot_reply(self, reply: SnapshotReply) -> None:
-        """Pass a member's reply to a snapshot part on to the driver."""
-        if (progress := self.progress.get(reply.sender)) is not None:
-            progress.active = True
-        self._core.next.snapshot_replies.append(reply)
 
     def snapshot_ended(self, member: int, index: int) -> None:
         """Probe a member's log from `index` after its snapshot transfer has ended."""
@@ -242,7 +240,6 @@ class Leadership:
         core = self._core
         entry = LogEntry(core.log.last + 1, core.term, kind, data)
         core.log.append(entry)
-        self._uncommitted += entry_size(entry)
         if kind is EntryKind.MEMBERSHIP:
             self._sync_progress()
         # This acknowledgement is delivered, and counts, after the entry is on this member's disk.
@@ -267,8 +264,6 @@ class Leadership:
         if index <= before or not self._may_commit(index):
             return False
         core.log.commit_to(index)
-        committed = core.log.slice(before + 1, index, MAX_UNCOMMITTED_BYTES * 4)
-        self._uncommitted = max(0, self._uncommitted - sum(map(entry_size, committed)))
         if before < core.log.membership_index <= index:
             self._membership_committed()
         return True
@@ -308,10 +303,9 @@ class Leadership:
         previous = progress.next - 1
         term = core.log.term(previous)
         if term is None:
-            if not progress.active:
-                return False
-            progress.become(SendState.SNAPSHOT)
-            core.next.snapshots_wanted.append(to)
+            if progress.active:
+                progress.become(SendState.SNAPSHOT)
+                core.next.snapshots_wanted.append(to)
             return False
         entries = [] if paused else core.log.slice(progress.next, core.log.last, core.max_append_bytes)
         if not entries and not empty:

@@ -17,6 +17,7 @@ term. The acknowledgement of the first write must not count for the second.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from .errors import InvariantBroken
@@ -31,16 +32,18 @@ def entry_size(entry: LogEntry) -> int:
     return len(entry.data) + ENTRY_OVERHEAD
 
 
+def _base(snapshot: SnapshotMeta) -> LogEntry:
+    return LogEntry(snapshot.index, snapshot.term, EntryKind.DATA, b"")
+
+
 class RaftLog:
-    """`snapshot` contains everything before the first entry. `entries` must follow its index."""
+    """`snapshot` contains everything before the first entry. `entries` must overlap or follow it."""
 
     def __init__(self, snapshot: SnapshotMeta, entries: Sequence[LogEntry], commit: int = 0) -> None:
-        self._base_index = snapshot.index
-        self._base_term = snapshot.term
-        if entries and entries[0].index <= snapshot.index:  # older entries kept for slow followers
-            self._base_index = entries[0].index - 1
-            self._base_term = 0  # unknown: `term` answers None for it
-        self._entries: list[LogEntry] = list(entries)
+        # The first item is the base: the entry before the log. Only its index and term count.
+        self._entries = list(entries)
+        if not entries or entries[0].index > snapshot.index:  # otherwise older entries were kept for slow followers
+            self._entries.insert(0, _base(snapshot))
         self._memberships: list[tuple[int, RaftMembership]] = [(snapshot.index, snapshot.membership)]
         for entry in self._entries:
             if entry.index > snapshot.index and entry.kind is EntryKind.MEMBERSHIP:
@@ -53,17 +56,17 @@ class RaftLog:
     @property
     def first(self) -> int:
         """Index of the first entry in memory."""
-        return self._base_index + 1
+        return self._entries[0].index + 1
 
     @property
     def last(self) -> int:
         """Index of the last entry, or of the snapshot if there is none."""
-        return self._base_index + len(self._entries)
+        return self._entries[-1].index
 
     @property
     def last_term(self) -> int:
         """Term of the last entry, or of the snapshot."""
-        return self._entries[-1].term if self._entries else self._base_term
+        return self._entries[-1].term
 
     @property
     def membership(self) -> RaftMembership:
@@ -88,17 +91,19 @@ class RaftLog:
 
     def term(self, index: int) -> int | None:
         """The term of the entry at an index. None: compacted away, or not there yet."""
-        if index == self._base_index:
-            return self._base_term if self._base_term or index == 0 else None
-        position = index - self._base_index - 1
+        position = index - self._entries[0].index
         return self._entries[position].term if 0 <= position < len(self._entries) else None
 
-    def slice(self, low: int, high: int, max_bytes: int) -> list[LogEntry]:
+    def applied_meta(self) -> SnapshotMeta:
+        """What a snapshot of the applied state contains."""
+        return SnapshotMeta(self.applied, self.term(self.applied) or 0, self.membership_at(self.applied))
+
+    def slice(self, low: int, high: int, max_bytes: float = math.inf) -> list[LogEntry]:
         """Entries low..high (both included) up to a size, but at least one."""
-        start = low - self._base_index - 1
+        base = self._entries[0].index
         found: list[LogEntry] = []
         size = 0
-        for entry in self._entries[start : high - self._base_index]:
+        for entry in self._entries[low - base : high - base + 1]:
             size += entry_size(entry)
             if found and size > max_bytes:
                 break
@@ -115,10 +120,7 @@ class RaftLog:
         This lets both sides skip a whole term at once when they search for the point where their logs diverge.
         """
         index = min(index, self.last)
-        while index > self._base_index:
-            found = self.term(index)
-            if found is None or found <= term:
-                return index, found or 0
+        while index >= self.first and (self.term(index) or 0) > term:
             index -= 1
         return index, self.term(index) or 0
 
@@ -130,7 +132,7 @@ class RaftLog:
     def merge(self, entries: Sequence[LogEntry]) -> None:
         """Append a leader's entries, whose predecessor must be in the log. Truncate conflicting local entries."""
         for position, entry in enumerate(entries):
-            if entry.index <= self._base_index or self.term(entry.index) == entry.term:
+            if entry.index < self.first or self.term(entry.index) == entry.term:
                 continue  # compacted (hence committed), or present
             if entry.index <= self.last:
                 self._truncate(entry.index)
@@ -144,7 +146,7 @@ class RaftLog:
                 f"raft: a leader wants to replace entry {index}, but entries up to {self.committed} are committed; "
                 "a member has lost acknowledged data"
             )
-        del self._entries[index - self._base_index - 1 :]
+        del self._entries[index - self._entries[0].index :]
         while self._memberships[-1][0] >= index:
             self._memberships.pop()
         self.stable = min(self.stable, index - 1)
@@ -157,7 +159,7 @@ class RaftLog:
 
     def hand_out(self, number: int) -> list[LogEntry]:
         """Entries to write to disk now. `written(number)` acknowledges them."""
-        new = self._entries[self.handed - self._base_index :]
+        new = self._entries[self.handed - self._entries[0].index + 1 :]
         self.handed = self.last
         self._in_flight[number] = self.handed
         return new
@@ -178,18 +180,13 @@ class RaftLog:
     def compact(self, index: int) -> None:
         """Discard entries up to an index. They must be applied, and a snapshot must contain them."""
         index = min(index, self.applied)
-        if index <= self._base_index:
-            return
-        self._base_term = self.term(index) or 0
-        del self._entries[: index - self._base_index]
-        self._base_index = index
+        del self._entries[: max(0, index - self._entries[0].index)]
         while len(self._memberships) > 1 and self._memberships[1][0] <= index:
             self._memberships.pop(0)
 
     def restore(self, snapshot: SnapshotMeta) -> None:
         """Replace the whole log by a leader's snapshot. Its file is on disk already."""
-        self._entries.clear()
-        self._base_index, self._base_term = snapshot.index, snapshot.term
+        self._entries = [_base(snapshot)]
         self._memberships = [(snapshot.index, snapshot.membership)]
         self.committed = self.applied = snapshot.index
         self.stable = self.handed = snapshot.index

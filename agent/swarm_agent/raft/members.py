@@ -7,10 +7,12 @@ member that lost its disk is a new member.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from .core import RaftCore
-from .errors import ChangeRefused, NotLeader, RequestTimeout
+from .errors import ChangeRefused, RequestTimeout
+from .leader import Leadership
 from .messages import NOBODY, RaftMember, RaftMembership
 from .settings import MemberStatus
 
@@ -18,18 +20,16 @@ if TYPE_CHECKING:
     from .driver import RaftNode
 
 
+@dataclass(eq=False, repr=False)
 class MemberChanges:
     """Only the leader can make changes. The methods raise NotLeader on other members, ChangeRefused if the change is
     invalid or not possible now, and LeadershipLost if the outcome is unknown."""
 
-    def __init__(self, node: RaftNode, core: RaftCore) -> None:
-        self._node = node
-        self._core = core
-        self._loop = asyncio.get_running_loop()
+    _node: RaftNode
 
     def status(self) -> tuple[MemberStatus, ...]:
         """The members as this one sees them. Any member can call this."""
-        core = self._core
+        core = self._node.core
         progress = core.leadership.progress if core.leadership is not None else {}
         return tuple(
             MemberStatus(
@@ -53,13 +53,7 @@ class MemberChanges:
 
         Raises RequestTimeout when it does not catch up.
         """
-        deadline = self._loop.time() + timeout
-        while not self._caught_up(member_id):
-            if self._loop.time() >= deadline:
-                raise RequestTimeout
-            if self._node.stopping or self._core.leadership is None:
-                raise NotLeader(self._node.leader_id)
-            await self._node.changed(deadline - self._loop.time())
+        await self._until(lambda: self._caught_up(member_id), timeout)
         return await self._change(member_id, RaftMember(member_id, self._get(member_id).address, True))
 
     async def remove(self, member_id: int) -> int:
@@ -75,9 +69,7 @@ class MemberChanges:
 
         Raises RequestTimeout when nobody takes over within two election timeouts.
         """
-        core, leadership = self._core, self._core.leadership
-        if leadership is None:
-            raise NotLeader(self._node.leader_id)
+        core, leadership = self._node.core, self._node.core.leading()
         if to == NOBODY:
             others = [id_ for id_ in self._node.membership.voters if id_ != core.id]
             reachable = [id_ for id_ in others if leadership.progress[id_].active]
@@ -85,13 +77,20 @@ class MemberChanges:
                 raise ChangeRefused("raft: no other voter is reachable that could lead")
             to = max(reachable, key=lambda id_: leadership.progress[id_].match)
         self._node.input(leadership.transfer, to)
-        settings = self._node.settings
-        deadline = self._loop.time() + settings.tick * settings.election_ticks * 2
-        while core.leader in (core.id, NOBODY):
-            left = deadline - self._loop.time()
-            if left <= 0 or (core.leadership is not None and not core.leadership.transferee):
-                raise RequestTimeout
-            await self._node.changed(left)
+
+        def succeeded() -> bool:
+            if core.leadership is not None and not core.leadership.transferee:
+                raise RequestTimeout  # the core has given up
+            return core.leader not in (core.id, NOBODY)
+
+        await self._until(succeeded, 2 * self._node.settings.election_timeout)
+
+    async def _until(self, condition: Callable[[], bool], timeout: float) -> None:
+        try:
+            async with asyncio.timeout(timeout):
+                await self._node.until(condition)
+        except TimeoutError:
+            raise RequestTimeout from None
 
     def _get(self, member_id: int) -> RaftMember:
         member = self._node.membership.get(member_id)
@@ -105,11 +104,10 @@ class MemberChanges:
         if new is not None:
             members.append(new)
         membership = RaftMembership(tuple(sorted(members, key=lambda member: member.id)))
-        return await self._node.proposed(lambda: self._core.leading().propose_membership(membership))
+        return await self._node.proposed(Leadership.propose_membership, membership)
 
     def _caught_up(self, member_id: int) -> bool:
-        leadership = self._core.leadership
-        progress = leadership.progress.get(member_id) if leadership is not None else None
+        progress = self._node.core.leading().progress.get(member_id)
         # The member must have answered at least once, however short the log is.
-        behind = self._core.log.committed - self._node.settings.keep_entries // 10
+        behind = self._node.core.log.committed - self._node.settings.keep_entries // 10
         return progress is not None and progress.match >= max(1, behind)

@@ -41,8 +41,7 @@ class Progress:
     state: SendState = SendState.PROBE
     active: bool = False
     probing: bool = False
-    inflight: deque[tuple[int, int]] = field(default_factory=deque)
-    inflight_bytes: int = 0
+    inflight: deque[tuple[int, int]] = field(default_factory=deque)  # (last index, bytes) of each append
 
     @property
     def paused(self) -> bool:
@@ -50,7 +49,7 @@ class Progress:
             return self.probing
         if self.state is SendState.SNAPSHOT:
             return True
-        return len(self.inflight) >= MAX_INFLIGHT or self.inflight_bytes >= MAX_INFLIGHT_BYTES
+        return len(self.inflight) >= MAX_INFLIGHT or sum(size for _, size in self.inflight) >= MAX_INFLIGHT_BYTES
 
     def sent(self, last: int, size: int) -> None:
         """An append up to `last` was sent. `size` is 0 without entries."""
@@ -59,12 +58,11 @@ class Progress:
         elif size:
             self.next = last + 1
             self.inflight.append((last, size))
-            self.inflight_bytes += size
 
     def accepted(self, index: int) -> bool:
         """Record that the member's log matches up to `index`. Return whether `match` advanced."""
         while self.inflight and self.inflight[0][0] <= index:
-            self.inflight_bytes -= self.inflight.popleft()[1]
+            self.inflight.popleft()
         advanced = index > self.match
         self.match = max(self.match, index)
         self.next = max(self.next, index + 1)
@@ -100,7 +98,6 @@ class Progress:
         self.state = state
         self.probing = False
         self.inflight.clear()
-        self.inflight_bytes = 0
 
 
 def majority(voters: int) -> int:

@@ -27,6 +27,10 @@ class RaftSettings:
     segment_size: int = 8 * 1024 * 1024
     stall: float = 10.0
 
+    @property
+    def election_timeout(self) -> float:
+        return self.tick * self.election_ticks
+
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:

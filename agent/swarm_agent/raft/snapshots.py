@@ -7,7 +7,7 @@ final name is complete. Members send each other these parts, so a whole snapshot
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -17,39 +17,66 @@ from .messages import SnapshotMeta
 from .sealing import HEAD, Damaged, RecordSealer, WrongKey, record_size
 
 SUFFIX = ".snap"
-_CHUNK, _END = b"c", b"e"
+_PART, _END = b"c", b"e"
 
 
-def _end_marker(chunks: int) -> bytes:
-    return _END + msgspec.msgpack.encode([chunks])
+def _end_marker(parts: int) -> bytes:
+    return _END + msgspec.msgpack.encode([parts])
+
+
+class Snapshots:
+    """The snapshots in a directory. All methods block, also those of its writers and readers."""
+
+    def __init__(self, files: OsFiles, keys: Sequence[bytes]) -> None:
+        self.files = files
+        self.sealer = RecordSealer(keys)
+
+    def newest(self) -> SnapshotReader | None:
+        names = self._names()
+        return SnapshotReader(self, names[-1]) if names else None
+
+    def write(self, meta: SnapshotMeta, parts: Iterable[bytes]) -> SnapshotWriter:
+        """Write a whole snapshot."""
+        writer = SnapshotWriter(self, meta, "own")
+        for part in parts:
+            writer.add(part)
+        writer.finish()
+        return writer
+
+    def prune(self, keep: int) -> None:
+        """Remove all but the newest and `keep` older ones."""
+        for name in self._names()[: -(keep + 1)]:
+            self.files.remove(name)
+
+    def _names(self) -> list[str]:
+        """The file names of all complete snapshots, oldest first."""
+        return [name for name in self.files.names() if name.endswith(SUFFIX)]
 
 
 class SnapshotWriter:
-    """Writes one snapshot. It is visible after `finish`."""
+    """Writes one snapshot. `purpose` ("own", "received") distinguishes two that are written at the same time."""
 
-    def __init__(self, files: OsFiles, sealer: RecordSealer, meta: SnapshotMeta, purpose: str) -> None:
+    def __init__(self, snapshots: Snapshots, meta: SnapshotMeta, purpose: str) -> None:
         self.meta = meta
-        self._files = files
-        self._sealer = sealer
-        self._name = f"{meta.index:016x}-{meta.term:016x}{SUFFIX}"
-        self._temporary = f"{self._name}.{purpose}.tmp"
-        self._file = files.create(self._temporary)
+        self._files, self._sealer = snapshots.files, snapshots.sealer
+        self.name = f"{meta.index:016x}-{meta.term:016x}{SUFFIX}"
+        self._temporary = f"{self.name}.{purpose}.tmp"
+        self._file = self._files.create(self._temporary)
         self.size = 0
-        self.chunks = 0
+        self.parts = 0
         self._write(msgspec.msgpack.encode(meta))
 
-    def add(self, chunk: bytes) -> None:
-        self._write(_CHUNK + chunk)
-        self.chunks += 1
+    def add(self, part: bytes) -> None:
+        self._write(_PART + part)
+        self.parts += 1
 
-    def finish(self) -> str:
-        """Make it durable and visible. Returns its name."""
-        self._write(_end_marker(self.chunks))
+    def finish(self) -> None:
+        """Make it durable and visible."""
+        self._write(_end_marker(self.parts))
         self._file.sync()
         self._file.close()
-        self._files.rename(self._temporary, self._name)
+        self._files.rename(self._temporary, self.name)
         self._files.sync_dir()
-        return self._name
 
     def abort(self) -> None:
         """Delete it if it is not finished."""
@@ -63,79 +90,40 @@ class SnapshotWriter:
 
 
 class SnapshotReader:
-    """Reads one snapshot, its parts in any order. Raises LogCorrupt for anything unreadable."""
+    """Reads one snapshot, its `parts` in any order. Raises LogCorrupt for anything unreadable."""
 
-    def __init__(self, files: OsFiles, sealer: RecordSealer, name: str) -> None:
-        self._files = files
-        self._name = name
-        self._sealer = sealer
+    def __init__(self, snapshots: Snapshots, name: str) -> None:
+        self._path = f"{snapshots.files.path}/{name}"
+        self._sealer = snapshots.sealer
         self._index = int(name.split("-")[0], 16)
-        self._file = files.open(name)
-        self._offsets = [0]
+        self._file = snapshots.files.open(name)
+        self._offsets = [0]  # where each record begins, and where the last one ends
+        try:
+            while head := self._file.read(self._offsets[-1], HEAD):
+                self._offsets.append(self._offsets[-1] + record_size(head))
+        except Damaged as error:
+            raise self._corrupt(f"record at byte {self._offsets[-1]}: {error}") from None
+        records = len(self._offsets) - 1
+        self.parts = records - 2
+        if self.parts < 0 or self._record(records - 1) != _end_marker(self.parts):
+            raise self._corrupt("it was cut short")
         self.meta = msgspec.msgpack.decode(self._record(0), type=SnapshotMeta)
 
-    def chunk(self, number: int) -> bytes | None:
-        """Part `number` of the state. None after the last."""
-        plain = self._record(number + 1)
-        if plain[:1] == _CHUNK:
-            return plain[1:]
-        if plain == _end_marker(number):
-            return None
-        raise self._corrupt("it was cut short")
+    def part(self, number: int) -> bytes:
+        return self._record(number + 1).removeprefix(_PART)
 
-    def chunks(self) -> Iterator[bytes]:
-        number = 0
-        while (data := self.chunk(number)) is not None:
-            yield data
-            number += 1
+    def read_all(self) -> Iterator[bytes]:
+        return map(self.part, range(self.parts))
 
     def close(self) -> None:
         self._file.close()
 
     def _record(self, number: int) -> bytes:
-        while number >= len(self._offsets):
-            self._read(self._offsets[-1])
-        return self._read(self._offsets[number])
-
-    def _read(self, offset: int) -> bytes:
+        offset, end = self._offsets[number : number + 2]
         try:
-            size = record_size(self._file.read(offset, HEAD))
-            plain, _ = self._sealer.open(self._file.read(offset, size), 0, self._index, offset)
+            return self._sealer.open(self._file.read(offset, end - offset), 0, self._index, offset)[0]
         except (Damaged, WrongKey) as error:
             raise self._corrupt(f"record at byte {offset}: {error}") from None
-        if offset == self._offsets[-1]:
-            self._offsets.append(offset + size)
-        return plain
 
     def _corrupt(self, found: str) -> LogCorrupt:
-        return LogCorrupt(f"the snapshot {self._files.path}/{self._name} cannot be read: {found}. {REJOIN}")
-
-
-class Snapshots:
-    def __init__(self, files: OsFiles, keys: Sequence[bytes]) -> None:
-        self._files = files
-        self._sealer = RecordSealer(keys)
-
-    def set_keys(self, keys: Sequence[bytes]) -> None:
-        """Write with the first of these keys, read with all."""
-        self._sealer = RecordSealer(keys)
-
-    def names(self) -> list[str]:
-        """The file names of all complete snapshots, oldest first."""
-        return [name for name in self._files.names() if name.endswith(SUFFIX)]
-
-    def newest(self) -> SnapshotReader | None:
-        names = self.names()
-        return SnapshotReader(self._files, self._sealer, names[-1]) if names else None
-
-    def open(self, name: str) -> SnapshotReader | None:
-        return SnapshotReader(self._files, self._sealer, name) if name in self._files.names() else None
-
-    def writer(self, meta: SnapshotMeta, purpose: str) -> SnapshotWriter:
-        """Begin a snapshot. `purpose` ("own", "received") distinguishes two that are written at the same time."""
-        return SnapshotWriter(self._files, self._sealer, meta, purpose)
-
-    def prune(self, keep: int) -> None:
-        """Remove all but the newest and `keep` older ones."""
-        for name in self.names()[: -(keep + 1)]:
-            self._files.remove(name)
+        return LogCorrupt(f"the snapshot {self._path} cannot be read: {found}. {REJOIN}")

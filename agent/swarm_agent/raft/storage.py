@@ -7,7 +7,6 @@ refers to it, so after a crash a snapshot may be newer than the log. The log's e
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from .errors import REJOIN, FatalError, LogCorrupt
@@ -43,54 +42,46 @@ class StateMachine(Protocol):
         """Switch to the state that `load` returned."""
 
 
-@dataclass(slots=True)
-class Loaded:
-    """A member's state on disk. `reader`: the open snapshot, if there is one. `empty`: nothing was ever written."""
-
-    hard_state: HardState
-    snapshot: SnapshotMeta
-    entries: list[LogEntry]
-    reader: SnapshotReader | None
-    empty: bool
-
-
 class Storage:
     """A member's directory. All methods block."""
 
     def __init__(self, files: OsFiles, keys: Sequence[bytes], member: int, segment_size: int) -> None:
         self._files = files
-        self.path = files.path
         self.snapshots = Snapshots(files, keys)
         self.wal = Wal(files, keys, member, segment_size)
 
-    def load(self) -> Loaded:
+    def load(self) -> Recorded:
         """Read everything and repair what a crash left behind. Call this first. Raises LogCorrupt."""
         recorded = self.wal.load()
         for name in self._files.names():
             if name.endswith(".tmp"):  # a segment or snapshot that an earlier process left unfinished
                 self._files.remove(name)
         self._files.sync_dir()  # a killed process may have renamed a file without this
+        snapshot = SnapshotMeta()
+        if (reader := self.snapshots.newest()) is not None:
+            snapshot = reader.meta
+            reader.close()
+        return Recorded(recorded.hard_state, snapshot, self._matching_entries(snapshot, recorded))
+
+    def boot(self, machine: StateMachine, bootstrap: str | None) -> tuple[Recorded, Any]:
+        """Load the log and the snapshot's state (or None). See `RaftNode.start` for `bootstrap`."""
+        loaded = self.load()
+        if bootstrap is not None:
+            self._make_sole_member(loaded, bootstrap)
         reader = self.snapshots.newest()
-        snapshot = reader.meta if reader is not None else SnapshotMeta()
-        entries = self._matching_entries(snapshot, recorded)
-        return Loaded(recorded.hard_state, snapshot, entries, reader, recorded.empty and reader is None)
+        try:
+            return loaded, load_state(machine, reader) if reader is not None else None
+        except FatalError:
+            raise
+        except Exception as error:
+            raise FatalError(
+                f"the snapshot at index {loaded.snapshot.index} in {self._files.path} cannot be loaded: {error}. "
+                f"{REJOIN}"
+            ) from error
 
     def write(self, batches: Sequence[WriteBatch]) -> None:
         self.wal.append(batches)
         self.wal.sync()
-
-    def rotate(self, keys: Sequence[bytes], entries: Sequence[LogEntry]) -> None:
-        """Continue the log with the first of these keys, and remove data encrypted with other keys.
-
-        The newest snapshot must already use that key and contain everything before `entries`.
-        """
-        self.wal.rotate(keys, entries)
-        self.snapshots.prune(0)
-
-    def compacted(self, index: int, keep_snapshots: int) -> None:
-        """Remove old snapshots and the log segments up to `index`, after a new snapshot is on disk."""
-        self.wal.release(index)
-        self.snapshots.prune(keep_snapshots)
 
     def close(self) -> None:
         self.wal.close()
@@ -98,7 +89,7 @@ class Storage:
 
     def _matching_entries(self, snapshot: SnapshotMeta, recorded: Recorded) -> list[LogEntry]:
         entries = recorded.entries
-        if recorded.snapshot is not None and recorded.snapshot.index > snapshot.index:
+        if recorded.snapshot.index > snapshot.index:
             raise self._missing(recorded.snapshot.index)
         if entries and entries[0].index > snapshot.index + 1:
             raise self._missing(entries[0].index - 1)
@@ -113,38 +104,24 @@ class Storage:
 
     def _missing(self, index: int) -> LogCorrupt:
         return LogCorrupt(
-            f"the log in {self.path} begins after entry {index}, and no snapshot there reaches so far. {REJOIN}"
+            f"the log in {self._files.path} begins after entry {index}, and no snapshot there reaches so far. {REJOIN}"
         )
 
+    def _make_sole_member(self, loaded: Recorded, address: str) -> None:
+        """Append a membership with this member alone. As the only voter it commits that, and everything before it."""
+        log = RaftLog(loaded.snapshot, loaded.entries)
+        alone = RaftMembership((RaftMember(self.wal.member, address),))
+        term = max(loaded.hard_state.term, log.last_term) + 1
+        entry = LogEntry(log.last + 1, term, EntryKind.MEMBERSHIP, encode_membership(alone))
+        commit = loaded.hard_state.commit or 1  # a cluster's first entry is committed
+        loaded.hard_state = HardState(term, NOBODY, commit)
+        loaded.entries.append(entry)
+        self.write([WriteBatch(loaded.hard_state, None, (entry,))])
 
-def boot(
-    storage: Storage, machine: StateMachine, member_id: int, bootstrap: str | None, *, force_new_cluster: bool
-) -> tuple[Loaded, Any]:
-    """Load the member's log and its snapshot's state (or None). Blocks. See `RaftNode.start` for the options."""
-    loaded = storage.load()
-    if force_new_cluster if not loaded.empty else bootstrap is not None:
-        _make_sole_member(loaded, storage, member_id, bootstrap)
-    if loaded.reader is None:
-        return loaded, None
+
+def load_state(machine: StateMachine, reader: SnapshotReader) -> Any:
+    """Read a snapshot into a new state, and close it. Blocks."""
     try:
-        return loaded, machine.load(loaded.reader.chunks())
-    except FatalError:
-        raise
-    except Exception as error:
-        raise FatalError(
-            f"the snapshot at index {loaded.snapshot.index} in {storage.path} cannot be loaded: {error}. {REJOIN}"
-        ) from error
+        return machine.load(reader.read_all())
     finally:
-        loaded.reader.close()
-
-
-def _make_sole_member(loaded: Loaded, storage: Storage, member_id: int, address: str | None) -> None:
-    """Append a membership with this member alone. As the only voter it commits that, and everything before it."""
-    log = RaftLog(loaded.snapshot, loaded.entries)
-    known = log.membership.get(member_id)
-    alone = RaftMembership((RaftMember(member_id, address or (known.address if known is not None else "")),))
-    term = max(loaded.hard_state.term, log.last_term) + 1
-    entry = LogEntry(log.last + 1, term, EntryKind.MEMBERSHIP, encode_membership(alone))
-    loaded.hard_state = HardState(term, NOBODY, loaded.hard_state.commit or 1)  # a cluster's first entry is committed
-    loaded.entries = [*loaded.entries, entry]
-    storage.write([WriteBatch(loaded.hard_state, None, (entry,))])
+        reader.close()

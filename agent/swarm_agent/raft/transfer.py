@@ -1,4 +1,4 @@
-"""Snapshot transfer in parts: the logic of the sender and the receiver, without I/O.
+"""Snapshot transfer in parts: the sender and the receiver, without an event loop.
 
 The sender keeps a window of parts in flight. When the transfer stalls, it resends from the first unacknowledged part.
 The receiver accepts parts only in order, and replies with the number that it expects next. So lost, duplicated and
@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from .messages import SnapshotChunk, SnapshotMeta, SnapshotReply
+from .snapshots import SnapshotReader, Snapshots, SnapshotWriter
 
 WINDOW = 8
 """Parts in flight, of 256 KiB each: at most 2 MiB in the transport's buffers."""
@@ -23,12 +24,12 @@ GIVE_UP_TICKS = 100
 
 @dataclass(slots=True)
 class Outgoing:
-    """The transfer of one snapshot to one member. The sender sets `parts`, their total, when it finds the end."""
+    """The transfer of one snapshot to one member. `parts` is their total."""
 
     meta: SnapshotMeta
+    parts: int
     ended: bool = False
     delivered: bool = False
-    parts: int | None = None
     _acknowledged: int = 0
     _next: int = 0
     _rewound: bool = False
@@ -36,13 +37,10 @@ class Outgoing:
 
     def next_part(self) -> int | None:
         """The number of the part to send now, or None."""
-        if self.ended or self._next >= self._acknowledged + WINDOW:
+        if self.ended or self._next >= min(self._acknowledged + WINDOW, self.parts):
             return None
-        if self.parts is not None and self._next >= self.parts:
-            return None
-        number = self._next
         self._next += 1
-        return number
+        return self._next - 1
 
     def on_reply(self, reply: SnapshotReply) -> None:
         """Handle the receiver's acknowledgement."""
@@ -73,28 +71,38 @@ class Outgoing:
 
 @dataclass(slots=True)
 class Incoming:
-    """The snapshot that is being received, if any. `next`: the number of the expected part.
+    """Writes the snapshot that is being received, if any. Its methods block.
 
     All parts must come from one sender in one term: two members may split the same state differently.
     """
 
-    source: tuple[SnapshotMeta, int, int] | None = None
-    next: int = 0
+    snapshots: Snapshots
+    writer: SnapshotWriter | None = None
+    _source: tuple[SnapshotMeta, int, int] | None = None
 
-    def accept(self, chunk: SnapshotChunk) -> bool:
-        """Whether to write this part. Part 0 of another snapshot or sender replaces the current transfer."""
-        if chunk.number != self.wanted(chunk):
-            return False
-        self.source, self.next = _source(chunk), chunk.number + 1
-        return True
+    def add(self, chunk: SnapshotChunk) -> tuple[SnapshotReply, SnapshotReader | None]:
+        """Write a part if it is the expected one. Return the reply, and the snapshot if it is now complete.
 
-    def wanted(self, chunk: SnapshotChunk) -> int:
-        """The next part number expected for this chunk's snapshot."""
-        return self.next if self.source == _source(chunk) else 0
+        Part 0 of another snapshot or sender replaces the current transfer.
+        """
+        source = chunk.meta, chunk.sender, chunk.term
+        if chunk.number == 0 and source != self._source:
+            self.abort()
+            self.writer, self._source = SnapshotWriter(self.snapshots, chunk.meta, "received"), source
+        writer = self.writer if source == self._source else None
+        complete = None
+        if writer is not None and chunk.number == writer.parts:
+            writer.add(chunk.data)
+            if chunk.last:
+                writer.finish()
+                self.writer = self._source = None
+                complete = SnapshotReader(self.snapshots, writer.name)
+        wanted = writer.parts if writer is not None else 0
+        reply = SnapshotReply(chunk.to, chunk.sender, chunk.term, chunk.meta.index, wanted, complete is not None)
+        return reply, complete
 
-    def reset(self) -> None:
-        self.source, self.next = None, 0
-
-
-def _source(chunk: SnapshotChunk) -> tuple[SnapshotMeta, int, int]:
-    return chunk.meta, chunk.sender, chunk.term
+    def abort(self) -> None:
+        """Delete a half-received snapshot. Its sender then starts again."""
+        if self.writer is not None:
+            self.writer.abort()
+        self.writer = self._source = None

@@ -9,17 +9,17 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from queue import SimpleQueue
-from typing import Any, TypeVar
+from typing import Any, TypeVar, TypeVarTuple
 
 from .core import Ready
 from .storage import Storage
 from .wal import WriteBatch
 
 R = TypeVar("R")
+Arguments = TypeVarTuple("Arguments")
 
 Done = Callable[[Any, BaseException | None], None]
 """A callback that runs in the event loop with a call's result or error."""
@@ -38,22 +38,18 @@ class DiskThread:
     """
 
     def __init__(self, name: str) -> None:
-        self._name = name
         self._loop = asyncio.get_running_loop()
         self._calls: SimpleQueue[tuple[Callable[[], Any], Done] | None] = SimpleQueue()
-        self._thread: threading.Thread | None = None
         self._stopped = False
+        self._thread = threading.Thread(target=self._run, name=name, daemon=True)
+        self._thread.start()
 
     def submit(self, call: Callable[[], Any], done: Done) -> None:
         """Run a call after all earlier ones, then call `done`. After `stop` nothing happens."""
-        if self._stopped:
-            return
-        if self._thread is None:
-            self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
-            self._thread.start()
-        self._calls.put((call, done))
+        if not self._stopped:
+            self._calls.put((call, done))
 
-    def run(self, call: Callable[[], R]) -> asyncio.Future[R]:
+    def run(self, call: Callable[[*Arguments], R], *arguments: *Arguments) -> asyncio.Future[R]:
         """Like `submit`, but return a future (cancelled after `stop`). The call runs even if nobody awaits it."""
         future: asyncio.Future[R] = self._loop.create_future()
         if self._stopped:
@@ -68,15 +64,14 @@ class DiskThread:
             else:
                 future.set_exception(error)
 
-        self.submit(call, done)
+        self.submit(lambda: call(*arguments), done)
         return future
 
     async def stop(self) -> None:
         """Return when all earlier calls are done and the thread has ended."""
         self._stopped = True
         self._calls.put(None)
-        if self._thread is not None:
-            await asyncio.to_thread(self._thread.join)
+        await asyncio.to_thread(self._thread.join)
 
     def _run(self) -> None:
         while (item := self._calls.get()) is not None:
@@ -98,13 +93,8 @@ class Writer:
     _storage: Storage
     _on_written: Callable[[Sequence[Ready]], None]
     _failed: Callable[[BaseException], None]
-    _waiting: deque[Ready] = field(default_factory=deque)
+    _waiting: list[Ready] = field(default_factory=list)
     _since: float | None = None  # when the current write began
-
-    @property
-    def idle(self) -> bool:
-        """Whether no write is running or queued. A Ready without writes can then skip the queue."""
-        return self._since is None and not self._waiting
 
     @property
     def full(self) -> bool:
@@ -126,11 +116,8 @@ class Writer:
         self._waiting.clear()
 
     def _begin(self) -> None:
-        readys = tuple(self._waiting)
-        self._waiting.clear()
-        batches = [
-            WriteBatch(ready.hard_state, ready.snapshot, tuple(ready.entries)) for ready in readys if ready.persists
-        ]
+        readys, self._waiting = self._waiting, []
+        batches = [WriteBatch(ready.hard_state, ready.snapshot, ready.entries) for ready in readys if ready.persists]
         if not batches:
             self._on_written(readys)
             return

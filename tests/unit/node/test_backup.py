@@ -73,9 +73,7 @@ async def test_raft_starts_from_a_restored_snapshot_as_the_only_member(file, tmp
     keys = NodeKeys(folder).raft_keys().raw
     backup.write_initial_snapshot(folder, keys, head, parts, state)
     store = Store()
-    raft = await RaftNode.start(
-        OsFiles(folder.raft), 77, keys, store, Nowhere(), rng=random.Random(1), bootstrap="x", force_new_cluster=True
-    )
+    raft = await RaftNode.start(OsFiles(folder.raft), 77, keys, store, Nowhere(), rng=random.Random(1), bootstrap="x")
     try:
         store.proposer = raft
         await raft.barrier()

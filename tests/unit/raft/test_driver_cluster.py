@@ -109,7 +109,7 @@ async def three(cluster):
 
 
 def knows_its_removal(node):
-    committed = node._core.log.committed_membership
+    committed = node.core.log.committed_membership
     return bool(committed.members) and committed.get(node.id) is None
 
 
@@ -246,7 +246,7 @@ async def test_one_member_can_force_a_new_cluster_after_quorum_loss(cluster):
     await cluster.until(lambda: cluster.names(2) == ["web"])
     for member in (1, 2, 3):
         await cluster.stop(member)
-    node = await cluster.start(2, force_new_cluster=True)
+    node = await cluster.start(2, bootstrap="host2:2377")
     await cluster.leader()
     assert [member.id for member in node.membership.members] == [2]
     assert node.membership.members[0].address == "host2:2377"

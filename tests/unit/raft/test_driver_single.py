@@ -34,8 +34,9 @@ async def start(path, *, member=1, keys=(KEY,), settings=QUICK, transport=None, 
     store = Store()
     transport = transport or Nowhere()
     files = path if isinstance(path, OsFiles) else OsFiles(path)
+    bootstrap = None if files.names() else "a:2377"
     node = await RaftNode.start(
-        files, member, keys, store, transport, rng=random.Random(1), bootstrap="a:2377", settings=settings, **options
+        files, member, keys, store, transport, rng=random.Random(1), bootstrap=bootstrap, settings=settings, **options
     )
     store.proposer = node
     return node, store
@@ -105,7 +106,7 @@ async def test_a_snapshot_is_due_when_the_log_is_larger_than_the_last_one(tmp_pa
     made = set()
     for n in range(200):
         await create(store, f"s{n}")
-        await until(lambda: not node._tasks)  # a snapshot that is still being written would delay the next one
+        await until(lambda: len(node._tasks) == 1)  # only the receiver: a running snapshot would delay the next one
         made.update(files(path, ".snap"))
     await node.stop()
     taken = sorted(int(name.split("-")[0], 16) for name in made)
@@ -308,11 +309,7 @@ async def test_a_waiter_is_cancelled_even_if_a_change_arrives_at_the_same_time(t
     node, _ = await start(tmp_path / "raft", settings=RaftSettings(tick=60.0))
     await leading(node)
 
-    async def follow():
-        while True:
-            await node.changed(60)
-
-    follower = asyncio.create_task(follow())
+    follower = asyncio.create_task(node.until(lambda: False))
     await asyncio.sleep(0)
     node.on_leadership(lambda leads: leads or follower.cancel())
     await node.stop()
@@ -327,8 +324,8 @@ async def test_a_snapshot_that_is_requested_twice_at_once_leaves_no_file_open(tm
     await leading(node)
     await create(store, "web")
     await until(lambda: files(path, ".snap"))
-    node._snapshots.send_to(2)
-    node._snapshots.send_to(2)
-    await until(lambda: len(node._tasks) == 1 and node._snapshots._outgoing)  # the second request has ended
+    node.spawn(node._snapshots.send_to(2), "send")
+    node.spawn(node._snapshots.send_to(2), "send")
+    await until(lambda: closed and node._snapshots._outgoing)  # the second request has ended
     await node.stop()
     assert len(closed) == 2

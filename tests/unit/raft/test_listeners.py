@@ -1,6 +1,6 @@
 """Raft listeners can unsubscribe. Components that run only on the leader do so at every change of leader."""
 
-from swarm_agent.raft.driver import Listeners
+from swarm_agent.background import Listeners
 
 
 def test_a_removed_listener_is_not_notified():
@@ -14,7 +14,7 @@ def test_a_removed_listener_is_not_notified():
 
 
 def test_a_failing_listener_does_not_affect_the_others(caplog):
-    listeners, seen = Listeners("leadership"), []
+    listeners, seen = Listeners("raft leadership"), []
 
     def broken(leads):
         raise ValueError("a defect")

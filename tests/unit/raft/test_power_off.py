@@ -25,8 +25,10 @@ class Nowhere:
 async def start(path):
     store = Store()
     settings = RaftSettings(tick=0.01, segment_size=16384, snapshot_interval=50, keep_entries=5)
+    files = OsFiles(path)
+    bootstrap = None if files.names() else "a"
     node = await RaftNode.start(
-        OsFiles(path), 1, [b"k" * 32], store, Nowhere(), rng=random.Random(1), bootstrap="a", settings=settings
+        files, 1, [b"k" * 32], store, Nowhere(), rng=random.Random(1), bootstrap=bootstrap, settings=settings
     )
     store.proposer = node
     led = asyncio.Event()

@@ -1,6 +1,7 @@
 """Majorities, send windows, read rounds and snapshot transfer, tested with exact numbers."""
 
 import itertools
+import random
 
 import pytest
 from hypothesis import given
@@ -17,7 +18,9 @@ from swarm_agent.raft.progress import (
     majority,
     tally,
 )
+from swarm_agent.raft.snapshots import Snapshots
 from swarm_agent.raft.transfer import GIVE_UP_TICKS, REPEAT_TICKS, WINDOW, Incoming, Outgoing
+from tests.sim.raft_disk import SimFiles
 
 
 @pytest.mark.parametrize(("voters", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (7, 4)])
@@ -60,7 +63,7 @@ def test_the_window_is_bounded_by_messages_and_by_bytes():
     assert many.paused and large.paused
     many.accepted(1)
     large.accepted(1)
-    assert not many.paused and not large.paused and large.inflight_bytes == 0
+    assert not many.paused and not large.paused and not large.inflight
 
 
 def test_old_rejections_are_ignored():
@@ -105,7 +108,7 @@ def take(outgoing):
 
 
 def test_snapshot_parts_are_sent_in_a_window_and_resent_without_progress():
-    outgoing = Outgoing(META)
+    outgoing = Outgoing(META, parts=100)
     assert take(outgoing) == list(range(WINDOW))
     outgoing.on_reply(reply(3))
     assert take(outgoing) == [WINDOW, WINDOW + 1, WINDOW + 2]
@@ -121,7 +124,7 @@ def test_snapshot_parts_are_sent_in_a_window_and_resent_without_progress():
 
 
 def test_the_transfer_restarts_when_the_receiver_loses_its_state():
-    outgoing = Outgoing(META)
+    outgoing = Outgoing(META, parts=100)
     take(outgoing)
     outgoing.on_reply(reply(5))
     outgoing.on_reply(reply(0))
@@ -129,7 +132,7 @@ def test_the_transfer_restarts_when_the_receiver_loses_its_state():
 
 
 def test_the_transfer_is_aborted_when_the_receiver_does_not_answer():
-    outgoing = Outgoing(META)
+    outgoing = Outgoing(META, parts=100)
     for _ in range(GIVE_UP_TICKS):
         assert not outgoing.ended
         outgoing.tick()
@@ -138,18 +141,20 @@ def test_the_transfer_is_aborted_when_the_receiver_does_not_answer():
 
 def test_parts_are_accepted_in_order_from_one_sender_in_one_term():
     def part(number, sender=1, term=1):
-        return SnapshotChunk(sender, 2, term, META, number, b"", False)
+        return SnapshotChunk(sender, 2, term, META, number, f"{number} from {sender}".encode(), number == 2)
 
-    incoming = Incoming()
+    incoming = Incoming(Snapshots(SimFiles(random.Random(1)), [bytes(32)]))
     script = [
-        (part(1), False, 0),
-        (part(0), True, 1),
-        (part(0), False, 1),
-        (part(2), False, 1),
-        (part(1), True, 2),
-        (part(2, sender=3, term=2), False, 0),
-        (part(0, sender=3, term=2), True, 1),
-        (part(1, sender=3, term=2), True, 2),
+        (part(1), 0),
+        (part(0), 1),
+        (part(0), 1),
+        (part(2), 1),
+        (part(1), 2),
+        (part(2, sender=3, term=2), 0),
+        (part(0, sender=3, term=2), 1),
+        (part(1, sender=3, term=2), 2),
     ]
-    for chunk, accepted, wanted in script:
-        assert (incoming.accept(chunk), incoming.wanted(chunk)) == (accepted, wanted)
+    for chunk, wanted in script:
+        assert incoming.add(chunk) == (SnapshotReply(2, chunk.sender, chunk.term, META.index, wanted), None)
+    answer, complete = incoming.add(part(2, sender=3, term=2))
+    assert answer.done and list(complete.read_all()) == [b"0 from 3", b"1 from 3", b"2 from 3"]

@@ -9,8 +9,9 @@ from swarm_agent.raft.errors import DiskFailed, FatalError, LogCorrupt
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.messages import EntryKind, HardState, LogEntry, RaftMember, RaftMembership, SnapshotMeta
 from swarm_agent.raft.sealing import HEAD, MAGIC, record_size
+from swarm_agent.raft.snapshots import SnapshotWriter
 from swarm_agent.raft.storage import Storage
-from swarm_agent.raft.wal import WriteBatch
+from swarm_agent.raft.wal import Recorded, WriteBatch
 from tests.sim.raft_disk import SimFiles
 
 KEY, OTHER = b"k" * 32, b"o" * 32
@@ -40,21 +41,23 @@ class Disk:
     def write(self, *entries, term=1, vote=0, snapshot=None):
         self.storage.write([WriteBatch(HardState(term, vote, 0), snapshot, entries)])
 
+    def parts(self):
+        """The parts of the newest snapshot, after a restart."""
+        self.load()
+        return list(self.storage.snapshots.newest().read_all())
+
     def segments(self):
         return sorted(self.path.glob("*.wal"))
 
     def snapshot(self, index, *chunks, term=1):
-        writer = self.storage.snapshots.writer(SnapshotMeta(index, term, RaftMembership((RaftMember(1),))), "own")
-        for chunk in chunks:
-            writer.add(chunk)
-        writer.finish()
+        self.storage.snapshots.write(SnapshotMeta(index, term, RaftMembership((RaftMember(1),))), chunks)
 
 
 @pytest.fixture
 def disk(tmp_path):
     disk = Disk(tmp_path)
     loaded = disk.load()
-    assert loaded.empty and loaded.entries == []
+    assert loaded == Recorded()
     yield disk
     if disk.storage is not None:
         disk.storage.close()
@@ -66,7 +69,7 @@ def test_entries_and_hard_state_come_back(disk):
     disk.write(term=4, vote=2)
     loaded = disk.load()
     assert loaded.entries == [entry(1), entry(2), entry(3)]
-    assert (loaded.hard_state.term, loaded.hard_state.vote, loaded.empty) == (4, 2, False)
+    assert (loaded.hard_state.term, loaded.hard_state.vote) == (4, 2)
 
 
 def test_later_entries_replace_earlier_ones_of_the_same_index_and_all_after_them(disk):
@@ -80,8 +83,8 @@ def test_a_full_segment_is_followed_by_another_that_repeats_the_hard_state(disk)
     for index in range(1, 40):
         disk.write(entry(index, data=b"d" * 1000), term=9, vote=4)
     assert len(disk.segments()) > 3
-    disk.storage.snapshots.writer(SnapshotMeta(39, 1), "own").finish()
-    disk.storage.compacted(39, 0)
+    disk.storage.snapshots.write(SnapshotMeta(39, 1), [])
+    disk.storage.wal.release(39)
     assert len(disk.segments()) == 1
     loaded = disk.load()
     assert (loaded.hard_state.term, loaded.hard_state.vote, loaded.snapshot.index) == (9, 4, 39)
@@ -210,7 +213,7 @@ def test_a_snapshot_is_loaded_together_with_the_log_entries(disk):
     loaded = disk.load()
     assert loaded.snapshot.index == 3
     assert [e.index for e in loaded.entries] == [1, 2, 3, 4, 5]
-    assert list(loaded.reader.chunks()) == [b"one", b"two"]
+    assert disk.parts() == [b"one", b"two"]
 
 
 def test_a_snapshot_beyond_the_log_replaces_it_and_the_log_continues_after_it(disk):
@@ -229,9 +232,9 @@ def test_a_log_that_lacks_its_snapshot_is_refused(disk):
 
 
 def test_an_incomplete_snapshot_is_discarded(disk):
-    writer = disk.storage.snapshots.writer(SnapshotMeta(5, 1), "own")
+    writer = SnapshotWriter(disk.storage.snapshots, SnapshotMeta(5, 1), "own")
     writer.add(b"half")
-    assert disk.load().reader is None
+    assert disk.load().snapshot.index == 0
     assert not list(disk.path.glob("*.snap*"))
 
 
@@ -242,14 +245,26 @@ def test_a_damaged_snapshot_is_refused(disk, at):
     path = next(disk.path.glob("*.snap"))
     damage(path, at if at > 0 else path.stat().st_size + at)
     with pytest.raises(LogCorrupt, match=r"snapshot .* cannot be read"):
-        list(disk.load().reader.chunks())
+        disk.parts()
+
+
+@pytest.mark.parametrize("records", [0, 1, 2])
+def test_a_snapshot_without_its_last_records_is_refused(disk, records):
+    disk.snapshot(5, b"one")
+    path = next(disk.path.glob("*.snap"))
+    data, end = path.read_bytes(), 0
+    for _ in range(records):
+        end += record_size(data[end : end + HEAD])
+    path.write_bytes(data[:end])
+    with pytest.raises(LogCorrupt, match="it was cut short"):
+        disk.load()
 
 
 def test_the_configured_number_of_old_snapshots_is_kept(disk):
     disk.write(*(entry(index) for index in range(1, 6)))
     for index in (1, 2, 3, 4):
         disk.snapshot(index)
-    disk.storage.compacted(4, 1)
+    disk.storage.snapshots.prune(1)
     assert [int(path.name[:16], 16) for path in sorted(disk.path.glob("*.snap"))] == [3, 4]
 
 

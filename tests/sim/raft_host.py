@@ -311,8 +311,8 @@ class Host:
     # --- snapshots ---------------------------------------------------------------------------------------------------
 
     def _make_snapshot(self, index: int) -> None:
-        self.storage.snapshots.write(self.core.log.applied_meta(), self.machine.snapshot())
-        self.storage.snapshots.prune(0)
+        writer = self.storage.snapshots.write(self.core.log.applied_meta(), self.machine.snapshot())
+        self.storage.snapshots.prune(writer.name, 0)
         self.snapshot_index = index
         self.core.log.compact(index - KEEP_ENTRIES)
         if not self.writing:  # removing segments runs between writes, as in the driver's one thread

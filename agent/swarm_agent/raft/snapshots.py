@@ -43,9 +43,14 @@ class Snapshots:
         writer.finish()
         return writer
 
-    def prune(self, keep: int) -> None:
-        """Remove all but the newest and `keep` older ones."""
-        for name in self._names()[: -(keep + 1)]:
+    def prune(self, own: str, keep: int) -> None:
+        """Remove all but the snapshot `own`, which has the member's applied state, and `keep` older ones.
+
+        A newer one was received but not installed. It must go too, because it may use an old key.
+        """
+        names = self._names()
+        at = names.index(own)
+        for name in names[: max(0, at - keep)] + names[at + 1 :]:
             self.files.remove(name)
 
     def _names(self) -> list[str]:

@@ -79,13 +79,13 @@ class SnapshotWork:
             await node.disk.run(node.storage.wal.release, unneeded)
 
     async def _write(self, keep: int) -> None:
-        """Write a snapshot of the applied state. Remove all older snapshots but `keep`."""
+        """Write a snapshot of the applied state. Remove all others except `keep` older ones."""
         node = self._node
         meta = node.core.log.applied_meta()
         writer = await node.files.run(self._snapshots.write, meta, node.machine.snapshot())
         self._index, self._size = meta.index, writer.size
         log.info("raft snapshot at index %d written in %d parts", meta.index, writer.parts)
-        await node.files.run(self._snapshots.prune, keep)
+        await node.files.run(self._snapshots.prune, writer.name, keep)
 
     # --- sending -----------------------------------------------------------------------------------------------------
 

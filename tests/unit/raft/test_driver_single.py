@@ -15,7 +15,7 @@ from swarm_agent.raft import writing
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import DiskFailed, FatalError, LeadershipLost, LogCorrupt, NotLeader
 from swarm_agent.raft.files import OsFiles
-from swarm_agent.raft.messages import RaftHeartbeat, encode_message
+from swarm_agent.raft.messages import RaftHeartbeat, SnapshotMeta, encode_message
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.store.snapshot import SnapshotError
@@ -153,6 +153,21 @@ async def test_after_a_key_rotation_the_old_key_is_not_needed(tmp_path):
     node, store = await start(path, keys=[OTHER_KEY])
     await leading(node)
     assert len(store.view().all(Service)) == 51
+    await node.stop()
+
+
+async def test_a_key_rotation_removes_a_received_snapshot_that_was_not_installed(tmp_path):
+    # The core declines a snapshot whose entries it has. While the disk is slow, that snapshot is the newest one.
+    path = tmp_path / "raft"
+    node, store = await start(path)
+    await leading(node)
+    await create(store, "web")
+    node.storage.snapshots.write(SnapshotMeta(node.status().applied + 1, 1), store.snapshot())
+    await node.rotate_keys([OTHER_KEY, KEY])
+    await node.stop()
+    node, store = await start(path, keys=[OTHER_KEY])
+    await leading(node)
+    assert store.view().get(Service, "web") is not None
     await node.stop()
 
 

@@ -50,7 +50,7 @@ class Disk:
         return sorted(self.path.glob("*.wal"))
 
     def snapshot(self, index, *chunks, term=1):
-        self.storage.snapshots.write(SnapshotMeta(index, term, RaftMembership((RaftMember(1),))), chunks)
+        return self.storage.snapshots.write(SnapshotMeta(index, term, RaftMembership((RaftMember(1),))), chunks)
 
 
 @pytest.fixture
@@ -263,8 +263,8 @@ def test_a_snapshot_without_its_last_records_is_refused(disk, records):
 def test_the_configured_number_of_old_snapshots_is_kept(disk):
     disk.write(*(entry(index) for index in range(1, 6)))
     for index in (1, 2, 3, 4):
-        disk.snapshot(index)
-    disk.storage.snapshots.prune(1)
+        newest = disk.snapshot(index)
+    disk.storage.snapshots.prune(newest.name, 1)
     assert [int(path.name[:16], 16) for path in sorted(disk.path.glob("*.snap"))] == [3, 4]
 
 

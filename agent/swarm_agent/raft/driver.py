@@ -313,7 +313,10 @@ class RaftNode:
     def _handle_ready(self, ready: Ready) -> None:
         for message in ready.messages:
             self.send(message)
-        self._writer.add(ready)
+        if ready.persists or not self._writer.idle:
+            self._writer.add(ready)
+        else:
+            self._written((ready,))
         if ready.snapshot is not None:
             self._on_membership.notify(ready.snapshot.membership)
         for entry in ready.committed:

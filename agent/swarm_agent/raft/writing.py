@@ -97,6 +97,11 @@ class Writer:
     _since: float | None = None  # when the current write began
 
     @property
+    def idle(self) -> bool:
+        """Whether no write is running or queued. A Ready without writes can then skip the queue."""
+        return self._since is None and not self._waiting
+
+    @property
     def full(self) -> bool:
         """Whether the queue is full. The member must then handle no messages or ticks until the disk catches up."""
         return len(self._waiting) >= MAX_WAITING

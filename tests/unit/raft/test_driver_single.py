@@ -11,11 +11,11 @@ import pytest
 
 from swarm_agent.model.objects import Service
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.raft import writing
+from swarm_agent.raft import snapshotting, writing
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import DiskFailed, FatalError, LeadershipLost, LogCorrupt, NotLeader
 from swarm_agent.raft.files import OsFiles
-from swarm_agent.raft.messages import RaftHeartbeat, SnapshotMeta, encode_message
+from swarm_agent.raft.messages import RaftHeartbeat, SnapshotChunk, SnapshotMeta, encode_message
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.store.snapshot import SnapshotError
@@ -344,3 +344,25 @@ async def test_a_snapshot_that_is_requested_twice_at_once_leaves_no_file_open(tm
     await until(lambda: closed and node._snapshots._outgoing)  # the second request has ended
     await node.stop()
     assert len(closed) == 2
+
+
+async def half_received(path):
+    """A member that has written the first of several parts of a snapshot."""
+    node = await RaftNode.start(OsFiles(path), 1, [KEY], Store(), Deaf(), rng=random.Random(1))
+    node.deliver(encode_message(SnapshotChunk(2, 1, 1, SnapshotMeta(9, 1), 0, b"part", False)), 2)
+    await until(lambda: files(path, ".received.tmp"))
+    return node
+
+
+async def test_a_half_received_snapshot_is_deleted_when_no_further_part_arrives(tmp_path, monkeypatch):
+    monkeypatch.setattr(snapshotting, "IDLE", 1.0)
+    node = await half_received(tmp_path / "raft")
+    await until(lambda: not files(tmp_path / "raft", ".tmp"))
+    await node.stop()
+
+
+async def test_a_key_rotation_deletes_a_half_received_snapshot(tmp_path):
+    node = await half_received(tmp_path / "raft")
+    await node.rotate_keys([OTHER_KEY, KEY])
+    assert not files(tmp_path / "raft", ".tmp")
+    await node.stop()

@@ -131,6 +131,8 @@ async def memory(path: Path, objects: int) -> dict[str, float]:
     listed = time.perf_counter() - began
     with_json = resident() - before
     node.configure(RaftSettings(snapshot_interval=1, keep_entries=0))
+    if node._snapshots._making is not None:
+        await node._snapshots._making  # otherwise the final snapshot would not start
     node._snapshots.make_if_due()
     await asyncio.gather(*(each for each in (node._snapshots._making,) if each is not None))
     await node.stop()

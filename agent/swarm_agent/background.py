@@ -20,6 +20,16 @@ async def end(*tasks: asyncio.Task[Any] | None) -> list[Any]:
     return await asyncio.gather(*present, return_exceptions=True)
 
 
+async def race(*work: Coroutine[Any, Any, Any]) -> list[Any]:
+    """Run coroutines until the first one ends, then cancel the others. Returns each one's result or exception."""
+    tasks = [asyncio.create_task(one) for one in work]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        results = await end(*tasks)
+    return results
+
+
 def spawn(tasks: set[asyncio.Task[None]], work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
     """Start a background task. `tasks` holds it until it ends, because the event loop keeps only a weak reference."""
     task = asyncio.create_task(work, name=name)

@@ -48,8 +48,9 @@ from swarm_agent.model.session import (
 )
 from swarm_agent.model.specs import Resources
 from swarm_agent.model.states import TaskState
-from swarm_agent.node.join import Admission, request_admission
+from swarm_agent.node.management_client import request_admission
 from swarm_agent.pki import tls
+from swarm_agent.pki.files import NodeCertificate
 
 GOSSIP = 7946
 PACKETS_A_SECOND = 1500  # the victims share two processors with this program
@@ -64,11 +65,11 @@ ROUTES = (
 class Liar:
     """Generates messages. It mixes in real ids and addresses from the cluster to make them plausible."""
 
-    def __init__(self, rng: random.Random, admission: Admission, address: str) -> None:
+    def __init__(self, rng: random.Random, certificate: NodeCertificate, address: str) -> None:
         self.rng = rng
-        self.own = admission.node_id
+        self.own = certificate.identity.node_id
         self.address = address
-        self.nodes: list[str] = [admission.node_id]
+        self.nodes: list[str] = [certificate.identity.node_id]
         self.hosts: list[str] = [address]
         self.tasks: list[str] = ["nosuchtask"]
         self.networks: list[str] = ["nosuchnetwork"]
@@ -168,11 +169,11 @@ class Liar:
 class Member:
     """Sends what a `Liar` makes."""
 
-    def __init__(self, liar: Liar, admission: Admission, manager: str) -> None:
+    def __init__(self, liar: Liar, certificate: NodeCertificate, manager: str) -> None:
         self._liar = liar
-        self._context: ssl.SSLContext = tls.client_context(admission.certificate)
+        self._context: ssl.SSLContext = tls.client_context(certificate)
         self._manager = manager
-        self._label = admission.cluster_id.encode()
+        self._label = certificate.identity.cluster_id.encode()
         self._keys: list[bytes] = []
         self._ready = asyncio.Event()
         self.sent: Counter[str] = Counter()
@@ -291,8 +292,8 @@ async def main() -> None:
     parser.add_argument("--messages", type=int, default=20_000)
     parser.add_argument("--seed", type=int, default=1)
     given = parser.parse_args()
-    admission = await request_admission(given.manager, given.token, "active", "hostile")
-    member = Member(Liar(random.Random(given.seed), admission, given.address), admission, given.manager)
+    _, certificate = await request_admission(given.manager, given.token, "active", "hostile")
+    member = Member(Liar(random.Random(given.seed), certificate, given.address), certificate, given.manager)
     await member.attack(given.messages)
     print(json.dumps(member.sent))
 

@@ -11,17 +11,14 @@ certificate has its own contexts. The management listener picks the current cont
 from __future__ import annotations
 
 import asyncio
-import base64
 import datetime
 import logging
 import random
 import ssl
 from dataclasses import replace
-from functools import cached_property
+from functools import lru_cache
 
-from swarm_agent.model.objects import NodeTLSInfo
 from swarm_agent.pki import authority, tls
-from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import NodeCertificate
 
 from .keys import NodeKeys
@@ -37,69 +34,30 @@ def renewal_time(certificate: str, rng: random.Random) -> datetime.datetime:
     return start + (end - start) * rng.uniform(RENEW_FROM, RENEW_TO)
 
 
-class _InUse:
-    """A certificate and the values derived from it, computed on first use."""
-
-    def __init__(self, certificate: NodeCertificate) -> None:
-        self.certificate = certificate
-
-    @cached_property
-    def until(self) -> datetime.datetime:
-        return authority.validity(self.certificate.cert)[1]
-
-    @cached_property
-    def client(self) -> ssl.SSLContext:
-        return tls.of_managers(tls.client_context(self.certificate))
-
-    @cached_property
-    def server(self) -> ssl.SSLContext:
-        return tls.server_context(self.certificate)
-
-    @cached_property
-    def tls_info(self) -> NodeTLSInfo:
-        subject, key = authority.issuer_of(self.certificate.cert, self.certificate.root) or (b"", b"")
-        return NodeTLSInfo(
-            trust_root=self.certificate.root,
-            cert_issuer_subject=base64.b64encode(subject).decode(),
-            cert_issuer_public_key=base64.b64encode(key).decode(),
-        )
-
-
 class CertificateHolder:
     """The current certificate and the keys on disk."""
 
     def __init__(self, certificate: NodeCertificate, keys: NodeKeys) -> None:
-        self._in_use = _InUse(certificate)
+        self.current = certificate
         self.keys = keys
         self._changing = asyncio.Lock()  # keeps the files consistent with the certificate in use
-
-    @property
-    def current(self) -> NodeCertificate:
-        return self._in_use.certificate
-
-    @property
-    def identity(self) -> Identity:
-        """Node id, role and cluster from the certificate."""
-        return authority.identity_of_pem(self.current.cert)
+        self._client = lru_cache(maxsize=1)(lambda current: tls.of_managers(tls.client_context(current)))
+        self._server = lru_cache(maxsize=1)(tls.server_context)
 
     @property
     def expired(self) -> bool:
         """Whether the certificate has expired. An expired certificate cannot be renewed."""
-        return datetime.datetime.now(datetime.UTC) > self._in_use.until
-
-    @property
-    def tls_info(self) -> NodeTLSInfo:
-        return self._in_use.tls_info
+        return datetime.datetime.now(datetime.UTC) > self.current.valid_until
 
     def client_context(self) -> ssl.SSLContext:
         """The TLS context for connections to managers, with `server_hostname=MANAGER_NAME`."""
-        return self._in_use.client
+        return self._client(self.current)
 
     def server_context(self) -> ssl.SSLContext:
         """The TLS context of this node's management plane. It picks up renewed certificates."""
 
         def swap(connection: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
-            connection.context = self._in_use.server
+            connection.context = self._server(self.current)
 
         listener = tls.server_context(self.current)
         listener.sni_callback = swap  # also called for clients that send no SNI
@@ -109,7 +67,7 @@ class CertificateHolder:
         """Use another certificate from now on."""
         async with self._changing:
             await self._replace(certificate)
-        log.info("renewed the node certificate: role %s, valid until %s", self.identity.role, self._in_use.until)
+        log.info("new node certificate: role %s, valid until %s", certificate.identity.role, certificate.valid_until)
 
     async def trust(self, bundle: str) -> None:
         """Trust these roots from now on, and no others."""
@@ -124,4 +82,4 @@ class CertificateHolder:
 
     async def _replace(self, certificate: NodeCertificate) -> None:
         await asyncio.to_thread(self.keys.save_certificate, certificate)
-        self._in_use = _InUse(certificate)
+        self.current = certificate

@@ -25,8 +25,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
-from msgspec.structs import replace
-
 from swarm_agent.background import end
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
@@ -42,11 +40,11 @@ from . import address_change, addresses, bootstrap
 from .addresses import Resolved
 from .attachments import Attachments
 from .introspection import Introspection
-from .join import Admission, request_admission
 from .keys import is_locked, opens
-from .membership import Membership
+from .management_client import request_admission
+from .membership import Host, Membership
 from .settings import Settings
-from .state import SavedState, StateFolder
+from .state import SavedState, StateFolder, state_at
 
 if TYPE_CHECKING:
     from .manager_role import ManagerRole
@@ -76,7 +74,7 @@ class ClusterNode:
         self._settings = settings
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
-        self._new_membership = partial(Membership, settings, self._folder, engine, api, on_fatal)
+        self._new_membership = partial(Membership, Host(settings, self._folder, engine, api, on_fatal))
         self._membership: Membership | None = None
         self._locked: SavedState | None = None  # set while a manager waits for its unlock key
         self._changing = asyncio.Lock()
@@ -131,11 +129,11 @@ class ClusterNode:
             raise Unavailable(errors.SWARM_LOCKED)
         if self._membership is None:
             raise Unavailable(self._failure or errors.NOT_IN_SWARM)
-        if self._membership.manager is None:
-            raise Unavailable(self.error or errors.NOT_A_MANAGER)
-        if not self._membership.manager.ready:
-            raise Unavailable(self.error or errors.MANAGER_NOT_READY)
-        return self._membership.manager
+        manager = self._membership.manager
+        if manager is None or not manager.ready:
+            is_worker = self._membership.state.role != "manager"
+            raise Unavailable(self.error or (errors.NOT_A_MANAGER if is_worker else errors.MANAGER_NOT_READY))
+        return manager
 
     async def ask_leader(self, data: bytes) -> bytes:
         """Execute an encoded API request on the leader. Raises ClusterError."""
@@ -369,11 +367,11 @@ class ClusterNode:
                 joining.add_done_callback(self._joined_late)
                 raise Unavailable(errors.JOIN_TIMEOUT) from None
 
-    async def _join(self, admitting: Awaitable[Admission], where: Resolved) -> None:
+    async def _join(self, admitting: Awaitable[tuple[str, NodeCertificate]], where: Resolved) -> None:
         """Become a member of the cluster that admits this host. Returns before the first session."""
-        admission = await admitting
-        await asyncio.to_thread(admission.certificate.save, self._folder.certificates)
-        membership = self._new_membership(admission.state_at(where), admission.certificate)
+        leader, certificate = await admitting
+        await asyncio.to_thread(certificate.save, self._folder.certificates)
+        membership = self._new_membership(state_at(where, certificate.identity, ManagerPeer("", leader)), certificate)
         await self._enter(membership, membership.join())
 
     def _joined_late(self, joining: asyncio.Task[None]) -> None:
@@ -408,7 +406,7 @@ class ClusterNode:
                 await membership.role.leave_raft()
             saved = await asyncio.to_thread(self._folder.load) if membership is None else None
             if saved is not None:  # locked, or without a certificate
-                stopped = self._new_membership(replace(saved, role="worker"), NodeCertificate("", "", ""))
+                stopped = self._new_membership(saved, NodeCertificate("", "", ""))
                 await stopped.remove_leftovers()
             self._membership = self._locked = None
             self._failure = ""

@@ -16,6 +16,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -23,11 +24,12 @@ from typing import TYPE_CHECKING, TypeVar
 import aiohttp
 from aiohttp import WSMsgType
 
-from swarm_agent.background import end, spawn
+from swarm_agent.background import end, race, spawn
 from swarm_agent.engine import EngineGone, EngineHttp, connect, hung_up
 from swarm_agent.model.errors import ClusterError, Unavailable, reason_of
 from swarm_agent.model.session import OpenStream
-from swarm_agent.pki.tls import MANAGER_NAME
+
+from .management_client import WEBSOCKET_ERRORS, open_websocket
 
 if TYPE_CHECKING:
     from aiohttp.web import WebSocketResponse
@@ -51,20 +53,17 @@ def unavailable(node_id: str) -> Unavailable:
     return Unavailable(f"node {node_id} is not available")
 
 
+@dataclass(eq=False)
 class EngineStreams:
     """Opens streams to other nodes' engines (on managers), and serves streams to the local engine (on all nodes)."""
 
-    def __init__(self, engine_socket: Path, agent_socket: Path, context: Callable[[], ssl.SSLContext]) -> None:
-        self._engine_socket, self._agent_socket = str(engine_socket), str(agent_socket)
-        self._context = context
-        self._running: set[asyncio.Task[None]] = set()
-        self._http: aiohttp.ClientSession | None = None
+    engine_socket: Path
+    agent_socket: Path
+    context: Callable[[], ssl.SSLContext]
+    _running: set[asyncio.Task[None]] = field(default_factory=set)
 
     async def stop(self) -> None:
         await end(*self._running)
-        if self._http is not None:
-            await self._http.close()
-            self._http = None
 
     def serve(self, message: OpenStream, leader: str) -> None:
         """Serve a request from the leader (host:port) for a stream to this node's engine."""
@@ -72,44 +71,31 @@ class EngineStreams:
 
     async def own(self, *, agent: bool = False) -> socket.socket:
         """A connection to this node's engine. Raises EngineGone."""
-        return await connect(self._agent_socket if agent else self._engine_socket)
+        return await connect(str(self.agent_socket if agent else self.engine_socket))
 
     async def through(self, leader: str, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to a node's engine through the leader (host:port). Raises Unavailable."""
-        path = f"/v1/engine/{node_id}{'?agent' if agent else ''}"
-        remote = await self._dial(leader, path) if leader else None
-        if remote is None:
+        if not leader:
             raise unavailable(node_id)
+        try:
+            remote = await self._dial(leader, f"/v1/engine/{node_id}{'?agent' if agent else ''}")
+        except WEBSOCKET_ERRORS as error:
+            log.info("cannot open a stream through the leader at %s: %s", leader, reason_of(error))
+            raise unavailable(node_id) from None
         near, far = socket_pair()
         spawn(self._running, pump(remote, far), "stream")
         return near
 
     async def _serve(self, message: OpenStream, leader: str) -> None:
         try:
-            sock = await self.own(agent=message.agent)
-        except EngineGone as error:
-            log.info("cannot serve a stream: %s", error)
-            return
-        try:
-            remote = await self._dial(leader, f"/v1/stream/{message.id}")
-            if remote is not None:
-                await pump(remote, sock)
-        finally:
-            sock.close()
+            with await self.own(agent=message.agent) as sock:
+                await pump(await self._dial(leader, f"/v1/stream/{message.id}"), sock)
+        except (EngineGone, *WEBSOCKET_ERRORS) as error:
+            log.info("cannot serve a stream for the leader at %s: %s", leader, reason_of(error))
 
-    async def _dial(self, leader: str, path: str) -> aiohttp.ClientWebSocketResponse | None:
-        """A WebSocket to the leader; None when there is no connection, with the reason in the log."""
-        if self._http is None:
-            self._http = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
-        url, context = f"wss://{leader}{path}", self._context()
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT + OPEN_TIMEOUT):
-                return await self._http.ws_connect(
-                    url, ssl=context, server_hostname=MANAGER_NAME, max_msg_size=MAX_CHUNK, compress=0
-                )
-        except (aiohttp.ClientError, OSError, TimeoutError) as error:
-            log.info("cannot open a stream through the leader at %s: %s", leader, reason_of(error))
-            return None
+    async def _dial(self, leader: str, path: str) -> aiohttp.ClientWebSocketResponse:
+        seconds = CONNECT_TIMEOUT + OPEN_TIMEOUT
+        return await open_websocket(leader, path, self.context(), seconds, max_msg_size=MAX_CHUNK)
 
 
 async def ask_engines(
@@ -145,14 +131,9 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
     sock.setblocking(False)
     enable_keepalive(remote, DEAD_AFTER)
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
-    tasks = [
-        asyncio.create_task(_out(remote, sock, write_closed)),
-        asyncio.create_task(_in(remote, sock, write_closed)),
-    ]
     try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        results = await race(_out(remote, sock, write_closed), _in(remote, sock, write_closed))
     finally:
-        results = await end(*tasks)
         sock.close()
         with contextlib.suppress(ConnectionError, aiohttp.ClientError):
             await remote.close()
@@ -163,8 +144,7 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
 
 async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
     """From the socket to the remote. Returns when both directions have ended."""
-    loop = asyncio.get_running_loop()
-    while data := await _receive(loop, sock):
+    while data := await _receive(sock):
         await remote.send_bytes(data)
     await remote.send_bytes(b"")
     if not hung_up(sock):
@@ -187,9 +167,9 @@ async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Even
         write_closed.set()
 
 
-async def _receive(loop: asyncio.AbstractEventLoop, sock: socket.socket) -> bytes:
+async def _receive(sock: socket.socket) -> bytes:
     try:
-        return await loop.sock_recv(sock, CHUNK)
+        return await asyncio.get_running_loop().sock_recv(sock, CHUNK)
     except ConnectionError:
         return b""  # the peer closed with unread data; everything it sent has been received
 

@@ -1,30 +1,42 @@
-"""HTTP client of the management plane: single requests, and requests that must reach the leader."""
+"""Client of the management plane: single requests, WebSockets, requests that must reach the leader, and joining.
+
+A joining host has only a token and a manager's address. The token's digest verifies the root, and the root verifies the
+manager. Only then is the token's secret sent. This module writes nothing, so a failed join leaves no trace.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import errno
+import logging
 import os
 import ssl
-from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
+from typing import Any
 
 import aiohttp
 import msgspec
 
-from swarm_agent.model.errors import ClusterError, NoLeader, Unavailable, message_of, reason_of
-from swarm_agent.model.management import CertificateAnswer, RenewalRequest
+from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, Unavailable, message_of, reason_of
+from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.pki.tokens import parse_token, root_digest
 
-from .certificates import CertificateHolder
+log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT = 20.0  # seconds, Swarm's limit for a control request
 LEADER_TIMEOUT = 10.0  # seconds to find a leader: enough for several elections
 LEADER_CONNECT_TIMEOUT = 1.0  # seconds; managers are near, and a dead one must not hold up the search
 RETRY = 0.1  # seconds between rounds over all managers
-NOT_LEADING = (421, 500, 503)  # statuses after which another manager is tried
+JOIN_CONNECT_TIMEOUT = 10.0  # seconds; a firewall that drops packets must not keep the user waiting for minutes
+JOIN_LEADER_TIMEOUT = 60.0  # seconds for the managers to elect a leader: one that has just joined may be slow
+JOIN_RETRY = 1.0  # seconds between requests to a manager that does not answer
+REDIRECT = 421  # a follower's status; the message is the leader's address
+NOT_LEADING = (500, 503)  # statuses after which another manager is tried
+WEBSOCKET_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 _SILENCE = (errno.EHOSTUNREACH, errno.ETIMEDOUT)
 
 
@@ -46,75 +58,112 @@ class ConnectTimeout(Unreachable):
 
 @dataclass(frozen=True, slots=True)
 class LeaderClient:
-    """A member's requests to the leader, with its certificate. `managers` and `reach`: see `ask_leader`."""
+    """Sends requests to the leader. A follower redirects to it."""
 
-    certificates: CertificateHolder
-    managers: Callable[[], Iterable[str]]
-    reach: Callable[[str], str] = str
+    context: Callable[[], ssl.SSLContext]
+    managers: Callable[[], Iterable[str]]  # the addresses (host:port) to ask, the likeliest leader first
+    reach: Callable[[str], str] = str  # maps an address to the one to connect to
 
     async def post(self, path: str, body: bytes, patience: float = LEADER_TIMEOUT) -> bytes:
-        """POST to the leader; returns the answer's body. Raises what `ask_leader` raises."""
-        _, answer = await ask_leader(self.managers, path, self.certificates.client_context, body, patience, self.reach)
+        """Like `ask`, but returns only the answer's body."""
+        _, answer = await self.ask(path, body, patience)
         return answer
 
-    async def renew(self) -> NodeCertificate:
-        """Request a certificate for a new key, with this node's current role."""
+    async def ask(self, path: str, body: bytes, patience: float) -> tuple[str, bytes]:
+        """POST to the leader; returns its address and the answer's body. Waits up to `patience` seconds for a leader.
+
+        Raises RemoteError when the leader refuses, NoLeader or the last failure when there is no leader, Unavailable
+        when the connection breaks. In the last case, the leader may have executed the request."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + patience
+        while True:
+            failure: ClusterError = NoLeader()
+            seen: set[str] = set()
+            addresses = list(self.managers())
+            while address := next((one for one in addresses if one and one not in seen), ""):
+                seen.add(address)
+                try:
+                    return address, await call("POST", self.reach(address), path, self.context(), body)
+                except Unreachable as error:
+                    # A manager's error is more informative than a failed connection.
+                    if not isinstance(failure, RemoteError):
+                        failure = error
+                except RemoteError as refusal:
+                    if refusal.status == REDIRECT:
+                        addresses.insert(0, str(refusal))
+                    elif refusal.status in NOT_LEADING:
+                        failure = refusal
+                    else:
+                        raise
+            if loop.time() > deadline:
+                raise failure
+            await asyncio.sleep(RETRY)
+
+    async def certify(
+        self, path: str, request: Callable[..., msgspec.Struct], root: str, patience: float
+    ) -> tuple[str, NodeCertificate]:
+        """Get a certificate under `root` for a new key. `request(csr=…)` makes the body. Returns the leader's address
+        too."""
         key = await asyncio.to_thread(authority.new_key)
-        request = RenewalRequest(csr=authority.new_signing_request(key))
-        answer = msgspec.json.decode(await self.post("/v1/renew", msgspec.json.encode(request)), type=CertificateAnswer)
-        root = self.certificates.current.root
-        if not authority.trusted(answer.certificate, root):
-            raise ClusterError("the manager sent a certificate that is not signed by a trusted root")
-        return NodeCertificate(root, answer.certificate, key)
+        body = msgspec.json.encode(request(csr=authority.new_signing_request(key)))
+        leader, answer = await self.ask(path, body, patience)
+        cert = msgspec.json.decode(answer, type=CertificateAnswer).certificate
+        if not authority.trusted(cert, root):
+            raise BadRequest(f"the manager at {leader} sent a certificate that its own root did not sign")
+        return leader, NodeCertificate(root, cert, key)
+
+    async def renew(self, root: str) -> NodeCertificate:
+        """Get a member's next certificate, with its current role."""
+        _, certificate = await self.certify("/v1/renew", RenewalRequest, root, LEADER_TIMEOUT)
+        return certificate
 
 
-async def ask_leader(
-    managers: Callable[[], Iterable[str]],
-    path: str,
-    context: Callable[[], ssl.SSLContext],
-    body: bytes,
-    patience: float,
-    reach: Callable[[str], str] = str,
-) -> tuple[str, bytes]:
-    """POST to the leader; returns its address and the answer's body. Waits up to `patience` seconds for a leader.
+async def request_admission(remote: str, token: str, availability: str, hostname: str) -> tuple[str, NodeCertificate]:
+    """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
+    Returns the leader's address and the new member's certificate, which names its id, role and cluster.
 
-    `managers()`: the addresses (host:port) to ask, the likeliest leader first. A follower redirects to the leader.
-    `reach(address)`: maps an address to the one to connect to.
+    Raises Unavailable when the connection is refused or breaks, BadRequest when the manager's root is not the token's,
+    RemoteError when the manager refuses, or when the managers have no leader for JOIN_LEADER_TIMEOUT seconds.
+    """
+    digest = parse_token(token)
+    root = (await _fetch_root(remote)).decode("ascii", "replace")
+    if root_digest(root) != digest:
+        raise BadRequest(f"remote CA does not match fingerprint. Expected: {digest.hex()}")
+    context = tls.of_managers(tls.root_only_context(root))
+    # This call fails at once if the host has no manager's certificate. `certify` would retry for a minute.
+    await call("GET", remote, "/v1/root", context, connect_timeout=JOIN_CONNECT_TIMEOUT)
+    request = partial(CertificateRequest, token=token.strip(), availability=availability, hostname=hostname)
+    leader = LeaderClient(lambda: context, lambda: [remote])
+    return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)
 
-    Raises RemoteError when the leader refuses, NoLeader or the last failure when there is no leader, Unavailable when
-    the connection breaks. In the last case, the leader may have executed the request."""
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + patience
+
+async def _fetch_root(remote: str) -> bytes:
+    """Fetch the root, retrying while the manager does not answer. It may be starting, so a refused connection after
+    that is retried too."""
+    context, was_silent = tls.first_contact_context(), False
     while True:
-        failure: ClusterError = NoLeader()
-        seen: set[str] = set()
-        addresses = deque(managers())
-        while addresses:
-            address = addresses.popleft()
-            if address in seen:
-                continue
-            seen.add(address)
-            try:
-                status, answer = await call(
-                    "POST", reach(address), path, context(), body, connect_timeout=LEADER_CONNECT_TIMEOUT
-                )
-            except Unreachable as error:
-                # A manager's error is more informative than a failed connection.
-                if not isinstance(failure, RemoteError):
-                    failure = error
-                continue
-            if status == 200:
-                return address, answer
-            refusal = RemoteError(status, message_of(answer))
-            if status not in NOT_LEADING:
-                raise refusal
-            if status == 421:
-                addresses.appendleft(str(refusal))
-            else:
-                failure = refusal
-        if loop.time() > deadline:
-            raise failure
-        await asyncio.sleep(RETRY)
+        try:
+            return await call("GET", remote, "/v1/root", context, connect_timeout=JOIN_CONNECT_TIMEOUT)
+        except Unreachable as error:
+            if not was_silent and not isinstance(error, ConnectTimeout):
+                raise
+            if not was_silent:
+                log.info("the manager at %s does not answer; retrying: %s", remote, error)
+            was_silent = True
+        await asyncio.sleep(JOIN_RETRY)
+
+
+async def open_websocket(
+    remote: str, path: str, context: ssl.SSLContext, seconds: float, **options: Any
+) -> aiohttp.ClientWebSocketResponse:
+    """Open a WebSocket to a manager within `seconds`. `options` are aiohttp's. Raises one of WEBSOCKET_ERRORS."""
+    http = aiohttp.ClientSession()
+    try:
+        async with asyncio.timeout(seconds):
+            url = f"wss://{remote}{path}"
+            return await http.ws_connect(url, ssl=context, server_hostname=tls.MANAGER_NAME, **options)
+    finally:
+        http.detach()  # the only connection belongs to the WebSocket, or is closed
 
 
 async def call(
@@ -124,9 +173,10 @@ async def call(
     context: ssl.SSLContext,
     body: bytes | None = None,
     *,
-    connect_timeout: float,
-) -> tuple[int, bytes]:
-    """Send one request to a manager; returns status and body. Raises Unreachable or Unavailable with gRPC's text."""
+    connect_timeout: float = LEADER_CONNECT_TIMEOUT,
+) -> bytes:
+    """Send one request to a manager; returns the answer's body. Raises RemoteError for an error response, and
+    Unreachable or Unavailable with gRPC's text."""
     url, name = f"https://{remote}{path}", tls.MANAGER_NAME if context.check_hostname else None
     timeout = aiohttp.ClientTimeout(total=REQUEST_TIMEOUT, sock_connect=connect_timeout)
     try:
@@ -134,7 +184,10 @@ async def call(
             aiohttp.ClientSession(timeout=timeout) as session,
             session.request(method, url, data=body, ssl=context, server_hostname=name) as response,
         ):
-            return response.status, await response.read()
+            answer = await response.read()
+            if response.status != 200:
+                raise RemoteError(response.status, message_of(answer))
+            return answer
     except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
         silent = isinstance(error, TimeoutError) or getattr(error, "errno", 0) in _SILENCE
         raise (ConnectTimeout if silent else Unreachable)(_dialing(remote, error)) from None

@@ -12,11 +12,12 @@ import logging
 import random
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 from swarm_agent.engine import EngineError
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
@@ -55,27 +56,28 @@ DAY = 24 * 3600.0  # seconds
 DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
 
+@dataclass(frozen=True, slots=True)
+class Host:
+    """What all memberships of one agent process share."""
+
+    settings: Settings
+    folder: StateFolder
+    engine: Engine
+    api: ApiHandler
+    on_fatal: Callable[[BaseException], None]
+
+
 class Membership:
-    def __init__(
-        self,
-        settings: Settings,
-        folder: StateFolder,
-        engine: Engine,
-        api: ApiHandler,
-        on_fatal: Callable[[BaseException], None],
-        state: SavedState,
-        certificate: NodeCertificate,
-        lock: bytes | None = None,
-    ) -> None:
+    def __init__(self, host: Host, state: SavedState, certificate: NodeCertificate, lock: bytes | None = None) -> None:
+        settings, folder, engine = host.settings, host.folder, host.engine
+        self.host = host
         self.state = state
-        self.gossip_port = settings.gossip_port
-        self._folder = folder
         self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
         self.session = SessionClient(self, random.SystemRandom())
         self.data_plane = DataPlane(state, settings, on_data_path=self.session.description_changed)
         self.description = NodeDescription()
         self.streams = EngineStreams(settings.engine_socket, settings.socket, self.certificates.client_context)
-        self.leader = LeaderClient(self.certificates, self._likely_leaders, state.reach)
+        self.leader = LeaderClient(self.certificates.client_context, self._likely_leaders, state.reach)
         self.images = ImageSharing(
             folder.images,
             engine,
@@ -100,9 +102,9 @@ class Membership:
         )
         self.samples = Samples(self.worker.statuses)
         self.attachments = Attachments(engine, self.data_plane, self.leader.post, self.session.report)
-        self.role = OwnRole(self, folder, api, on_fatal)
+        self.role = OwnRole(self)
         self.welcomed = asyncio.Event()
-        self._running: list[asyncio.Task[None]] = []
+        self._running: set[asyncio.Task[None]] = set()
 
     @property
     def manager(self) -> ManagerRole | None:
@@ -115,29 +117,27 @@ class Membership:
 
     def _likely_leaders(self) -> list[str]:
         """Addresses of managers, the likeliest leader first."""
-        known = self.leader_by_raft()
-        return [*([known] if known else []), *(peer.addr for peer in self.state.managers)]
+        return [self.leader_by_raft(), *(peer.addr for peer in self.state.managers)]
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 
     async def resume(self) -> None:
         """Resume the membership of an earlier agent process."""
-        await self.role.resume_manager()
+        if self.state.role == "manager":
+            await self.role.resume_manager()
         await self.start()
 
     async def join(self) -> None:
         """Start as a new member. The first session may come later."""
-        await self.role.start_manager()
-        if self.manager is not None:
+        if self.state.role == "manager":
+            await self.role.start_manager()
             await self.role.join_raft()
         await self.start()
 
     async def lead_alone(self, change: Callable[[Tx], None], timeout: float) -> ManagerRole:
         """Start as the only manager of a new cluster, or of the cluster stored on disk. Runs `change` as the first
         transaction. Raises TimeoutError."""
-        await self.role.start_manager(bootstrap=True)
-        manager = self.manager
-        assert manager is not None
+        manager = await self.role.start_manager(bootstrap=True)
         await manager.wait_until_leader(timeout)
         await manager.store.update(change)
         await self.start()
@@ -149,7 +149,7 @@ class Membership:
         """Start as the only manager of a new or restored cluster."""
         await asyncio.to_thread(self.certificates.keys.save_certificate, new.certificate)
         if new.write_initial_snapshot is not None:
-            await asyncio.to_thread(new.write_initial_snapshot, self._folder, self.certificates.keys)
+            await asyncio.to_thread(new.write_initial_snapshot, self.host.folder, self.certificates.keys)
         await self.lead_alone(new.change, timeout)
 
     async def start(self) -> None:
@@ -164,12 +164,10 @@ class Membership:
         await self.images.start()
         await self.worker.start()
         self.attachments.start()
-        self._running = [
-            asyncio.create_task(self.session.run(), name="session"),
-            asyncio.create_task(self._watch_description(), name="describe"),
-            asyncio.create_task(self.role.follow(), name="role"),
-            asyncio.create_task(self.samples.run(), name="samples"),
-        ]
+        spawn(self._running, self.session.run(), "session")
+        spawn(self._running, self._watch_description(), "describe")
+        spawn(self._running, self.role.follow(), "role")
+        spawn(self._running, self.samples.run(), "samples")
 
     async def remove_leftovers(self) -> None:
         """Remove the tasks, DNS settings and networks of an earlier process. Works without a valid certificate."""
@@ -193,7 +191,7 @@ class Membership:
     def save_state(self, **changes: object) -> None:
         """Save the state with these changes. It blocks, so that two writes of the file never overlap."""
         self.state = replace(self.state, **changes)
-        self._folder.save(self.state)
+        self.host.folder.save(self.state)
 
     # --- what the leader says ----------------------------------------------------------------------------------------
 
@@ -214,11 +212,11 @@ class Membership:
     async def _describe(self) -> NodeDescription:
         """Describe this node: its engine's resources, its kernel's capabilities, and the root that it trusts."""
         lacking = "NAT" if self.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
-        return replace(described(await self.worker.describe(), lacking), tls_info=self.certificates.tls_info)
+        return replace(described(await self.worker.describe(), lacking), tls_info=self.certificates.current.tls_info)
 
     def certificate_changed(self) -> None:
         """Report the certificate's current issuer and trust root to the leader."""
-        self.description = replace(self.description, tls_info=self.certificates.tls_info)
+        self.description = replace(self.description, tls_info=self.certificates.current.tls_info)
         self.session.description_changed()
 
     async def _watch_description(self) -> None:

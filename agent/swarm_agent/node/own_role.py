@@ -11,7 +11,6 @@ import asyncio
 import datetime
 import logging
 import random
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -23,12 +22,11 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
 
 from .certificates import renewal_time
-from .state import StateFolder, new_raft_id
+from .state import new_raft_id
 
 if TYPE_CHECKING:
     from .manager_role import ManagerRole
     from .membership import Membership
-    from .server.manager_routes import ApiHandler
 
 log = logging.getLogger(__name__)
 
@@ -41,14 +39,10 @@ LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
 class OwnRole:
     """Keeps this node in the role that the leader assigns. `manager` is None on workers."""
 
-    def __init__(
-        self, member: Membership, folder: StateFolder, api: ApiHandler, on_fatal: Callable[[BaseException], None]
-    ) -> None:
+    def __init__(self, member: Membership) -> None:
         self._member = member
-        self._folder = folder
-        self._api = api
-        self._on_fatal = on_fatal
-        self.manager = self._manager_role() if member.state.role == "manager" else None
+        self._folder = member.host.folder
+        self.manager: ManagerRole | None = None
         self._joined_raft = False
         self._mismatch_since: float | None = None
         self._welcome: Welcome | None = None
@@ -65,31 +59,31 @@ class OwnRole:
             self._member.state,
             self._member.certificates,
             liveness=self._member.data_plane.liveness,
-            on_fatal=self._on_fatal,
+            on_fatal=self._member.host.on_fatal,
             relocked=self._want_renewal,
             keys_settled=self._member.data_plane.all_hold,
-            api=self._api,
-            gossip_port=self._member.gossip_port,
+            api=self._member.host.api,
+            gossip_port=self._member.host.settings.gossip_port,
         )
 
     # --- the manager role --------------------------------------------------------------------------------------------
 
-    async def start_manager(self, *, bootstrap: bool = False) -> None:
-        """Start the manager role, if any. Separate, because founding a cluster writes the first objects in between."""
-        if self.manager is not None:
-            await self.manager.start(bootstrap=bootstrap)
-            self._joined_raft = self.manager.is_member
+    async def start_manager(self, *, bootstrap: bool = False) -> ManagerRole:
+        """Start the manager role of a node whose saved role is manager."""
+        manager = self.manager = self._manager_role()
+        await manager.start(bootstrap=bootstrap)
+        self._joined_raft = manager.is_member
+        return manager
 
     async def resume_manager(self) -> None:
-        """Start the manager role of an earlier process, if any.
+        """Start the manager role of an earlier process.
 
         A manager that has lost its log rejoins as a new member. Under its old raft id it would vote as if it had never
         acknowledged anything, and the cluster could lose writes.
         """
-        if self.manager is not None and not await asyncio.to_thread(lambda: self._folder.has_log):
+        if not self._folder.has_log:
             log.warning("there is no raft log in %s; joining raft again as a new member", self._folder.raft)
             self._member.save_state(raft_id=new_raft_id())
-            self.manager = self._manager_role()
         await self.start_manager()
 
     async def join_raft(self) -> None:
@@ -185,7 +179,7 @@ class OwnRole:
             await certificates.trust(welcome.root_ca)
             self._member.certificate_changed()
         issuer = welcome.issuer if welcome is not None else ""
-        if due or self._renewal_wanted or (issuer and issuer != certificates.tls_info.cert_issuer_public_key):
+        if due or self._renewal_wanted or (issuer and issuer != certificates.current.tls_info.cert_issuer_public_key):
             self._renewal_wanted = False  # before the call, so that a request during it is kept
             try:
                 await self._renew()
@@ -194,11 +188,12 @@ class OwnRole:
                 raise
 
     async def _renew(self) -> None:
-        await self._member.certificates.replace(await self._member.leader.renew())
+        certificates = self._member.certificates
+        await certificates.replace(await self._member.leader.renew(certificates.current.root))
         self._member.certificate_changed()
 
     async def _reconcile_role(self, node: Node) -> None:
-        role = self._member.certificates.identity.role
+        role = self._member.certificates.current.identity.role
         if node.spec.role == "manager":
             if role != "manager":
                 await self._renew()

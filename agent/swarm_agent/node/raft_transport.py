@@ -11,14 +11,15 @@ import logging
 import ssl
 from collections import deque
 from collections.abc import Callable
+from urllib.parse import urlencode
 
 import aiohttp
 
-from swarm_agent.background import end
+from swarm_agent.background import end, race
 from swarm_agent.model.errors import reason_of
-from swarm_agent.pki.tls import MANAGER_NAME
 
 from .engine_streams import enable_keepalive
+from .management_client import WEBSOCKET_ERRORS, open_websocket
 
 log = logging.getLogger(__name__)
 
@@ -39,12 +40,11 @@ class PeerTransport:
     def __init__(
         self, own_id: int, own_address: str, address_of: Callable[[int], str], context: Callable[[], ssl.SSLContext]
     ) -> None:
-        self._introduction = {"member": f"{own_id:x}", "address": own_address}
+        self._path = "/v1/raft?" + urlencode({"member": f"{own_id:x}", "address": own_address})
         self._announced: dict[int, tuple[str, str]] = {}  # member → (address it sent, address in the log then)
         self._address_of = address_of
         self._context = context
         self._peers: dict[int, _Peer] = {}
-        self._http: aiohttp.ClientSession | None = None
 
     def send(self, member: int, data: bytes) -> None:
         """Queue a message; drops it when the peer is unknown or its queue is full."""
@@ -62,8 +62,6 @@ class PeerTransport:
         peers = list(self._peers.values())
         self._peers.clear()
         await end(*(peer.task for peer in peers))
-        if self._http is not None:
-            await self._http.close()
 
     def introduced(self, member: int, address: str) -> None:
         """Use the address that a connecting peer sent, until the log has another one. Otherwise a member that has moved
@@ -78,18 +76,10 @@ class PeerTransport:
         return address if address and in_log == before else in_log
 
     async def connect(self, address: str) -> aiohttp.ClientWebSocketResponse:
-        """A WebSocket to a manager. Raises aiohttp.ClientError, OSError, TimeoutError."""
-        if self._http is None:
-            self._http = aiohttp.ClientSession()
-        async with asyncio.timeout(CONNECT_TIMEOUT):
-            return await self._http.ws_connect(
-                f"wss://{address}/v1/raft",
-                params=self._introduction,
-                ssl=self._context(),
-                server_hostname=MANAGER_NAME,
-                max_msg_size=MAX_MESSAGE,
-                compress=0,
-            )
+        """A WebSocket to a manager. Raises one of WEBSOCKET_ERRORS."""
+        if not address:
+            raise OSError("its address is not known")
+        return await open_websocket(address, self._path, self._context(), CONNECT_TIMEOUT, max_msg_size=MAX_MESSAGE)
 
 
 class _Peer:
@@ -101,7 +91,6 @@ class _Peer:
         self._queue: deque[bytes] = deque()
         self._queued = 0
         self._wake = asyncio.Event()
-        self._problem = ""
         self.task = asyncio.create_task(self._run(), name=f"raft-peer-{member:x}")
 
     def push(self, data: bytes) -> None:
@@ -112,40 +101,27 @@ class _Peer:
         self._wake.set()
 
     async def _run(self) -> None:
-        backoff = FIRST_BACKOFF
+        backoff, problem = FIRST_BACKOFF, ""
         while True:
             await self._wake.wait()
             address = self._transport.address_of(self._member)
             try:
-                if not address:
-                    raise OSError("its address is not known")
-                socket = await self._transport.connect(address)
-                backoff = FIRST_BACKOFF
-                if self._problem:
-                    log.info("raft peer %x at %s is reachable again", self._member, address)
-                    self._problem = ""
-                await self._pump(socket)
-            except (aiohttp.ClientError, OSError, TimeoutError) as error:
-                problem = f"{address}: {reason_of(error)}"
-                if problem != self._problem:
+                async with await self._transport.connect(address) as socket:
+                    if problem:
+                        log.info("raft peer %x at %s is reachable again", self._member, address)
+                    backoff, problem = FIRST_BACKOFF, ""
+                    enable_keepalive(socket, DEAD_AFTER)
+                    # The peer sends nothing, but only a read detects a broken connection.
+                    await race(self._send_all(socket), socket.receive())
+            except WEBSOCKET_ERRORS as error:
+                before, problem = problem, f"{address}: {reason_of(error)}"
+                if problem != before:
                     log.info("no connection to raft peer %x: %s", self._member, problem)
-                self._problem = problem
             self._queue.clear()  # these messages will be stale when the peer is back
             self._queued = 0
             self._wake.clear()
             await asyncio.sleep(backoff)
             backoff = min(2 * backoff, LAST_BACKOFF)
-
-    async def _pump(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        """Send until the connection breaks. Only a read detects that."""
-        enable_keepalive(socket, DEAD_AFTER)
-        sender = asyncio.create_task(self._send_all(socket))
-        try:
-            async for _ in socket:
-                pass
-        finally:
-            await end(sender)
-            await socket.close()
 
     async def _send_all(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         while True:

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING
 import aiohttp
 import msgspec
 
-from swarm_agent.background import end, is_set_within
-from swarm_agent.model.errors import reason_of
+from swarm_agent.background import is_set_within, race
+from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.objects import TaskStatus
 from swarm_agent.model.session import (
     MAX_MESSAGE,
@@ -40,9 +40,9 @@ from swarm_agent.model.session import (
     encode_message,
 )
 from swarm_agent.model.states import TaskState
-from swarm_agent.pki.tls import MANAGER_NAME
 
 from .addresses import join_host_port, split_host_port
+from .management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 
 if TYPE_CHECKING:
     from .membership import Membership
@@ -52,9 +52,12 @@ log = logging.getLogger(__name__)
 FIRST_BACKOFF = 0.1  # seconds
 LAST_BACKOFF = 2.0  # a restarted manager gives its nodes only a few seconds before it marks them down
 CONNECT_TIMEOUT = 5.0
-# WebSocket pings detect a frozen manager with open connections after 3 s + 1.5 s of silence.
-PING_INTERVAL = 3.0
-CLOSE_TIMEOUT = 0.5  # seconds to wait for the close handshake; the manager may be dead
+PATH = "/v1/session"
+SOCKET_OPTIONS = {
+    "max_msg_size": MAX_MESSAGE,
+    "heartbeat": 3.0,  # pings detect a frozen manager with open connections after 3 s + 1.5 s of silence
+    "timeout": aiohttp.ClientWSTimeout(ws_close=0.5),  # seconds for the close handshake; the manager may be dead
+}
 # No manager acts on these states, and each report costs a log entry. So they wait for the next report, up to this time.
 PROGRESS, PROGRESS_DELAY = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING), 0.5
 
@@ -105,7 +108,7 @@ class SessionClient:
                     await self._attempt(address)
                     backoff = FIRST_BACKOFF
                     break
-                except (aiohttp.ClientError, OSError, TimeoutError, msgspec.MsgspecError) as error:
+                except (*WEBSOCKET_ERRORS, ClusterError, msgspec.MsgspecError) as error:
                     problem = f"{address}: {reason_of(error)}"
                     if self._last_error != problem:
                         log.info("cannot open a session with %s", problem)
@@ -155,30 +158,19 @@ class SessionClient:
 
     async def _attempt(self, address: str) -> None:
         """Run one session. Returns when it was established and has ended."""
-        timeout = aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT)
-        async with aiohttp.ClientSession(timeout=timeout) as http:
-            try:
-                async with asyncio.timeout(CONNECT_TIMEOUT):
-                    socket = await http.ws_connect(
-                        f"wss://{self._node.state.reach(address)}/v1/session",
-                        ssl=self._node.certificates.client_context(),
-                        server_hostname=MANAGER_NAME,
-                        max_msg_size=MAX_MESSAGE,
-                        heartbeat=PING_INTERVAL,
-                        timeout=aiohttp.ClientWSTimeout(ws_close=CLOSE_TIMEOUT),
-                    )
-            except aiohttp.WSServerHandshakeError as refusal:
-                if refusal.status == 421:
-                    await self._ask_for_leader(http, address)
-                raise
-            async with socket:
-                await self._exchange(socket, address)
-
-    async def _ask_for_leader(self, http: aiohttp.ClientSession, address: str) -> None:
-        url, context = f"https://{self._node.state.reach(address)}/v1/session", self._node.certificates.client_context()
-        async with http.get(url, ssl=context, server_hostname=MANAGER_NAME) as response:
-            if response.status == 421:
-                self._preferred = str((await response.json())["message"])
+        remote, context = self._node.state.reach(address), self._node.certificates.client_context()
+        try:
+            socket = await open_websocket(remote, PATH, context, CONNECT_TIMEOUT, **SOCKET_OPTIONS)
+        except aiohttp.WSServerHandshakeError as refusal:
+            if refusal.status == REDIRECT:  # aiohttp drops the body of a refused handshake, so ask again
+                try:
+                    await call("GET", remote, PATH, context, connect_timeout=CONNECT_TIMEOUT)
+                except RemoteError as answer:
+                    if answer.status == REDIRECT:
+                        self._preferred = str(answer)
+            raise
+        async with socket:
+            await self._exchange(socket, address)
 
     async def _exchange(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         node = self._node
@@ -188,17 +180,13 @@ class SessionClient:
             data_path=node.data_plane.data_path,
             agent=build(),
         )
-        await socket.send_bytes(encode_message(hello))
+        await self._post(socket, hello)
         self._unsent = set(self._latest)
         self._wake.set()
         self._preferred = ""
-        work = [asyncio.create_task(self._read(socket, address)), asyncio.create_task(self._send(socket, address))]
-        try:
-            await asyncio.wait(work, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            read, sent = await end(*work)
-            if isinstance(sent, Exception):
-                log.info("the session broke while sending: %s", sent)
+        read, sent = await race(self._read(socket, address), self._send(socket, address))
+        if isinstance(sent, Exception):
+            log.info("the session broke while sending: %s", sent)
         if isinstance(read, Exception):
             raise read
 
@@ -206,23 +194,25 @@ class SessionClient:
         async for message in socket:
             if message.type is not aiohttp.WSMsgType.BINARY:
                 break
-            received = decode_to_node(message.data)
-            if isinstance(received, OpenStream):
-                self._node.streams.serve(received, self._node.state.reach(address))
-            elif isinstance(received, GetImage):
-                self._node.images.order(received.reference)
-            else:
-                self._receive(received)
+            match received := decode_to_node(message.data):
+                case OpenStream():
+                    self._node.streams.serve(received, self._node.state.reach(address))
+                case GetImage():
+                    self._node.images.order(received.reference)
+                case Welcome():
+                    self._welcome(received)
+                case Assignments():
+                    self._assign(received)
 
-    def _receive(self, message: Welcome | Assignments) -> None:
-        if isinstance(message, Welcome):
-            self._interval = message.heartbeat
-            self._last_error = ""
-            self._node.welcome(message)
-            if not self.connected.is_set():
-                self.connected.set()
-                log.info("session established")
-            return
+    def _welcome(self, message: Welcome) -> None:
+        self._interval = message.heartbeat
+        self._last_error = ""
+        self._node.welcome(message)
+        if not self.connected.is_set():
+            self.connected.set()
+            log.info("session established")
+
+    def _assign(self, message: Assignments) -> None:
         assigned = {task.id for task in message.tasks}
         for task_id in self._latest.keys() - assigned if message.complete else message.gone_tasks:
             self._latest.pop(task_id, None)

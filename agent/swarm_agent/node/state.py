@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.model.session import ManagerPeer
+from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import write_private
 
 from .addresses import Resolved, is_here, join_host_port
@@ -44,14 +45,14 @@ def new_raft_id() -> int:
     return secrets.randbits(63) | 1
 
 
-def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers: list[ManagerPeer]) -> SavedState:
-    """The saved state of a new member."""
+def state_at(where: Resolved, identity: Identity, manager: ManagerPeer) -> SavedState:
+    """The saved state of a new member that knows one manager."""
     return SavedState(
-        node_id=node_id,
-        cluster_id=cluster_id,
-        role=role,
-        managers=managers,
-        raft_id=new_raft_id() if role == "manager" else 0,
+        node_id=identity.node_id,
+        cluster_id=identity.cluster_id,
+        role=identity.role,
+        managers=[manager],
+        raft_id=new_raft_id() if identity.role == "manager" else 0,
         advertise_own=is_here(where.advertise),
         **msgspec.structs.asdict(where),
     )
@@ -59,7 +60,7 @@ def state_at(where: Resolved, node_id: str, cluster_id: str, role: str, managers
 
 def first_manager(where: Resolved, node_id: str, cluster_id: str) -> SavedState:
     """The saved state of a cluster's only manager."""
-    return state_at(where, node_id, cluster_id, "manager", [ManagerPeer(node_id, where.advertise_addr)])
+    return state_at(where, Identity(node_id, "manager", cluster_id), ManagerPeer(node_id, where.advertise_addr))
 
 
 class StateFolder:

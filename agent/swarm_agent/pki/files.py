@@ -9,13 +9,18 @@ The key file may be locked (locking.py).
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import os
 from dataclasses import dataclass
+from datetime import datetime
+from functools import cached_property
 from pathlib import Path
 
+from swarm_agent.model.objects import NodeTLSInfo
+
 from . import locking
-from .authority import is_key_of
+from .authority import Identity, identity_of_pem, is_key_of, issuer_of, validity
 
 
 def write_private(path: Path, content: bytes) -> None:
@@ -40,7 +45,7 @@ def _sync_folder(path: Path) -> None:
         os.close(folder)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class NodeCertificate:
     """A node's certificate (with its chain to the root), its key, and the root bundle it trusts; all PEM."""
 
@@ -50,6 +55,24 @@ class NodeCertificate:
 
     def __repr__(self) -> str:
         return "NodeCertificate(…)"  # keeps the key out of exception texts and logs
+
+    @cached_property
+    def identity(self) -> Identity:
+        return identity_of_pem(self.cert)
+
+    @cached_property
+    def valid_until(self) -> datetime:
+        return validity(self.cert)[1]
+
+    @cached_property
+    def tls_info(self) -> NodeTLSInfo:
+        """The trusted roots and the certificate's issuer, as the node reports them."""
+        subject, key = issuer_of(self.cert, self.root) or (b"", b"")
+        return NodeTLSInfo(
+            trust_root=self.root,
+            cert_issuer_subject=base64.b64encode(subject).decode(),
+            cert_issuer_public_key=base64.b64encode(key).decode(),
+        )
 
     def save(self, folder: Path, lock: bytes | None = None) -> None:
         """Write root, certificate and key. The key is encrypted if `lock` is given."""

@@ -20,13 +20,14 @@ from types import SimpleNamespace
 import aiohttp
 
 from swarm_agent.model.objects import NodeDescription, Task, TaskStatus
-from swarm_agent.model.session import Assignments, DataPath, FromNode, TaskStatusUpdate
+from swarm_agent.model.session import Assignments, DataPath, FromNode, ManagerPeer, TaskStatusUpdate
 from swarm_agent.model.specs import Platform, Resources
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.node.addresses import Resolved
-from swarm_agent.node.join import request_admission
+from swarm_agent.node.management_client import request_admission
 from swarm_agent.node.session import SessionClient
+from swarm_agent.node.state import state_at
 from swarm_agent.pki import tls
 
 MANAGER = "127.0.0.1:2377"
@@ -53,8 +54,8 @@ class Worker:
         self.session: Session | None = None
 
     async def join(self, token: str) -> None:
-        admission = await request_admission(MANAGER, token, "active", self._name)
-        context = tls.client_context(admission.certificate)
+        leader, certificate = await request_admission(MANAGER, token, "active", self._name)
+        context = tls.client_context(certificate)
         description = NodeDescription(
             hostname=self._name,
             platform=Platform(architecture="x86_64", os="linux"),
@@ -62,7 +63,7 @@ class Worker:
         )
         where = Resolved("127.0.0.1", 2377, "127.0.0.1", 2377, "127.0.0.1")
         node = SimpleNamespace(
-            state=admission.state_at(where),
+            state=state_at(where, certificate.identity, ManagerPeer("", leader)),
             certificates=SimpleNamespace(client_context=lambda: context),
             description=description,
             data_plane=SimpleNamespace(

@@ -8,6 +8,7 @@ from swarm_agent.node import address_change
 from swarm_agent.node.addresses import Resolved
 from swarm_agent.node.raft_transport import PeerTransport
 from swarm_agent.node.state import SavedState, state_at
+from swarm_agent.pki.authority import Identity
 
 GONE = "192.0.2.7"  # for documentation (RFC 5737): no host has it
 
@@ -60,7 +61,7 @@ def test_a_separate_data_path_address_is_kept():
 @pytest.mark.parametrize(("advertise", "own"), [("127.0.0.1", True), (GONE, False)])
 def test_the_state_records_whether_the_address_is_local(advertise, own):
     where = Resolved("0.0.0.0", 2377, advertise, 2377, advertise)
-    made = state_at(where, "n", "c", "worker", [])
+    made = state_at(where, Identity("n", "worker", "c"), ManagerPeer("m", "127.0.0.1:2377"))
     assert made.advertise_own is own
 
 

@@ -13,11 +13,10 @@ import pytest
 from swarm_agent.model.errors import BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.specs import CAConfig, SwarmSpec
-from swarm_agent.node import join
+from swarm_agent.node import management_client
 from swarm_agent.node.certificates import CertificateHolder
-from swarm_agent.node.join import request_admission
 from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.management_client import LeaderClient
+from swarm_agent.node.management_client import LeaderClient, request_admission
 from swarm_agent.node.server import server
 from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.node.state import StateFolder
@@ -90,16 +89,16 @@ async def manager(tmp_path):
 
 
 async def test_a_worker_token_admits_a_worker(manager):
-    found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "pause", "host7")
-    identity = authority.identity_of_pem(found.certificate.cert)
-    assert identity == Identity(found.node_id, "worker", "cluster1")
-    node = manager.store.view().get(Node, found.node_id)
+    _, found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "pause", "host7")
+    identity = authority.identity_of_pem(found.cert)
+    assert identity == Identity(found.identity.node_id, "worker", "cluster1")
+    node = manager.store.view().get(Node, found.identity.node_id)
     assert (node.spec.role, node.spec.availability, node.description.hostname) == ("worker", "pause", "host7")
 
 
 async def test_a_manager_token_admits_a_manager(manager):
-    found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
-    assert found.role == authority.identity_of_pem(found.certificate.cert).role == "manager"
+    _, found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
+    assert found.identity.role == authority.identity_of_pem(found.cert).role == "manager"
 
 
 async def test_a_wrong_secret_is_refused_with_swarms_text_and_leaves_no_node(manager):
@@ -140,10 +139,10 @@ async def test_a_follower_redirects_a_joining_node_to_the_leader(manager):
     address = await listen(server, certificate)
     try:
         token = manager.cluster.join_tokens.worker
-        found = await request_admission(address, token, "active", "host7")
+        leader, _ = await request_admission(address, token, "active", "host7")
     finally:
         await server.stop()
-    assert found.manager == manager.address
+    assert leader == manager.address
 
 
 async def _open_session(manager: Manager, context: ssl.SSLContext) -> bytes:
@@ -156,12 +155,12 @@ async def _open_session(manager: Manager, context: ssl.SSLContext) -> bytes:
 
 
 async def test_a_members_session_reaches_the_dispatcher_under_its_own_id(manager):
-    found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "active", "host7")
-    found.certificate.save(manager.folder / "w")
-    assert await _open_session(manager, tls.client_context(found.certificate)) == b"hello"
-    assert manager.dispatcher.seen == [found.node_id]
-    node = manager.store.view().get(Node, found.node_id)
-    end = authority.validity(found.certificate.cert)[1]
+    _, found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "active", "host7")
+    found.save(manager.folder / "w")
+    assert await _open_session(manager, tls.client_context(found)) == b"hello"
+    assert manager.dispatcher.seen == [found.identity.node_id]
+    node = manager.store.view().get(Node, found.identity.node_id)
+    end = authority.validity(found.cert)[1]
     assert (node.certified_until[:19], node.renewed_at) == (f"{end:%Y-%m-%dT%H:%M:%S}", "")
 
 
@@ -170,7 +169,7 @@ async def test_a_worker_cannot_pose_as_a_manager(manager, monkeypatch):
 
     The joining node must not mistake it for a manager without a leader, because it would then wait.
     """
-    monkeypatch.setattr(join, "LEADER_TIMEOUT", 3600.0)
+    monkeypatch.setattr(management_client, "JOIN_LEADER_TIMEOUT", 3600.0)
     key = authority.new_key()
     request = authority.new_signing_request(key)
     cert = manager.root.issue(request, Identity("w1", "worker", "cluster1"), NOW, datetime.timedelta(days=1))
@@ -193,7 +192,7 @@ async def test_a_worker_cannot_pose_as_a_manager(manager, monkeypatch):
             await request_admission(address, manager.cluster.join_tokens.manager, "active", "host7")
         holder = CertificateHolder(worker, NodeKeys(StateFolder(manager.folder)))
         with pytest.raises(Unavailable, match="swarm-manager"):
-            await LeaderClient(holder, lambda: [address]).post("/v1/api", b"a secret", patience=0)
+            await LeaderClient(holder.client_context, lambda: [address]).post("/v1/api", b"a secret", patience=0)
     assert said[0].startswith(b"GET /v1/root") and not any(b"POST" in line for line in said)
 
 
@@ -204,26 +203,26 @@ async def test_a_client_without_a_certificate_gets_no_session(manager):
 
 
 async def test_a_removed_node_gets_no_session(manager):
-    found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "active", "host7")
-    found.certificate.save(manager.folder / "w")
+    _, found = await request_admission(manager.address, manager.cluster.join_tokens.worker, "active", "host7")
+    found.save(manager.folder / "w")
     cluster = manager.cluster
 
     def blacklist(tx):
-        tx.update(msgspec.structs.replace(cluster, blacklisted={found.node_id: "2100-01-01T00:00:00Z"}))
+        tx.update(msgspec.structs.replace(cluster, blacklisted={found.identity.node_id: "2100-01-01T00:00:00Z"}))
 
     await manager.store.update(blacklist)
     with pytest.raises(aiohttp.WSServerHandshakeError) as refusal:
-        await _open_session(manager, tls.client_context(found.certificate))
+        await _open_session(manager, tls.client_context(found))
     assert refusal.value.status == 403
     assert manager.dispatcher.seen == []
 
 
 async def test_the_old_certificate_of_a_demoted_manager_is_refused(manager):
-    found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
-    found.certificate.save(manager.folder / "m")
+    _, found = await request_admission(manager.address, manager.cluster.join_tokens.manager, "active", "host7")
+    found.save(manager.folder / "m")
 
     async def ask(path):
-        context = tls.client_context(found.certificate)
+        context = tls.client_context(found)
         async with (
             aiohttp.ClientSession() as http,
             http.post(f"https://{manager.address}{path}", ssl=context) as response,
@@ -234,15 +233,16 @@ async def test_the_old_certificate_of_a_demoted_manager_is_refused(manager):
         return msgspec.json.encode({"message": via})
 
     manager.api = api
-    assert await ask("/v1/api") == (200, f"node {found.node_id}")
+    assert await ask("/v1/api") == (200, f"node {found.identity.node_id}")
 
     def demote(tx):
-        node = tx.get(Node, found.node_id)
+        node = tx.get(Node, found.identity.node_id)
         tx.update(msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, role="worker")))
 
     await manager.store.update(demote)
     for path in ("/v1/api", "/v1/raft/join", "/v1/raft/move", "/v1/raft/leave"):
-        assert await ask(path) == (403, f"node {found.node_id} is no longer a manager; only managers may do this")
+        refusal = f"node {found.identity.node_id} is no longer a manager; only managers may do this"
+        assert await ask(path) == (403, refusal)
 
 
 async def test_garbage_is_answered_with_400(manager):
@@ -301,4 +301,4 @@ async def test_a_joining_node_waits_while_the_managers_elect_a_leader(manager):
     await asyncio.wait({joining}, timeout=0.5)
     assert not joining.done()
     manager.store.proposer.refusal = None
-    assert (await joining).role == "worker"
+    assert (await joining)[1].identity.role == "worker"

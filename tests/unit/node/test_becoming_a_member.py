@@ -12,7 +12,7 @@ import pytest
 
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.requests import JoinRequest
-from swarm_agent.node import cluster_node, join
+from swarm_agent.node import cluster_node, management_client
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.tokens import new_token
 from tests.unit.node.two_managers import until
@@ -28,7 +28,7 @@ async def test_a_manager_does_not_need_to_reach_its_advertised_address(hosts):
     await node.init(init_request(advertise_addr=ELSEWHERE))
     assert (node.local_state, node.node_addr) == ("active", ELSEWHERE)
     assert node.manager().leader_addr.startswith(ELSEWHERE)
-    await node._membership.leader.renew()
+    await node._membership.leader.renew(node.manager().cluster.ca_cert)
 
 
 async def test_a_restarted_manager_answers_once_it_is_settled(hosts):
@@ -73,7 +73,7 @@ async def test_a_join_on_a_slow_disk_does_not_save_its_state_concurrently(hosts,
 def impatient(monkeypatch):
     """Shorten the timeouts for managers that do not answer."""
     monkeypatch.setattr(cluster_node, "READY_TIMEOUT", 1.0)
-    monkeypatch.setattr(join, "CONNECT_TIMEOUT", 0.3)
+    monkeypatch.setattr(management_client, "JOIN_CONNECT_TIMEOUT", 0.3)
 
 
 async def test_a_join_continues_in_the_background_until_the_manager_answers(hosts, impatient):

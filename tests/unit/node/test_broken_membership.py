@@ -128,7 +128,7 @@ async def test_valid_certificates_cause_no_error(host):
 
 async def test_leaving_ends_a_membership_that_is_still_being_resumed(host, monkeypatch):
     """Regression: the membership kept running after the node left. It held the port and looked for the old leader."""
-    host.member("worker")
+    host.member("manager")
     looking, found, started = asyncio.Event(), asyncio.Event(), []
 
     async def slowly(role):
@@ -142,7 +142,7 @@ async def test_leaving_ends_a_membership_that_is_still_being_resumed(host, monke
     monkeypatch.setattr(Membership, "start", start)
     await host.start()
     await looking.wait()
-    await host.leave(force=False)
+    await host.leave(force=True)
     found.set()
     for _ in range(10):
         await asyncio.sleep(0)

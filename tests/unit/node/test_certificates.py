@@ -16,7 +16,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import CAConfig, NodeSpec, SwarmSpec
 from swarm_agent.node.certificates import CertificateHolder, renewal_time
 from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.membership import Membership
+from swarm_agent.node.membership import Host, Membership
 from swarm_agent.node.own_role import OwnRole
 from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.node.settings import Settings
@@ -136,9 +136,8 @@ async def member(tmp_path):
         )
         settings = Settings(run_dir=Path(tmp_path / "run"), state_dir=tmp_path)
         certificate = issued(root, at=at, life=life)
-        return Membership(
-            settings, StateFolder(tmp_path), engine, lambda role: None, lambda error: None, state, certificate
-        )
+        host = Host(settings, StateFolder(tmp_path), engine, lambda role: None, lambda error: None)
+        return Membership(host, state, certificate)
 
     yield make
     await server.stop()
@@ -183,7 +182,7 @@ async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tm
             raise error
 
     monkeypatch.setattr(OwnRole, "_renew", renew)
-    role = OwnRole(SimpleNamespace(state=SimpleNamespace(role="worker"), certificates=None), tmp_path, None, print)
+    role = OwnRole(SimpleNamespace(host=SimpleNamespace(folder=tmp_path), certificates=None))
     role._want_renewal()
     with pytest.raises(NoLeader):
         await role._reconcile_certificate(due=False)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.node.membership import Membership
+from swarm_agent.node.membership import Host, Membership
 from swarm_agent.node.settings import Settings
 from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority
@@ -48,15 +48,9 @@ async def resumed(tmp_path):
     async def make(*, bootstrap=False) -> Membership:
         while running:
             await running.pop().manager.stop()
-        membership = Membership(
-            Settings(run_dir=Path(tmp_path / "run"), state_dir=tmp_path),
-            folder,
-            engine,
-            lambda role: None,
-            lambda error: pytest.fail(str(error)),
-            folder.load(),
-            NodeCertificate(root.cert, cert, key),
-        )
+        settings = Settings(run_dir=Path(tmp_path / "run"), state_dir=tmp_path)
+        host = Host(settings, folder, engine, lambda role: None, lambda error: pytest.fail(str(error)))
+        membership = Membership(host, folder.load(), NodeCertificate(root.cert, cert, key))
         await (membership.role.start_manager(bootstrap=True) if bootstrap else membership.role.resume_manager())
         running.append(membership)
         return membership

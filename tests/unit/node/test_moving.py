@@ -72,7 +72,7 @@ async def test_a_member_may_change_only_its_own_address(two, path):
     first, second = two
     body = msgspec.json.encode(RaftJoin(raft_id=first.state.raft_id, address="127.0.0.99:1"))
     with pytest.raises(Exception, match="raft member 1"):
-        await LeaderClient(second.holder, lambda: [first.address]).post(path, body, patience=PATIENCE)
+        await LeaderClient(second.holder.client_context, lambda: [first.address]).post(path, body, patience=PATIENCE)
     assert ManagerPeer(first.id, first.address) in first.role.managers()
     assert members_of(first)[1] == first.address
 

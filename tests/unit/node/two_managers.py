@@ -70,7 +70,7 @@ class Manager:
         """Send a request to the leader as a node does: try the known leader, then this manager, then `managers`."""
         body = msgspec.json.encode(RaftJoin(raft_id=self.state.raft_id, address=self.address))
         known = lambda: [each for each in (self.role.leader_addr, self.address, *managers) if each]  # noqa: E731
-        await LeaderClient(self.holder, known).post(path, body, patience=PATIENCE)
+        await LeaderClient(self.holder.client_context, known).post(path, body, patience=PATIENCE)
 
     async def move(self, address):
         await self.role.stop()

@@ -76,9 +76,7 @@ class StreamBroker:
 
 
 async def _serve(request: web.Request, sock: socket.socket) -> web.WebSocketResponse:
-    try:
+    with sock:
         async with websocket(request, MAX_CHUNK) as response:
             await pump(response, sock)
-    finally:
-        sock.close()
     return response

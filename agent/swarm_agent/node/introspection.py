@@ -18,7 +18,7 @@ from swarm_agent.worker.container_config import attaches
 
 from . import metrics
 from .membership import Membership
-from .metrics import Family, LoopLag, gauge, gauges, render
+from .metrics import LoopLag, gauge, gauges
 
 MAX_MATCHES = 8
 
@@ -53,7 +53,7 @@ class Introspection:
     async def metrics(self) -> str:
         """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""
         of_engine = await metrics.engine()
-        return render(self._families()) + of_engine
+        return "".join(self._families()) + of_engine
 
     def _gossip(self) -> GossipNode:
         membership = self._membership()
@@ -66,7 +66,7 @@ class Introspection:
         manager = membership.manager if membership is not None else None
         return manager.store.view() if manager is not None and manager.ready else None
 
-    def _families(self) -> Iterable[Family]:
+    def _families(self) -> Iterable[str]:
         yield from metrics.process()
         yield from self.lag.families()
         yield gauges("swarm_node_state", "1 for this host's state in the cluster.", "state", {self._state(): 1})
@@ -74,11 +74,8 @@ class Introspection:
         if membership is None:
             return
         yield from metrics.node(membership.state.cluster_id, membership.state.node_id, membership.manager is not None)
-        yield gauge(
-            "swarm_session_connected",
-            "1 while this node has a session with the leader.",
-            membership.session.connected.is_set(),
-        )
+        connected = membership.session.connected.is_set()
+        yield gauge("swarm_session_connected", "1 while this node has a session with the leader.", connected)
         yield from metrics.worker(membership.worker)
         if membership.data_plane.parts is not None:
             yield from metrics.gossip(membership.data_plane.parts.gossip.stats())

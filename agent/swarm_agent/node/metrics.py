@@ -10,12 +10,11 @@ import asyncio
 import resource
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
 
 from swarm_agent.engine import EngineError, EngineHttp
-from swarm_agent.gossip.types import State
 from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
 from swarm_agent.model.states import TaskState
@@ -37,51 +36,38 @@ ENGINE_PREFIX = "engine_daemon_"  # the other metrics describe Go, the process, 
 _started = time.time()
 
 
-class Family(NamedTuple):
-    """One metric: `kind` is counter, gauge or histogram; `samples` are (suffix of the name, labels, value)."""
-
-    name: str
-    kind: str
-    help: str
-    samples: Sequence[tuple[str, Mapping[str, str], float]]
+def family(name: str, kind: str, help: str, samples: Mapping[str, float]) -> str:
+    """The text of one metric. `kind` is counter, gauge or histogram. Each key of `samples` is what follows the name on
+    its line: a suffix and labels."""
+    lines = "".join(f"{name}{key} {_number(value)}\n" for key, value in samples.items())
+    return f"# HELP {name} {_escape(help)}\n# TYPE {name} {kind}\n{lines}"
 
 
-def gauge(name: str, help: str, value: float) -> Family:
-    return Family(name, "gauge", help, [("", {}, value)])
+def gauge(name: str, help: str, value: float) -> str:
+    return family(name, "gauge", help, {"": value})
 
 
-def counter(name: str, help: str, value: float) -> Family:
-    return Family(name, "counter", help, [("", {}, value)])
+def counter(name: str, help: str, value: float) -> str:
+    return family(name, "counter", help, {"": value})
 
 
-def gauges(name: str, help: str, label: str, values: Mapping[str, float]) -> Family:
+def gauges(name: str, help: str, label: str, values: Mapping[str, float], kind: str = "gauge") -> str:
     """A gauge with one sample per label value."""
-    return Family(name, "gauge", help, [("", {label: key}, value) for key, value in sorted(values.items())])
+    return family(name, kind, help, {_labels(**{label: key}): value for key, value in sorted(values.items())})
 
 
-def counters(name: str, help: str, label: str, values: Mapping[str, float]) -> Family:
-    return gauges(name, help, label, values)._replace(kind="counter")
+counters = partial(gauges, kind="counter")
 
 
-def histogram(name: str, help: str, values: Histogram) -> Family:
+def histogram(name: str, help: str, values: Histogram) -> str:
     """A histogram. The bucket bounds use the unit that ends the metric's name."""
-    bounds = (*(_number(bound) for bound in values.bounds), "+Inf")
-    counts = list(values.cumulative())
-    samples: list[tuple[str, dict[str, str], float]] = [
-        ("_bucket", {"le": bound}, count) for bound, count in zip(bounds, counts, strict=True)
-    ]
-    return Family(name, "histogram", help, [*samples, ("_sum", {}, values.total), ("_count", {}, counts[-1])])
+    bounds, counts = (*map(_number, values.bounds), "+Inf"), list(values.cumulative())
+    buckets = {f"_bucket{_labels(le=bound)}": count for bound, count in zip(bounds, counts, strict=True)}
+    return family(name, "histogram", help, {**buckets, "_sum": values.total, "_count": counts[-1]})
 
 
-def render(families: Iterable[Family]) -> str:
-    lines: list[str] = []
-    for family in families:
-        lines.append(f"# HELP {family.name} {_escape(family.help)}")
-        lines.append(f"# TYPE {family.name} {family.kind}")
-        for suffix, labels, value in family.samples:
-            inner = ",".join(f'{key}="{_escape(text, quotes=True)}"' for key, text in labels.items())
-            lines.append(f"{family.name}{suffix}{f'{{{inner}}}' if inner else ''} {_number(value)}")
-    return "\n".join(lines) + "\n"
+def _labels(**labels: str) -> str:
+    return "{" + ",".join(f'{key}="{_escape(text, quotes=True)}"' for key, text in labels.items()) + "}"
 
 
 def _escape(text: str, *, quotes: bool = False) -> str:
@@ -113,7 +99,7 @@ class LoopLag:
         self.delays.observe(late)
         self.worst = max(self.worst, late)
 
-    def families(self) -> list[Family]:
+    def families(self) -> list[str]:
         """The histogram, and the longest delay since the start."""
         name = "swarm_loop_lag_seconds"
         return [
@@ -122,7 +108,7 @@ class LoopLag:
         ]
 
 
-def process() -> list[Family]:
+def process() -> list[str]:
     """Memory and CPU of this process, under the names that every exporter uses."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     pages = int(Path("/proc/self/statm").read_text().split()[1])
@@ -144,25 +130,22 @@ async def engine(socket: Path = ENGINE_SOCKET) -> str:
     return "".join(f"{line}\n" for line in text.splitlines() if line.startswith(starts))
 
 
-def gossip(stats: Mapping[str, int]) -> list[Family]:
+def gossip(stats: Mapping[str, int]) -> list[str]:
     """Metrics from GossipNode.stats(). States and reasons in its keys become labels."""
-    members = {state.name.lower(): stats.get(f"members_{state.name.lower()}", 0) for state in State}
-    queues = {name: stats.get(f"queue_{name}", 0) for name in QUEUES}
-    refused = {name.removeprefix("refused_"): n for name, n in stats.items() if name.startswith("refused_")}
-    streams = {name.removeprefix("streams_"): n for name, n in stats.items() if name.startswith("streams_")}
+    rest = {**dict.fromkeys(_GOSSIP_HELP, 0), **stats}  # export zeros: alerts cannot use a missing counter
+
+    def take(prefix: str) -> dict[str, int]:
+        return {name.removeprefix(prefix): rest.pop(name) for name in stats if name.startswith(prefix)}
+
+    queues = {name: rest.pop(f"queue_{name}", 0) for name in QUEUES}
     families = [
-        gauges("swarm_gossip_members", "Other members that this node knows, by state.", "state", members),
+        gauges("swarm_gossip_members", "Other members that this node knows, by state.", "state", take("members_")),
         gauges("swarm_gossip_queue", "Facts that wait to be sent, by class.", "class", queues),
-        counters("swarm_gossip_refused_total", "Packets refused, by reason.", "reason", refused),
-        counters("swarm_gossip_streams_total", "TCP exchanges opened, failed or refused.", "kind", streams),
+        counters("swarm_gossip_refused_total", "Packets refused, by reason.", "reason", take("refused_")),
+        counters("swarm_gossip_streams_total", "TCP exchanges opened, failed or refused.", "kind", take("streams_")),
+        *(gauge(f"swarm_gossip_{name}", _GOSSIP_HELP[name], rest.pop(name)) for name in GOSSIP_GAUGES),
     ]
-    for name in GOSSIP_GAUGES:
-        families.append(gauge(f"swarm_gossip_{name}", _GOSSIP_HELP[name], stats.get(name, 0)))
-    shown = {"members_", "refused_", "streams_"}
-    always = dict.fromkeys(_GOSSIP_HELP, 0)  # export zeros: alerts cannot use a missing counter
-    for name, value in sorted({**always, **stats}.items()):
-        if name in GOSSIP_GAUGES or name.removeprefix("queue_") in QUEUES or any(name.startswith(p) for p in shown):
-            continue
+    for name, value in sorted(rest.items()):
         families.append(counter(f"swarm_gossip_{name}_total", _GOSSIP_HELP.get(name, "See monitoring.md."), value))
     return families
 
@@ -190,7 +173,7 @@ _GOSSIP_HELP = {
 }
 
 
-def network(manager: NetworkManager) -> list[Family]:
+def network(manager: NetworkManager) -> list[str]:
     counts = manager.counters
     return [
         counter("swarm_network_rounds_total", "Comparisons of the kernel with the plan.", counts["rounds"]),
@@ -201,12 +184,12 @@ def network(manager: NetworkManager) -> list[Family]:
     ]
 
 
-def worker(part: Worker) -> list[Family]:
+def worker(part: Worker) -> list[str]:
     states = Counter(str(update.status.state) for update in part.statuses())
     return [gauges("swarm_worker_tasks", "Tasks of this host, by observed state.", "state", states)]
 
 
-def raft(status: Status) -> list[Family]:
+def raft(status: Status) -> list[str]:
     members = {"voter": sum(m.voter for m in status.members), "learner": sum(not m.voter for m in status.members)}
     families = [
         gauge("swarm_raft_term", "Current term.", status.term),
@@ -223,7 +206,7 @@ def raft(status: Status) -> list[Family]:
     return families
 
 
-def store(part: Store) -> list[Family]:
+def store(part: Store) -> list[str]:
     """The store's state on this manager, and its latencies."""
     return [
         gauge("swarm_store_index", "Log index of the store.", part.index),
@@ -234,15 +217,15 @@ def store(part: Store) -> list[Family]:
     ]
 
 
-def node(cluster_id: str, node_id: str, manages: bool) -> list[Family]:
+def node(cluster_id: str, node_id: str, manages: bool) -> list[str]:
     """This host's node id, cluster id and role."""
     return [
-        Family("swarm_node_info", "gauge", "Ids.", [("", {"swarm_id": cluster_id, "node_id": node_id}, 1)]),
+        family("swarm_node_info", "gauge", "Ids.", {_labels(swarm_id=cluster_id, node_id=node_id): 1}),
         gauge("swarm_node_manager", "1 on managers.", manages),
     ]
 
 
-def cluster(objects: Mapping[str, int], counts: Counts, leads: bool) -> list[Family]:
+def cluster(objects: Mapping[str, int], counts: Counts, leads: bool) -> list[str]:
     """Cluster-wide metrics. All managers count objects; only the leader counts task starts and failures."""
     nodes = {state: counts.nodes[state] for state in NODE_STATES}
     tasks = {str(state): counts.tasks[state] for state in TaskState}

@@ -20,7 +20,7 @@ from swarm_agent.node import metrics
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.gossip_keys import encode_meta
 from swarm_agent.node.introspection import Introspection, explain_task
-from swarm_agent.node.metrics import Family, LoopLag, counters, gauge, render
+from swarm_agent.node.metrics import LoopLag, counters, gauge
 from swarm_agent.raft.settings import MemberStatus, Status
 from tests.memory_store import memory_store
 from tests.sim.gossip_world import World
@@ -29,10 +29,10 @@ from tests.unit.api.kit import raw_engine
 LINE = re.compile(r'[a-z_]+(\{[a-z]+="[^"]*"\})? -?[0-9.e+-]+')
 
 
-def values(families: list[Family]) -> dict[str, float]:
+def values(families: list[str]) -> dict[str, float]:
     """name{label} → value, as Prometheus would read the text."""
     found = {}
-    for line in render(families).splitlines():
+    for line in "".join(families).splitlines():
         if not line.startswith("#"):
             assert LINE.fullmatch(line), line
             name, _, value = line.rpartition(" ")
@@ -41,7 +41,7 @@ def values(families: list[Family]) -> dict[str, float]:
 
 
 def test_metrics_are_rendered_in_the_prometheus_text_format() -> None:
-    text = render([gauge("a", "Some\nthing.", 1.5), counters("b_total", "Others.", "reason", {'say "x"': 2})])
+    text = "".join([gauge("a", "Some\nthing.", 1.5), counters("b_total", "Others.", "reason", {'say "x"': 2})])
     assert text == (
         "# HELP a Some\\nthing.\n# TYPE a gauge\na 1.5\n"
         '# HELP b_total Others.\n# TYPE b_total counter\nb_total{reason="say \\"x\\""} 2\n'
@@ -55,7 +55,7 @@ def test_every_name_appears_once_and_gossip_has_its_states_as_labels() -> None:
     world.run(5)
     stats = world.nodes["n0"].core.stats()
     families = metrics.gossip({**stats, "refused_replayed": 3})
-    names = [family.name for family in families]
+    names = [family.split()[2] for family in families]
     assert len(names) == len(set(names))
     found = values(families)
     assert found['swarm_gossip_members{state="dead"}'] == 1 and found['swarm_gossip_members{state="alive"}'] == 1

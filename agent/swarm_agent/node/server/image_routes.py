@@ -12,7 +12,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from aiohttp import web
 
@@ -40,6 +40,11 @@ LOOKUP_TTL = 10.0  # seconds that the result of a lookup is cached
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
 
 
+class Lookup(NamedTuple):
+    image: str  # the image id; "" if none was found
+    reason: str = ""  # why none was found, if all nodes were asked
+
+
 class ImageRoutes:
     """Tracks which nodes have which images, and issues tickets for transfers."""
 
@@ -48,8 +53,7 @@ class ImageRoutes:
         self._streams = streams
         self._sources = ImageSources()
         self._image_ids: dict[str, str] = {}  # reference → image id
-        self._not_found: dict[str, str] = {}  # reference → why no image was found
-        self._lookups: dict[tuple[str, bool], tuple[float, asyncio.Task[str]]] = {}
+        self._lookups: dict[tuple[str, bool], asyncio.Task[Lookup]] = {}
         self._ordered: dict[tuple[str, str], str] = {}  # (reference, node id) → outcome; "" while pending
 
     async def handle(self, request: web.Request) -> web.Response:
@@ -70,9 +74,9 @@ class ImageRoutes:
             return ImageOffer(reason=OFF)
         if not cluster.row_key:
             return ImageOffer(reason="a node has an older agent that cannot share images")
-        image = await self._find(reference, asked.everywhere)
+        image, reason = await self._find(reference, asked.everywhere)
         if not image:
-            return ImageOffer(reason=self._not_found.get(reference, "") if asked.everywhere else "")
+            return ImageOffer(reason=reason)
         nodes = self._ready()
         chosen = self._sources.choose(image, node_id, nodes, asked.failures)
         ticket = ImageTicket(node_id, image, int(time.time()) + TICKET_TTL)
@@ -95,25 +99,22 @@ class ImageRoutes:
 
     # --- lookups -----------------------------------------------------------------------------------------------------
 
-    async def _find(self, reference: str, everywhere: bool) -> str:
-        """Resolve a reference to an image id; "" if that fails. Concurrent requests share one lookup."""
+    async def _find(self, reference: str, everywhere: bool) -> Lookup:
+        """Resolve a reference to an image id. Concurrent requests share one lookup."""
         known = self._image_ids.get(reference)
         if known and not everywhere and digest_in(reference) and self._sources.known(known, self._ready()):
-            return known
-        key, now = (reference, everywhere), asyncio.get_running_loop().time()
-        since, lookup = self._lookups.get(key, (0.0, None))
-        if lookup is None or (lookup.done() and now - since > LOOKUP_TTL):
-            lookup = asyncio.create_task(self._look_up(reference, everywhere), name=f"lookup {reference}")
-            self._lookups[key] = now, lookup
-            for old, (started, task) in list(self._lookups.items()):
-                if task.done() and now - started > LOOKUP_TTL:
-                    del self._lookups[old]
-        return await asyncio.shield(lookup)
+            return Lookup(known)
+        key, loop = (reference, everywhere), asyncio.get_running_loop()
+        if key not in self._lookups:
+            expires = loop.time() + LOOKUP_TTL
+            lookup = self._lookups[key] = loop.create_task(self._look_up(*key), name=f"lookup {reference}")
+            lookup.add_done_callback(lambda _: loop.call_at(expires, self._lookups.pop, key))
+        return await asyncio.shield(self._lookups[key])
 
     def _ready(self) -> dict[str, Node]:
         return {node.id: node for node in self._manager.store.view().all(Node) if node.status.state == "ready"}
 
-    async def _look_up(self, reference: str, everywhere: bool) -> str:
+    async def _look_up(self, reference: str, everywhere: bool) -> Lookup:
         """Query the managers' engines. If that finds nothing and `everywhere` is set, query all others."""
         nodes = self._ready()
         managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
@@ -123,15 +124,14 @@ class ImageRoutes:
             asked = set(nodes)
             found |= await self._ask(asked - managers, reference)
             image = agreed(digest_in(reference), found, managers)
-        self._not_found.pop(reference, None)
-        if everywhere and not image:
-            self._not_found[reference] = _explain_missing(reference, self._manager.store.view().all(Node), found)
-        if image:
-            self._image_ids[reference] = image
-            having = {node_id for node_id, info in found.items() if info.id == image}
-            for node_id in sorted(asked):
-                (self._sources.has if node_id in having else self._sources.lost)(image, node_id)
-        return image
+        if not image:
+            known = self._manager.store.view().all(Node)
+            return Lookup("", _explain_missing(reference, known, found) if everywhere else "")
+        self._image_ids[reference] = image
+        having = {node_id for node_id, info in found.items() if info.id == image}
+        for node_id in sorted(asked):
+            (self._sources.has if node_id in having else self._sources.lost)(image, node_id)
+        return Lookup(image)
 
     async def _ask(self, node_ids: Iterable[str], reference: str) -> dict[str, ImageInfo]:
         """The image that each node's engine has for the reference. Omits engines that do not answer."""

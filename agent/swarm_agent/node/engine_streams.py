@@ -144,8 +144,9 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
 
 async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
     """From the socket to the remote. Returns when both directions have ended."""
-    while data := await _receive(sock):
-        await remote.send_bytes(data)
+    with contextlib.suppress(ConnectionError):  # the peer closed with unread data; everything it sent has arrived
+        while data := await asyncio.get_running_loop().sock_recv(sock, CHUNK):
+            await remote.send_bytes(data)
     await remote.send_bytes(b"")
     if not hung_up(sock):
         await write_closed.wait()
@@ -165,13 +166,6 @@ async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Even
         except OSError:
             pass  # the socket accepts no more data; its answer may still be on the way to the remote
         write_closed.set()
-
-
-async def _receive(sock: socket.socket) -> bytes:
-    try:
-        return await asyncio.get_running_loop().sock_recv(sock, CHUNK)
-    except ConnectionError:
-        return b""  # the peer closed with unread data; everything it sent has been received
 
 
 def enable_keepalive(remote: WebSocket, dead_after: int) -> None:

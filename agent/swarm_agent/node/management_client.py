@@ -157,13 +157,14 @@ async def open_websocket(
     remote: str, path: str, context: ssl.SSLContext, seconds: float, **options: Any
 ) -> aiohttp.ClientWebSocketResponse:
     """Open a WebSocket to a manager within `seconds`. `options` are aiohttp's. Raises one of WEBSOCKET_ERRORS."""
-    http = aiohttp.ClientSession()
+    http, url = aiohttp.ClientSession(), f"wss://{remote}{path}"
+    socket: aiohttp.ClientWebSocketResponse
     try:
         async with asyncio.timeout(seconds):
-            url = f"wss://{remote}{path}"
-            return await http.ws_connect(url, ssl=context, server_hostname=tls.MANAGER_NAME, **options)
+            socket = await http.ws_connect(url, ssl=context, server_hostname=tls.MANAGER_NAME, **options)
     finally:
         http.detach()  # the only connection belongs to the WebSocket, or is closed
+    return socket
 
 
 async def call(

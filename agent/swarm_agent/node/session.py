@@ -14,7 +14,6 @@ import asyncio
 import logging
 import random
 import sys
-from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -143,19 +142,6 @@ class SessionClient:
         node_id = self._known().get(address)
         return node_id is not None and self._node.data_plane.liveness(node_id) is False
 
-    def _watch(self, address: str) -> Callable[[], str]:
-        """Return a check that gives a reason to close the new session with this manager, or "" while it is healthy.
-        Only changes count: at the start, the manager may be more up to date than gossip and raft."""
-        was_dead, led = self._is_dead(address), self._node.leader_by_raft()
-
-        def reason_to_close() -> str:
-            if not was_dead and self._is_dead(address):
-                return "gossip reports it as dead"
-            now = self._node.leader_by_raft()
-            return f"{now} leads now" if now not in ("", led, address) else ""
-
-        return reason_to_close
-
     async def _attempt(self, address: str) -> None:
         """Run one session. Returns when it was established and has ended."""
         remote, context = self._node.state.reach(address), self._node.certificates.client_context()
@@ -220,15 +206,19 @@ class SessionClient:
         self._node.assign(message)
 
     async def _send(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
-        reason_to_close = self._watch(address)
+        # Only changes count: at the start, the manager may be more up to date than gossip and raft.
+        was_dead, led = self._is_dead(address), self._node.leader_by_raft()
         await self.connected.wait()
         loop = asyncio.get_running_loop()
         next_beat = loop.time() + self._interval
         while True:
             await is_set_within(self._wake, next_beat - loop.time())
             self._wake.clear()
-            if reason := reason_to_close():
-                log.info("closing the session with %s: %s", address, reason)
+            if not was_dead and self._is_dead(address):
+                log.info("closing the session with %s: gossip reports it as dead", address)
+                return
+            if (leader := self._node.leader_by_raft()) not in ("", led, address):
+                log.info("closing the session with %s: %s leads now", address, leader)
                 return
             if self._new_description:
                 self._new_description = False

@@ -106,3 +106,11 @@ async def test_only_states_that_managers_act_on_are_sent_at_once(state):
     client.report([TaskStatusUpdate("t1", TaskStatus(state=state))])
     assert client._wake.is_set() == (state in (TaskState.READY, TaskState.RUNNING))
     await until(client._wake.is_set)
+
+
+async def test_a_follower_redirects_the_session_to_the_leader(two, known):
+    known.state = replace(known.state, managers=[ManagerPeer(two[1].id, two[1].address)])
+    client = SessionClient(known, random.Random(1))
+    running = asyncio.create_task(client.run())
+    await until(client.connected.is_set)
+    await end(running)

@@ -77,6 +77,6 @@ class StreamBroker:
 
 async def _serve(request: web.Request, sock: socket.socket) -> web.WebSocketResponse:
     with sock:
-        async with websocket(request, MAX_CHUNK) as response:
-            await pump(response, sock)
+        response = await websocket(request, MAX_CHUNK)
+        await pump(response, sock)
     return response

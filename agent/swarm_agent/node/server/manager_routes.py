@@ -56,19 +56,19 @@ async def _raft(request: web.Request) -> web.WebSocketResponse:
     _check_member(request, identity.node_id, member)
     manager.transport.introduced(member, address)
     listed = False
-    async with websocket(request, MAX_MESSAGE) as socket:
-        try:
-            async for message in socket:
-                # A joining member is not listed yet. One that was listed and no longer is has been removed.
-                was, listed = listed, manager.raft.membership.get(member) is not None
-                if was and not listed:
-                    log.info("raft member %x at %s was removed", member, address)
-                    await socket.close()
-                    break
-                if message.type is WSMsgType.BINARY:
-                    manager.raft.deliver(message.data, member)
-        except ConnectionError:
-            log.info("raft member %x at %s closed the connection", member, address)
+    socket = await websocket(request, MAX_MESSAGE)
+    try:
+        async for message in socket:
+            # A joining member is not listed yet. One that was listed and no longer is has been removed.
+            was, listed = listed, manager.raft.membership.get(member) is not None
+            if was and not listed:
+                log.info("raft member %x at %s was removed", member, address)
+                await socket.close()
+                break
+            if message.type is WSMsgType.BINARY:
+                manager.raft.deliver(message.data, member)
+    except ConnectionError:
+        log.info("raft member %x at %s closed the connection", member, address)
     return socket
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import datetime
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, TypeVar
+from weakref import WeakSet
 
 import msgspec
 from aiohttp import web
@@ -14,6 +14,7 @@ from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.node.management_client import REDIRECT
 from swarm_agent.pki.authority import Identity, identity_of_der
 
 if TYPE_CHECKING:
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 MAX_REQUEST = 64 * 1024  # bytes; a signing request has less than 1 KiB
 MANAGER: web.AppKey[ManagerRole] = web.AppKey("manager")
-SOCKETS: web.AppKey[set[web.WebSocketResponse]] = web.AppKey("sockets")
+SOCKETS: web.AppKey[WeakSet[web.WebSocketResponse]] = web.AppKey("sockets")
 """The open WebSockets. A stopping server closes them."""
 
 T = TypeVar("T")
@@ -30,7 +31,7 @@ T = TypeVar("T")
 class LeaderRedirect(ClusterError):
     """This manager does not lead; the message is the leader's address."""
 
-    status = 421
+    status = REDIRECT
 
 
 def peer_certificate(request: web.Request) -> bytes:
@@ -124,14 +125,9 @@ def answer(message: object = None) -> web.Response:
     return web.json_response(body=msgspec.json.encode({} if message is None else message))
 
 
-@contextlib.asynccontextmanager
-async def websocket(request: web.Request, max_message: int) -> AsyncIterator[web.WebSocketResponse]:
+async def websocket(request: web.Request, max_message: int) -> web.WebSocketResponse:
     """Upgrade the request to a WebSocket that accepts messages of up to `max_message` bytes."""
     socket = web.WebSocketResponse(max_msg_size=max_message, compress=False)
     await socket.prepare(request)
-    sockets = request.app[SOCKETS]
-    sockets.add(socket)
-    try:
-        yield socket
-    finally:
-        sockets.discard(socket)
+    request.app[SOCKETS].add(socket)
+    return socket

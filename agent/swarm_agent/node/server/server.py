@@ -24,8 +24,9 @@ import logging
 import random
 import ssl
 import weakref
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
@@ -63,17 +64,17 @@ FIRST_REQUEST = 10.0  # seconds after which a connection without any request is 
 routes = web.RouteTableDef()
 
 
+@dataclass(frozen=True, slots=True)
 class _SocketChannel:
     """A WebSocket as the dispatcher's channel."""
 
-    def __init__(self, socket: web.WebSocketResponse) -> None:
-        self._socket = socket
+    socket: web.WebSocketResponse
 
     async def send(self, data: bytes) -> None:
-        await self._socket.send_bytes(data)
+        await self.socket.send_bytes(data)
 
     async def receive(self) -> bytes | None:
-        message = await self._socket.receive()
+        message = await self.socket.receive()
         return message.data if message.type is WSMsgType.BINARY else None
 
 
@@ -87,7 +88,7 @@ class ManagementServer:
         self.images = ImageRoutes(manager, self.streams)
         middlewares = [self._mark_used, _audit, _errors_as_json]
         self._app = web.Application(client_max_size=MAX_API_REQUEST, middlewares=middlewares)
-        self._app[MANAGER], self._app[SOCKETS] = manager, set()
+        self._app[MANAGER], self._app[SOCKETS] = manager, weakref.WeakSet()
         self._app.add_routes([*routes, *attachment_routes.routes, *manager_routes.routes])
         self._app.router.add_get("/v1/stream/{id}", self.streams.accept)
         self._app.router.add_get("/v1/engine/{node}", self.streams.relay)
@@ -106,8 +107,7 @@ class ManagementServer:
 
     def _connection(self) -> asyncio.Protocol:
         """The protocol of a new connection. aiohttp itself would wait for the first request forever."""
-        assert self._runner.server is not None
-        handler = self._runner.server()
+        handler = cast(web.Server, self._runner.server)()  # `start` has set it up
         asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT + FIRST_REQUEST, self._close_silent, handler)
         return handler
 
@@ -176,21 +176,21 @@ async def _session(request: web.Request) -> web.WebSocketResponse:
     dispatcher = leading(manager)
     until = valid_until(ssl.DER_cert_to_PEM_cert(peer_certificate(request)))
     await manager.store.update(partial(_record_expiry, node_id, until))
-    async with websocket(request, MAX_REPORT) as socket:
-        try:
-            await dispatcher.session(node_id, _SocketChannel(socket))
-        except ConnectionError as error:
-            log.info("session of node %s broke: %s", node_id, error)
-        finally:
-            await socket.close()
+    socket = await websocket(request, MAX_REPORT)
+    try:
+        await dispatcher.session(node_id, _SocketChannel(socket))
+    except ConnectionError as error:
+        log.info("session of node %s broke: %s", node_id, error)
+    finally:
+        await socket.close()
     return socket
 
 
 def _cluster(manager: ManagerRole) -> Cluster:
-    clusters = manager.store.view().all(Cluster)
-    if not clusters:
+    cluster = manager.store.view().cluster()
+    if cluster is None:
         raise NoLeader
-    return clusters[0]
+    return cluster
 
 
 def _record_expiry(node_id: str, until: str, tx: Tx) -> None:

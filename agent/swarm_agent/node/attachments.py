@@ -17,7 +17,8 @@ from dataclasses import dataclass
 import msgspec
 
 from swarm_agent.background import end, spawn
-from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
+from swarm_agent.engine import EngineError, EngineRefusal
+from swarm_agent.manager.reconcile.single_loop import BackgroundLoop
 from swarm_agent.model import times
 from swarm_agent.model.addresses import ip_of, mac_of
 from swarm_agent.model.errors import ClusterError, reason_of
@@ -50,8 +51,10 @@ class ReservedEndpoint:
     ip6: str = ""  # on networks with IPv6
 
 
-class Attachments:
+class Attachments(BackgroundLoop):
     """Reconciles this host's attachments. `ask(path, body)` posts to the leader; `report` sends it task states."""
+
+    NAME = "attachments"
 
     def __init__(
         self,
@@ -60,6 +63,7 @@ class Attachments:
         ask: Callable[[str, bytes], Awaitable[bytes]],
         report: Callable[[list[TaskStatusUpdate]], None],
     ) -> None:
+        super().__init__(retry=RETRY)
         self._engine = engine
         self._plane = plane
         self._ask = ask
@@ -68,7 +72,6 @@ class Attachments:
         self._tasks: dict[str, Task] = {}
         self._rows: dict[str, EndpointRow] = {}
         self._pending: set[str] = set()  # requested attachments, until the leader sends their container id
-        self._wake = asyncio.Event()
         self.steady = asyncio.Lock()  # held while a container is inspected; see api/plain_containers.py
         self._running: set[asyncio.Task[None]] = set()
 
@@ -77,12 +80,13 @@ class Attachments:
         """The cluster networks that this host has."""
         return self._plane.networks
 
-    def start(self) -> None:
-        spawn(self._running, self._run(), "attachments")
+    async def start(self) -> None:
+        await super().start()
         spawn(self._running, self._watch(), "attachments-events")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Stop. With `leave`, containers stop using the cluster's DNS."""
+        await super().stop()
         await end(*self._running)
         if leave:
             await self.release_names()
@@ -106,14 +110,14 @@ class Attachments:
         message.apply_to(self._tasks, {task.id: task for task in own})
         self._pending -= {task.id for task in own if _container_id(task)}
         if self._tasks or self._rows:
-            self._wake.set()
+            self.wake()
         return msgspec.structs.replace(message, tasks=[task for task in message.tasks if not is_attachment(task)])
 
     async def changed(self, container_id: str) -> None:
         """Give a container that was connected or disconnected the right DNS server."""
         with contextlib.suppress(EngineError):
             await container_names.configure_container(await self._engine.inspect(container_id), self._plane.names)
-        self._wake.set()
+        self.wake()
 
     # --- for the front door ------------------------------------------------------------------------------------------
 
@@ -175,7 +179,7 @@ class Attachments:
                     if event is not None and event.action == "connect":
                         await self._connected(event.actor.attributes or {})
                     if self._tasks or self._rows:
-                        self._wake.set()
+                        self.wake()
             await asyncio.sleep(RETRY)
 
     async def _connected(self, event: Mapping[str, str]) -> None:
@@ -184,21 +188,7 @@ class Attachments:
         if event.get("name") not in ours and self._plane.names.has_row(container_id):
             await self.changed(container_id)
 
-    async def _run(self) -> None:
-        while True:
-            await self._wake.wait()
-            self._wake.clear()
-            try:
-                await self._reconcile()
-            except EngineGone as error:
-                log.info("cannot check attachments now: %s", error)
-                await asyncio.sleep(RETRY)
-                self._wake.set()
-            except Exception:
-                log.exception("checking attachments failed")
-                await asyncio.sleep(RETRY)
-
-    async def _reconcile(self) -> None:
+    async def reconcile(self) -> None:
         for task_id in self._rows.keys() - self._tasks.keys():
             await self._withdraw(task_id)
         for task_id in list(self._tasks):

@@ -163,7 +163,7 @@ class Membership:
                 await asyncio.sleep(ENGINE_RETRY)
         await self.images.start()
         await self.worker.start()
-        self.attachments.start()
+        await self.attachments.start()
         spawn(self._running, self.session.run(), "session")
         spawn(self._running, self._watch_description(), "describe")
         spawn(self._running, self.role.follow(), "role")

@@ -200,7 +200,7 @@ async def attachments(plane):
     reported: list[Any] = []
     made = Attachments(plane, plane, plane.ask, reported.extend)
     made.reported = reported
-    made.start()
+    await made.start()
     yield made
     await made.stop()
 

@@ -16,7 +16,7 @@ import logging
 import random
 import ssl
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
@@ -43,11 +43,18 @@ class CertificateHolder:
         self._changing = asyncio.Lock()  # keeps the files consistent with the certificate in use
         self._client = lru_cache(maxsize=1)(lambda current: tls.of_managers(tls.client_context(current)))
         self._server = lru_cache(maxsize=1)(tls.server_context)
+        self._renewal_time = lru_cache(maxsize=1)(partial(renewal_time, rng=random.SystemRandom()))
+        self._key_exposed = False  # the key was on disk in clear, or under an earlier unlock key
 
     @property
     def expired(self) -> bool:
         """Whether the certificate has expired. An expired certificate cannot be renewed."""
         return datetime.datetime.now(datetime.UTC) > self.current.valid_until
+
+    def until_renewal(self) -> float:
+        """Seconds until the certificate must be renewed; 0 when it is due."""
+        left = self._renewal_time(self.current.cert) - datetime.datetime.now(datetime.UTC)
+        return 0.0 if self._key_exposed else max(0.0, left.total_seconds())
 
     def client_context(self) -> ssl.SSLContext:
         """The TLS context for connections to managers, with `server_hostname=MANAGER_NAME`."""
@@ -67,7 +74,9 @@ class CertificateHolder:
         """Use another certificate from now on."""
         async with self._changing:
             await self._replace(certificate)
-        log.info("new node certificate: role %s, valid until %s", certificate.identity.role, certificate.valid_until)
+            self._key_exposed = False
+        role = certificate.identity.role
+        log.info("renewed the node certificate: role %s, valid until %s", role, certificate.valid_until)
 
     async def trust(self, bundle: str) -> None:
         """Trust these roots from now on, and no others."""
@@ -76,9 +85,11 @@ class CertificateHolder:
         log.info("trusting %d root certificates now", len(authority.certificates_in(bundle)))
 
     async def change_lock(self, lock: bytes | None) -> None:
-        """Encrypt this node's keys on disk with another unlock key; None stores them in clear."""
+        """Encrypt this node's keys on disk with another unlock key, which makes a renewal due. None stores them in
+        clear."""
         async with self._changing:
             await asyncio.to_thread(self.keys.change_lock, lock, self.current)
+            self._key_exposed |= lock is not None
 
     async def _replace(self, certificate: NodeCertificate) -> None:
         await asyncio.to_thread(self.keys.save_certificate, certificate)

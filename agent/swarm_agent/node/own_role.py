@@ -8,9 +8,7 @@ new address reports it to the leader.
 from __future__ import annotations
 
 import asyncio
-import datetime
 import logging
-import random
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -21,7 +19,6 @@ from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
 
-from .certificates import renewal_time
 from .state import new_raft_id
 
 if TYPE_CHECKING:
@@ -46,7 +43,6 @@ class OwnRole:
         self._joined_raft = False
         self._mismatch_since: float | None = None
         self._welcome: Welcome | None = None
-        self._renewal_wanted = False
         self._wake = asyncio.Event()
         self._ending: set[asyncio.Task[None]] = set()
 
@@ -60,7 +56,7 @@ class OwnRole:
             self._member.certificates,
             liveness=self._member.data_plane.liveness,
             on_fatal=self._member.host.on_fatal,
-            relocked=self._want_renewal,
+            relocked=self._wake.set,
             keys_settled=self._member.data_plane.all_hold,
             api=self._member.host.api,
             gossip_port=self._member.host.settings.gossip_port,
@@ -120,7 +116,6 @@ class OwnRole:
             await self._end(role)
             raise
         self.manager = role
-        self._joined_raft = False
 
     async def _become_worker(self) -> None:
         log.info("this node becomes a worker")
@@ -150,42 +145,29 @@ class OwnRole:
         self._welcome = message
         self._wake.set()
 
-    def _want_renewal(self) -> None:
-        self._renewal_wanted = True
-        self._wake.set()
-
     async def follow(self) -> None:
         """Follow the role in the node object, and renew the certificate in time."""
-        certificates, rng = self._member.certificates, random.SystemRandom()
-        renew_at = renewal_time(certificates.current.cert, rng)
         while True:
-            left = (renew_at - datetime.datetime.now(datetime.UTC)).total_seconds()
-            await is_set_within(self._wake, max(0.0, min(left, CHECK_INTERVAL)))
+            await is_set_within(self._wake, min(self._member.certificates.until_renewal(), CHECK_INTERVAL))
             self._wake.clear()
             try:
-                await self._reconcile_certificate(due=left <= 0)
+                await self._reconcile_certificate()
                 if self._welcome is not None:
                     await self._reconcile_role(self._welcome.node)
             except (ClusterError, OSError, TimeoutError) as error:
                 log.warning("cannot change the role or certificate now: %s", reason_of(error))
                 await asyncio.sleep(RETRY)
                 self._wake.set()
-            renew_at = renewal_time(certificates.current.cert, rng)
 
-    async def _reconcile_certificate(self, *, due: bool) -> None:
-        """Trust the leader's root bundle. Renew the certificate if it is due, requested or from another issuer."""
+    async def _reconcile_certificate(self) -> None:
+        """Trust the leader's root bundle. Renew the certificate if it is due or from another issuer."""
         certificates, welcome = self._member.certificates, self._welcome
         if welcome is not None and welcome.root_ca and welcome.root_ca != certificates.current.root:
             await certificates.trust(welcome.root_ca)
             self._member.certificate_changed()
         issuer = welcome.issuer if welcome is not None else ""
-        if due or self._renewal_wanted or (issuer and issuer != certificates.current.tls_info.cert_issuer_public_key):
-            self._renewal_wanted = False  # before the call, so that a request during it is kept
-            try:
-                await self._renew()
-            except Exception:
-                self._renewal_wanted = True
-                raise
+        if not certificates.until_renewal() or issuer not in ("", certificates.current.tls_info.cert_issuer_public_key):
+            await self._renew()
 
     async def _renew(self) -> None:
         certificates = self._member.certificates

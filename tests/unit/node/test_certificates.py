@@ -6,7 +6,6 @@ import random
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -173,19 +172,19 @@ async def test_a_recent_certificate_is_kept(member):
     assert not await _renewed(membership, membership.certificates.current.cert, 0.3)
 
 
-async def test_a_requested_renewal_is_repeated_until_it_succeeds(monkeypatch, tmp_path):
-    """Autolock requests a renewal, because the old key was stored unencrypted."""
-    results = [NoLeader(), None]
+async def test_a_new_unlock_key_causes_a_renewal_that_is_repeated_until_it_succeeds(member, monkeypatch):
+    """The old key was stored unencrypted."""
+    failures, renew = [NoLeader()], OwnRole._renew
 
-    async def renew(_: OwnRole) -> None:
-        if error := results.pop(0):
-            raise error
+    async def fail_once(role: OwnRole) -> None:
+        if failures:
+            raise failures.pop()
+        await renew(role)
 
-    monkeypatch.setattr(OwnRole, "_renew", renew)
-    role = OwnRole(SimpleNamespace(host=SimpleNamespace(folder=tmp_path), certificates=None))
-    role._want_renewal()
-    with pytest.raises(NoLeader):
-        await role._reconcile_certificate(due=False)
-    await role._reconcile_certificate(due=False)
-    await role._reconcile_certificate(due=False)
-    assert results == []
+    monkeypatch.setattr(OwnRole, "_renew", fail_once)
+    membership = member(NOW, 10 * HOUR)
+    certificates = membership.certificates
+    await certificates.change_lock(bytes(32))
+    await certificates.trust(certificates.current.root)  # keeps the key, so the renewal is still due
+    assert await _renewed(membership, certificates.current.cert, 10)
+    assert failures == [] and certificates.until_renewal() > 0

@@ -36,23 +36,18 @@ class Settings:
 def load(path: Path = DEFAULT_FILE) -> Settings:
     """Read the file; a missing file means the defaults. Raises SettingsError on unknown keys and wrong types."""
     try:
-        text = path.read_text()
+        values = tomllib.loads(path.read_text())
     except FileNotFoundError:
         return Settings()
-    try:
-        values = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise SettingsError(f"{path}: {error}") from None
-    known = {field.name: field for field in dataclasses.fields(Settings)}
-    chosen: dict[str, object] = {}
+    defaults = dataclasses.asdict(Settings())
     for key, value in values.items():
-        if key not in known:
-            raise SettingsError(f"{path}: unknown setting {key!r}; use one of {', '.join(sorted(known))}")
-        default = known[key].default
-        wanted: type = str if isinstance(default, Path) else type(default)
-        if not isinstance(value, wanted) or isinstance(value, bool):
+        if key not in defaults:
+            raise SettingsError(f"{path}: unknown setting {key!r}; use one of {', '.join(sorted(defaults))}")
+        wanted = str if isinstance(defaults[key], Path) else type(defaults[key])
+        if type(value) is not wanted:
             raise SettingsError(f"{path}: {key} must be of type {wanted.__name__}, not {value!r}")
-        chosen[key] = Path(str(value)) if isinstance(default, Path) else value
-    if chosen.get("balancer", "auto") not in BALANCERS:
-        raise SettingsError(f"{path}: balancer must be one of {', '.join(BALANCERS)}, not {chosen['balancer']!r}")
-    return Settings(**chosen)  # type: ignore[arg-type]
+    if values.get("balancer", "auto") not in BALANCERS:
+        raise SettingsError(f"{path}: balancer must be one of {', '.join(BALANCERS)}, not {values['balancer']!r}")
+    return Settings(**{key: type(defaults[key])(value) for key, value in values.items()})

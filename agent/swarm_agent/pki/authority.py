@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -27,6 +28,7 @@ CURVES = ("secp256r1", "secp384r1", "secp521r1")
 MIN_NODE_LIFE = timedelta(hours=1)
 
 SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+E = TypeVar("E", bound=x509.ExtensionType)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,10 @@ def _pem(cert: x509.Certificate) -> str:
     return cert.public_bytes(serialization.Encoding.PEM).decode()
 
 
+def _extension(cert: x509.Certificate, kind: type[E]) -> E | None:
+    return next((extension.value for extension in cert.extensions if isinstance(extension.value, kind)), None)
+
+
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: CertificatePublicKeyTypes, start: datetime, end: datetime
 ) -> x509.CertificateBuilder:
@@ -69,7 +75,7 @@ def _load_key(pem: str) -> SigningKey:
         key = serialization.load_pem_private_key(pem.encode(), None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise InvalidArgument("the CA key cannot be read: it must be a PEM key without a passphrase") from None
-    if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
+    if not isinstance(key, SigningKey):
         raise InvalidArgument("the CA key must be an RSA or ECDSA key")
     return key
 
@@ -161,11 +167,9 @@ class Authority:
 
 def _key_identifier(issuer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     """Identifies the signing key. A cluster's roots may share a name, so OpenSSL needs this to distinguish them."""
-    try:
-        known = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-    except x509.ExtensionNotFound:
-        return x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.public_key())  # type: ignore[arg-type]
-    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(known)
+    if known := _extension(issuer, x509.SubjectKeyIdentifier):
+        return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(known)
+    return x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.public_key())  # type: ignore[arg-type]
 
 
 def certificates_in(pem: str) -> list[str]:
@@ -184,11 +188,8 @@ def one_root(pem: str) -> str:
     if len(found) != 1:
         raise InvalidArgument("the desired CA certificate cannot contain multiple certificates")
     cert = _read(found[0])
-    try:
-        authority = cert.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except x509.ExtensionNotFound:
-        authority = False
-    if not authority:
+    constraints = _extension(cert, x509.BasicConstraints)
+    if constraints is None or not constraints.ca:
         raise InvalidArgument("the desired CA certificate is not one of a certificate authority")
     if not _is_strong(cert.public_key()):
         raise InvalidArgument(
@@ -216,11 +217,8 @@ def is_request_of(csr_pem: str, cert_pem: str) -> bool:
 
 def has_name(cert_pem: str, name: str) -> bool:
     """True when the certificate is valid for the DNS name."""
-    try:
-        names = _read(cert_pem).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except x509.ExtensionNotFound:
-        return False
-    return name in names.get_values_for_type(x509.DNSName)
+    names = _extension(_read(cert_pem), x509.SubjectAlternativeName)
+    return names is not None and name in names.get_values_for_type(x509.DNSName)
 
 
 def same_key(cert_pem: str, other_pem: str) -> bool:

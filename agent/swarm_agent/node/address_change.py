@@ -21,7 +21,6 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -36,9 +35,6 @@ from .addresses import Resolved, Subnet, is_here, source_address
 from .state import SavedState, first_manager
 
 log = logging.getLogger(__name__)
-
-CHECK_INTERVAL = 2.0  # seconds between checks of the host's addresses
-CONFIRMATIONS = 3  # consecutive checks that must agree: an interface briefly has no address while it is set up
 
 
 async def resolve(
@@ -89,18 +85,6 @@ def moved(state: SavedState, address: str) -> SavedState:
         for peer in state.managers
     ]
     return replace(fresh, managers=peers)
-
-
-async def next_address(current: Callable[[], SavedState | None], engine: Engine) -> str:
-    """Wait until this host has lost its advertised address for several checks. Returns the replacement."""
-    last, times = "", 0
-    while times < CONFIRMATIONS:
-        await asyncio.sleep(CHECK_INTERVAL)
-        state = current()
-        address = await new_address(state, engine) if state is not None else ""
-        times = 0 if not address else times + 1 if address == last else 1
-        last = address
-    return last
 
 
 async def new_address(state: SavedState, engine: Engine) -> str:

@@ -47,15 +47,13 @@ MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a word of fou
 async def save(manager: ManagerRole, secret: bytes) -> AsyncGenerator[bytes, None]:
     """The backup file in chunks. Raises BadRequest (weak secret) or ClusterError (no quorum) before the first chunk."""
     check_secret(secret)
-    view = await manager.store.read()
-    clusters = view.all(Cluster)
-    if not clusters:
+    if (await manager.store.read()).cluster() is None:
         raise FailedPrecondition("there is no cluster to save yet")
     # No await between these calls, so that the snapshot matches the applied index.
     status, parts = manager.raft.status(), manager.store.snapshot()
     head = ArchiveHead(
         created=times.now(),
-        cluster_id=clusters[0].id,
+        cluster_id=manager.cluster_id,
         node_id=manager.node_id,
         hostname=socket.gethostname(),
         index=status.applied,

@@ -116,11 +116,10 @@ class NewCluster:
     write_initial_snapshot: Callable[[StateFolder, NodeKeys], None] | None = None  # blocks
 
 
-def begin(
-    settings: InitRequest, where: Resolved, hostname: str, now: datetime.datetime, rng: random.Random
-) -> NewCluster:
+def begin(settings: InitRequest, where: Resolved, hostname: str, rng: random.Random) -> NewCluster:
     """Create the ids, keys and objects of a new cluster; takes some milliseconds. `settings` comes from
     `with_defaults`. Raises InvalidArgument when it supplies an unusable root CA."""
+    now = datetime.datetime.now(datetime.UTC)
     root = roots.checked_root(settings.spec.ca_config, now) or Authority.create(now)
     if not root.key:
         raise InvalidArgument("cannot create a cluster from a CA certificate without its key")

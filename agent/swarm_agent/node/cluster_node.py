@@ -15,17 +15,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import datetime
 import enum
 import logging
 import random
 import socket
+from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
-from swarm_agent.background import end
+from swarm_agent.background import end, spawn
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
 from swarm_agent.model.ids import new_id
@@ -40,7 +40,7 @@ from . import address_change, addresses, bootstrap
 from .addresses import Resolved
 from .attachments import Attachments
 from .introspection import Introspection
-from .keys import is_locked, opens
+from .keys import load_certificate
 from .management_client import request_admission
 from .membership import Host, Membership
 from .settings import Settings
@@ -53,6 +53,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 READY_TIMEOUT = 20.0  # seconds to take part in the cluster after init, join, unlock or start, as in Swarm
+ADDRESS_INTERVAL = 2.0  # seconds between checks of the host's addresses
+CONFIRMATIONS = 3  # consecutive checks that must agree: an interface briefly has no address while it is set up
 
 
 class LocalState(enum.StrEnum):
@@ -71,7 +73,7 @@ class ClusterNode:
     def __init__(
         self, settings: Settings, engine: Engine, *, api: ApiHandler, on_fatal: Callable[[BaseException], None]
     ) -> None:
-        self._settings = settings
+        self._port = settings.management_port
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
         self._new_membership = partial(Membership, Host(settings, self._folder, engine, api, on_fatal))
@@ -80,7 +82,7 @@ class ClusterNode:
         self._changing = asyncio.Lock()
         self._starting: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[None] | None = None
-        self._watching: list[asyncio.Task[None]] = []
+        self._watching: set[asyncio.Task[None]] = set()
         self._rng = random.SystemRandom()
         self._failure = ""
         self.introspection = Introspection(lambda: self._membership, lambda: str(self.local_state))
@@ -179,21 +181,21 @@ class ClusterNode:
 
     async def start(self) -> None:
         """Resume the membership in the state folder, if any. Returns before its parts have started."""
-        self._watching = [
-            asyncio.create_task(self._watch_address(), name="address-change"),
-            asyncio.create_task(self.introspection.lag.watch(), name="loop-lag"),
-        ]
+        spawn(self._watching, self._watch_address(), "address-change")
+        spawn(self._watching, self.introspection.lag.watch(), "loop-lag")
         state = await asyncio.to_thread(self._folder.load)
         if state is None:
             return
-        if await asyncio.to_thread(is_locked, self._folder):
+        try:
+            await self._load_membership(state, None)
+        except locking.Locked:
             self._locked = state
             log.info("this manager is locked; run `docker swarm unlock` and enter the cluster's unlock key")
-            return
-        await self._load_membership(state, None)
 
     async def _load_membership(self, state: SavedState, lock: bytes | None) -> None:
-        certificate = await asyncio.to_thread(NodeCertificate.load, self._folder.certificates, lock)
+        """Start a saved membership in the background. Raises Locked."""
+        certificate = await asyncio.to_thread(load_certificate, self._folder, lock)
+        self._locked, self._failure = None, ""
         if certificate is None:
             self._failure = f"the node's certificate in {self._folder.certificates} is missing or incomplete"
             return
@@ -234,19 +236,17 @@ class ClusterNode:
             if self._locked is None:
                 self.manager()  # raises Unavailable on a worker
                 raise Conflict(errors.NOT_LOCKED)
-            lock = locking.parse_unlock_key(text)
-            if lock is None or not await asyncio.to_thread(opens, self._folder, lock):
-                raise Unauthorized(errors.WRONG_UNLOCK_KEY)
-            state, self._locked = self._locked, None
-            await self._load_membership(state, lock)
+            try:
+                await self._load_membership(self._locked, locking.parse_unlock_key(text))
+            except locking.Locked:
+                raise Unauthorized(errors.WRONG_UNLOCK_KEY) from None
             await self.settled()
             if self._failure:
                 raise Unavailable(self._failure)
 
     async def stop(self) -> None:
         """Stop the agent's parts. Containers keep running."""
-        await end(*self._watching)
-        await self._stop_joining()
+        await end(*self._watching, self._joining)
         if self._membership is not None:
             await self._end(self._membership)
 
@@ -259,26 +259,27 @@ class ClusterNode:
 
     async def _watch_address(self) -> None:
         """Continue at another address when this host has lost the one that it advertises."""
+        found: deque[str] = deque(maxlen=CONFIRMATIONS)
         while True:
-            address = await address_change.next_address(
-                lambda: self._membership.state if self._membership is not None else None, self._engine
-            )
+            await asyncio.sleep(ADDRESS_INTERVAL)
             try:
                 async with self._changing:
-                    membership = self._membership  # it may be another one by now
-                    if membership is None or self._is_joining:
+                    if self._membership is None or self._is_joining:
+                        found.clear()
                         continue
-                    if address == await address_change.new_address(membership.state, self._engine):
-                        await self._move(membership, address)
+                    address = await address_change.new_address(self._membership.state, self._engine)
+                    found.append(address)
+                    if address and found.count(address) == CONFIRMATIONS:
+                        found.clear()
+                        await self._move(self._membership, address)
             except Exception:  # keep watching
-                log.exception("cannot continue at the new address %s", address)
+                log.exception("cannot continue at a new address")
 
     async def _move(self, membership: Membership, address: str) -> None:
         state = address_change.moved(membership.state, address)
         log.warning("this host's address changed from %s to %s", membership.state.advertise, address)
         await self._end(membership)
         await asyncio.to_thread(self._folder.save, state)
-        self._failure = ""
         await self._load_membership(state, membership.certificates.keys.lock)
 
     # --- founding a cluster ------------------------------------------------------------------------------------------
@@ -294,9 +295,8 @@ class ClusterNode:
                 return await self._force_new_cluster(request)
             self._check_outside()
             settings = bootstrap.with_defaults(request)
-            where = await address_change.resolve(request, self._engine, self._settings.management_port)
-            now = datetime.datetime.now(datetime.UTC)
-            new = await asyncio.to_thread(bootstrap.begin, settings, where, socket.gethostname(), now, self._rng)
+            where = await address_change.resolve(request, self._engine, self._port)
+            new = await asyncio.to_thread(bootstrap.begin, settings, where, socket.gethostname(), self._rng)
             return await self._found(new)
 
     async def _force_new_cluster(self, request: InitRequest) -> str:
@@ -307,7 +307,7 @@ class ClusterNode:
         old = self._require_membership()
         if old.manager is None:
             raise Unavailable(errors.NOT_A_MANAGER)
-        state = await address_change.readdressed(old.state, request, self._engine, self._settings.management_port)
+        state = await address_change.readdressed(old.state, request, self._engine, self._port)
         await self._end(old)
         self._failure, certificates = "", old.certificates
         fresh = self._membership = self._new_membership(state, certificates.current, certificates.keys.lock)
@@ -332,7 +332,7 @@ class ClusterNode:
         async with self._changing:
             self._check_outside()
             saved = await asyncio.to_thread(backup.load, Path(request.path), secret)
-            where = await address_change.resolve(request, self._engine, self._settings.management_port)
+            where = await address_change.resolve(request, self._engine, self._port)
             new = await backup.begin(saved, where, socket.gethostname(), new_id(self._rng))
             node_id = await self._found(new)
             log.info("cluster %s restored from the snapshot of %s", new.state.cluster_id, saved.head.created)
@@ -355,8 +355,8 @@ class ClusterNode:
             if not request.remote_addrs or not request.remote_addrs[0]:
                 raise BadRequest("at least 1 RemoteAddr is required to join")
             availability = bootstrap.check_availability(request.availability)
-            remote = addresses.with_port(request.remote_addrs[0], self._settings.management_port)
-            where = await address_change.resolve(request, self._engine, self._settings.management_port, remote=remote)
+            remote = addresses.with_port(request.remote_addrs[0], self._port)
+            where = await address_change.resolve(request, self._engine, self._port, remote=remote)
             admitting = request_admission(remote, request.join_token, availability, socket.gethostname())
             joining = self._joining = asyncio.create_task(self._join(admitting, where), name="join")
             try:
@@ -380,26 +380,15 @@ class ClusterNode:
         if error is not None:
             self._failure = f"this node could not join: {error}; run `docker swarm leave` before you try again"
 
-    async def _stop_joining(self) -> bool:
-        """Cancel a background join. Returns True if one was running and is now cancelled."""
-        joining, self._joining = self._joining, None
-        if joining is None or joining.done():
-            return False
-        await end(joining)
-        return joining.cancelled()
-
     async def leave(self, force: bool) -> None:
         """Leave the cluster: remove its tasks and this host's state. Raises Unavailable with Swarm's warnings."""
         async with self._changing:
-            if await self._stop_joining():
-                await asyncio.to_thread(self._folder.forget)
-                log.info("stopped trying to join a cluster")
-                return
-            membership = self._membership
+            if self.local_state is LocalState.INACTIVE:
+                raise Unavailable(errors.NO_SWARM)
             if self._locked is not None and not force:
                 raise Unavailable(errors.LEAVE_LOCKED)
-            if membership is None and self._locked is None and not self._failure:
-                raise Unavailable(errors.NO_SWARM)
+            await end(self._joining)
+            membership = self._membership
             if membership is not None and membership.manager is not None:
                 if not force:
                     raise Unavailable(membership.manager.leave_warning())
@@ -416,7 +405,7 @@ class ClusterNode:
             log.info("this node left its cluster")
 
     def _check_outside(self) -> None:
-        if self._membership is not None or self._locked is not None or self._failure or self._is_joining:
+        if self.local_state is not LocalState.INACTIVE:
             raise Unavailable(errors.SWARM_EXISTS)
 
     async def _enter(self, membership: Membership, starting: Awaitable[None]) -> None:

@@ -133,20 +133,11 @@ def rotation_is_due(keys: RaftKeys, lock: bytes | None, now: int) -> bool:
     return lock is not None and keys.lock != lock_name(lock)
 
 
-def is_locked(folder: StateFolder) -> bool:
-    """True when this host's keys need an unlock key."""
-    files = (folder.raft_key, folder.certificates / "node.key")
-    return any(locking.is_locked(file.read_bytes()) for file in files if file.exists())
-
-
-def opens(folder: StateFolder, lock: bytes) -> bool:
-    """Whether this unlock key decrypts this host's keys."""
-    try:
-        with contextlib.suppress(FileNotFoundError):
-            locking.unwrap(folder.raft_key.read_bytes(), lock)
-        return NodeCertificate.load(folder.certificates, lock) is not None
-    except locking.Locked:
-        return False
+def load_certificate(folder: StateFolder, lock: bytes | None) -> NodeCertificate | None:
+    """This host's certificate; None if it is missing or incomplete. Raises Locked unless `lock` opens all keys."""
+    with contextlib.suppress(FileNotFoundError):
+        locking.unwrap(folder.raft_key.read_bytes(), lock)
+    return NodeCertificate.load(folder.certificates, lock)
 
 
 class Autolock(SingleLoop):
@@ -164,10 +155,10 @@ class Autolock(SingleLoop):
         self._relocked = relocked
 
     async def reconcile(self) -> None:
-        clusters = self._store.view().all(Cluster)
-        if not clusters:
+        cluster = self._store.view().cluster()
+        if cluster is None:
             return
-        keys, wanted = self._certificates.keys, locking.parse_unlock_key(clusters[0].unlock_key)
+        keys, wanted = self._certificates.keys, locking.parse_unlock_key(cluster.unlock_key)
         if wanted != keys.lock:
             await self._certificates.change_lock(wanted)
             log.info("this manager's keys are %s", "locked" if wanted is not None else "no longer locked")

@@ -21,7 +21,7 @@ from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import Leader
-from swarm_agent.model.errors import ClusterError, reason_of
+from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import RaftConfig
@@ -121,7 +121,9 @@ class ManagerRole:
 
     @property
     def raft(self) -> RaftNode:
-        assert self._raft is not None, "the manager is not started"
+        """This manager's raft member. Raises Unavailable until `start` has opened the log."""
+        if self._raft is None:
+            raise Unavailable(MANAGER_NOT_READY)
         return self._raft
 
     @property
@@ -225,8 +227,6 @@ class ManagerRole:
 
     def leave_warning(self) -> str:
         """Swarm's warning for a manager that leaves without --force."""
-        if not self.ready:
-            return leave_warning(0, 0)
         known = [node.manager_status for node in self.store.view().all(Node) if node.manager_status is not None]
         unreachable = sum(status.reachability == UNREACHABLE for status in known)
         return leave_warning(len(known) - unreachable, unreachable)
@@ -259,7 +259,6 @@ class ManagerRole:
                     await self._stop_leading()
             except Exception:
                 log.exception("starting or stopping the leader's loops failed; retrying")
-                await self._stop_leading()
                 await asyncio.sleep(1)
                 continue
             await self._leadership.wait()

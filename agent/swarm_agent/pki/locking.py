@@ -60,11 +60,6 @@ def wrap_for(plain: bytes, keys: Iterable[bytes | None]) -> bytes:
     return b"".join(wrap(plain, key) for key in dict.fromkeys(keys))
 
 
-def is_locked(content: bytes) -> bool:
-    """True when the content has encrypted blocks and no plain one."""
-    return _BLOCK.search(content) is not None and not _BLOCK.sub(b"", content).strip()
-
-
 def unwrap(content: bytes, key: bytes | None) -> bytes:
     """The plain content. Raises Locked if the key is missing or wrong."""
     if key is not None:
@@ -75,6 +70,6 @@ def unwrap(content: bytes, key: bytes | None) -> bytes:
             except InvalidTag:
                 continue
     plain = _BLOCK.sub(b"", content)
-    if plain.strip():
+    if plain.strip() or plain == content:  # an empty file is damaged, not locked
         return plain
     raise Locked

@@ -8,7 +8,6 @@
 from __future__ import annotations
 
 import asyncio
-import datetime
 import json
 import random
 import resource
@@ -40,8 +39,7 @@ async def found(folder: Path) -> ManagerRole:
     """Create a cluster whose only manager is this process. Its node is drained because it has no worker."""
     settings = bootstrap.with_defaults(InitRequest(availability="drain"))
     where = Resolved(ADDRESS, PORT, ADDRESS, PORT, ADDRESS)
-    now = datetime.datetime.now(datetime.UTC)
-    new = bootstrap.begin(settings, where, "leader", now, random.SystemRandom())
+    new = bootstrap.begin(settings, where, "leader", random.SystemRandom())
     home = StateFolder(folder)
     new.certificate.save(home.certificates)
 

@@ -10,10 +10,11 @@ import time
 
 import pytest
 
-from swarm_agent.model.errors import Unavailable
+from swarm_agent.model.errors import Unauthorized, Unavailable
 from swarm_agent.model.requests import JoinRequest
-from swarm_agent.node import cluster_node, management_client
+from swarm_agent.node import address_change, cluster_node, management_client
 from swarm_agent.pki.authority import Authority
+from swarm_agent.pki.locking import format_unlock_key
 from swarm_agent.pki.tokens import new_token
 from tests.unit.node.two_managers import until
 from tests.unit.node.whole_node import init_request
@@ -47,9 +48,28 @@ async def test_an_unlocked_manager_is_active_when_the_call_returns(hosts):
     node = await hosts.restarted()
     await node.settled()
     assert node.local_state == "locked"
+    for wrong in ("nonsense", format_unlock_key(bytes(32))):
+        with pytest.raises(Unauthorized):
+            await node.unlock(wrong)
+        assert node.local_state == "locked"
     await node.unlock(key)
     assert node.local_state == "active"
     assert node.manager().cluster.unlock_key == key
+
+
+async def test_a_node_moves_when_three_checks_in_a_row_find_the_same_new_address(hosts, monkeypatch):
+    answers = ["127.0.0.3", "127.0.0.3", "", "127.0.0.3", "127.0.0.2", "127.0.0.2", "127.0.0.2"]
+
+    async def new_address(state, engine):
+        assert not answers or state.advertise == "127.0.0.1"
+        return answers.pop(0) if answers else ""
+
+    monkeypatch.setattr(cluster_node, "ADDRESS_INTERVAL", 0.01)
+    monkeypatch.setattr(address_change, "new_address", new_address)
+    node = await hosts.make()
+    await node.init(init_request())
+    await until(lambda: node.node_addr != "127.0.0.1" and node.local_state == "active")
+    assert node.node_addr == node._folder.load().advertise == "127.0.0.2"
 
 
 async def test_a_join_on_a_slow_disk_does_not_save_its_state_concurrently(hosts, monkeypatch):

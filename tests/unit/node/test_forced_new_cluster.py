@@ -6,7 +6,6 @@ from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import OrchestrationConfig, SwarmSpec
-from swarm_agent.node.keys import is_locked
 from tests.unit.node.two_managers import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port
@@ -41,7 +40,7 @@ async def test_addresses_settings_and_autolock_are_taken_from_the_request(hosts,
     assert cluster.unlock_key and cluster.spec.encryption_config.auto_lock_managers
     assert manager.manager().store.view().get(Node, node_id).spec.availability == "drain"
     assert manager.node_addr == "127.0.0.2" and manager.manager().leader_addr == f"127.0.0.2:{port}"
-    await until(lambda: is_locked(manager._folder))
+    await until(lambda: manager._membership.certificates.keys.lock is not None)
     manager = await hosts.restarted()
     await manager.unlock(cluster.unlock_key)
     assert manager.node_addr == "127.0.0.2"

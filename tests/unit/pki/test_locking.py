@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from swarm_agent.node.keys import KEY_LIFE, NodeKeys, is_locked, lock_name, opens, rotation_is_due
+from swarm_agent.node.keys import KEY_LIFE, NodeKeys, load_certificate, lock_name, rotation_is_due
 from swarm_agent.node.state import StateFolder
 from swarm_agent.pki import authority, files, locking
 from swarm_agent.pki.authority import Authority, Identity
@@ -16,6 +16,13 @@ from swarm_agent.pki.locking import Locked
 
 A, B = b"a" * 32, b"b" * 32
 NOW = datetime.datetime.now(datetime.UTC)
+
+
+def opens(folder: StateFolder, lock: bytes | None) -> bool:
+    try:
+        return load_certificate(folder, lock) is not None
+    except Locked:
+        return False
 
 
 def certificate() -> NodeCertificate:
@@ -38,7 +45,7 @@ def test_malformed_unlock_keys_are_refused(text):
 
 def test_locked_content_needs_its_key():
     content = locking.wrap(b"secret", A)
-    assert b"secret" not in content and locking.is_locked(content)
+    assert b"secret" not in content
     assert locking.unwrap(content, A) == b"secret"
     for other in (None, B):
         with pytest.raises(Locked):
@@ -49,7 +56,7 @@ def test_content_for_two_locks_opens_with_each():
     content = locking.wrap_for(b"secret\n", (A, B))
     assert locking.unwrap(content, A) == locking.unwrap(content, B) == b"secret\n"
     half = locking.wrap_for(b"secret\n", (None, B))
-    assert not locking.is_locked(half) and locking.unwrap(half, None) == b"secret\n"
+    assert locking.unwrap(half, None) == b"secret\n"
 
 
 @pytest.fixture
@@ -81,7 +88,7 @@ def test_after_a_crash_during_a_lock_change_the_old_or_new_lock_opens_the_keys(t
             done = False
         monkeypatch.undo()
         fitting = [lock for lock in (old, new) if lock is None or opens(folder, lock)]
-        if is_locked(folder):
+        if not opens(folder, None):
             fitting = [lock for lock in fitting if lock is not None]
         assert fitting
         found = NodeKeys(folder, fitting[0])
@@ -89,7 +96,7 @@ def test_after_a_crash_during_a_lock_change_the_old_or_new_lock_opens_the_keys(t
         assert NodeCertificate.load(folder.certificates, fitting[0]) == present
         if done:
             assert crash > 1, "no crash was simulated"
-            assert is_locked(folder) == (new is not None)
+            assert opens(folder, None) == (new is None)
             return
     raise AssertionError("the change never ended")
 

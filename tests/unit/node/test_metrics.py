@@ -59,6 +59,7 @@ def test_every_name_appears_once_and_gossip_has_its_states_as_labels() -> None:
     assert len(names) == len(set(names))
     found = values(families)
     assert found['swarm_gossip_members{state="dead"}'] == 1 and found['swarm_gossip_members{state="alive"}'] == 1
+    assert 'swarm_gossip_members{state="refused"}' not in found
     assert found['swarm_gossip_refused_total{reason="replayed"}'] == 3
     assert found["swarm_gossip_deaths_total"] == 1 and found["swarm_gossip_probes_total"] == stats["probes"] > 0
     assert 'swarm_gossip_queue{class="own"}' in found and found["swarm_gossip_health"] >= 0

@@ -14,20 +14,19 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.services import unknown_networks
+from swarm_agent.manager.control import networks, page_tokens, services
 from swarm_agent.model import predefined
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError, Forbidden
 from swarm_agent.model.objects import Config, Node, Secret, Task
 from swarm_agent.model.specs import ServiceSpec
-from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
 
-from . import cluster_networks, images, operations, secrets, services, swarm
-from .context import AbsentManager, Context, Handler, inspect, read_json
+from . import images, objects, operations
+from .context import Context, Handler, LocalContext, match
 from .engine import EngineClient
-from .message import Request, Response, error_response, failure
-from .versions import adjust_service
+from .message import EMPTY, Request, Response, error_response, failure
+from .objects import change, inspect
 
 TIMEOUT = 20.0
 """Seconds for one request to the managers, as in Swarm."""
@@ -37,82 +36,71 @@ TIMEOUT_TEXT = "rpc error: code = DeadlineExceeded desc = context deadline excee
 _SERVICE_CHANGE = re.compile(r"/services/(?:create|[^/]+/update)")
 
 CLUSTER: dict[tuple[str, str], Handler] = {
-    ("GET", "/swarm"): swarm.inspect_swarm,
-    ("POST", "/swarm/update"): swarm.update_swarm,
-    ("GET", "/swarm/unlockkey"): swarm.unlock_key,
-    ("GET", "/services"): services.list_services,
-    ("POST", "/services/create"): services.create_service,
-    ("GET", "/services/{id}"): services.inspect_service,
-    ("POST", "/services/{id}/update"): services.update_service,
-    ("DELETE", "/services/{id}"): services.remove_service,
-    ("GET", "/tasks"): services.list_tasks,
+    ("GET", "/swarm"): objects.inspect_swarm,
+    ("POST", "/swarm/update"): objects.update_swarm,
+    ("GET", "/swarm/unlockkey"): objects.unlock_key,
+    ("GET", "/services"): objects.list_services,
+    ("POST", "/services/create"): objects.create_service,
+    ("GET", "/services/{id}"): objects.inspect_service,
+    ("POST", "/services/{id}/update"): objects.update_service,
+    ("DELETE", "/services/{id}"): change(services.remove_service, EMPTY),
+    ("GET", "/tasks"): objects.list_tasks,
     ("GET", "/tasks/{id}"): partial(inspect, Task),
-    ("GET", "/nodes"): swarm.list_nodes,
+    ("GET", "/nodes"): objects.list_nodes,
     ("GET", "/nodes/{id}"): partial(inspect, Node),
-    ("POST", "/nodes/{id}/update"): swarm.update_node,
-    ("DELETE", "/nodes/{id}"): swarm.remove_node,
-    ("GET", "/secrets"): partial(secrets.list_all, Secret),
-    ("POST", "/secrets/create"): partial(secrets.create, Secret),
-    ("GET", "/secrets/{id}"): partial(secrets.inspect, Secret),
-    ("POST", "/secrets/{id}/update"): partial(secrets.update, Secret),
-    ("DELETE", "/secrets/{id}"): partial(secrets.remove, Secret),
-    ("GET", "/configs"): partial(secrets.list_all, Config),
-    ("POST", "/configs/create"): partial(secrets.create, Config),
-    ("GET", "/configs/{id}"): partial(secrets.inspect, Config),
-    ("POST", "/configs/{id}/update"): partial(secrets.update, Config),
-    ("DELETE", "/configs/{id}"): partial(secrets.remove, Config),
+    ("POST", "/nodes/{id}/update"): objects.update_node,
+    ("DELETE", "/nodes/{id}"): objects.remove_node,
+    ("GET", "/secrets"): partial(objects.list_secrets, Secret),
+    ("POST", "/secrets/create"): partial(objects.create_secret, Secret),
+    ("GET", "/secrets/{id}"): partial(inspect, Secret),
+    ("POST", "/secrets/{id}/update"): partial(objects.update_secret, Secret),
+    ("DELETE", "/secrets/{id}"): objects.remove_secret(Secret),
+    ("GET", "/configs"): partial(objects.list_secrets, Config),
+    ("POST", "/configs/create"): partial(objects.create_secret, Config),
+    ("GET", "/configs/{id}"): partial(inspect, Config),
+    ("POST", "/configs/{id}/update"): partial(objects.update_secret, Config),
+    ("DELETE", "/configs/{id}"): objects.remove_secret(Config),
     ("GET", "/swarm-agent/v1/explain/{id}"): operations.explain_object,
     ("POST", "/swarm-agent/v1/rebalance"): operations.rebalance,
-    ("POST", "/swarm-agent/v1/services/{id}/pause"): partial(operations.pause_update, True),
-    ("POST", "/swarm-agent/v1/services/{id}/continue"): partial(operations.pause_update, False),
+    ("POST", "/swarm-agent/v1/services/{id}/pause"): change(partial(services.pause_update, pause=True), EMPTY),
+    ("POST", "/swarm-agent/v1/services/{id}/continue"): change(partial(services.pause_update, pause=False), EMPTY),
     ("POST", "/swarm-agent/v1/images/push"): images.push_image,
     ("GET", "/swarm-agent/v1/page-tokens"): operations.list_tokens,
     ("POST", "/swarm-agent/v1/page-tokens"): operations.create_token,
-    ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): operations.remove_token,
-    # These calls also concern the engine's networks, so they arrive through local_networks.py.
-    ("POST", "/networks/create"): cluster_networks.create_network,
-    ("POST", "/networks/prune"): cluster_networks.prune_networks,
-    ("DELETE", "/networks/{id}"): cluster_networks.remove_network,
+    ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): change(page_tokens.remove),
+    # These calls also concern the engine's networks, so they arrive through networks.py.
+    ("POST", "/networks/create"): objects.create_network,
+    ("POST", "/networks/prune"): objects.prune_networks,
+    ("DELETE", "/networks/{id}"): change(networks.remove_network),
 }
 
 
-def match(method: str, path: str) -> tuple[Handler, str] | None:
-    """Return a request's handler and the search term in its path, or None if no route matches."""
-    parts = path.split("/")
-    for at in (2, 4):  # the positions of {id} in the routes
-        term = parts[at] if len(parts) > at else ""
-        handler = CLUSTER.get((method, "/".join([*parts[:at], "{id}", *parts[at + 1 :]])))
-        if term and handler is not None:
-            return handler, term
-    return (CLUSTER[method, path], "") if (method, path) in CLUSTER else None
-
-
-async def handle(manager: ManagerRole | AbsentManager, request: Request) -> Response:
+async def handle(manager: ManagerRole | ClusterError, request: Request) -> Response:
     """Handle a request on a manager's store. Failures become error responses. Unknown paths get 404."""
-    found = match(request.method, request.path)
+    found = match(CLUSTER, request.method, request.path)
     if found is None:
         return error_response(404, "page not found")
     handler, term = found
     try:
         async with asyncio.timeout(TIMEOUT):
-            return await handler(Context(request, manager, term))
+            return await handler(Context(request, term, manager))
     except TimeoutError:
         return error_response(500, TIMEOUT_TEXT)
     except Exception as error:
         return failure(request, error)
 
 
-async def answer(node: ClusterNode, engine: EngineClient, request: Request) -> Response:
+async def answer(context: LocalContext) -> Response:
     """Handle a request from the front door, here or on the leader. Raises ClusterError."""
+    node, request = context.node, context.request
     try:
         manager = node.manager()
-    except ClusterError as absence:  # like Swarm, report an invalid request before "not a manager"
-        return await handle(AbsentManager(absence), request)
+    except ClusterError as absence:
+        return await handle(absence, request)
     if request.method == "POST" and _SERVICE_CHANGE.fullmatch(request.path):
-        request = await _resolve_host_networks(manager, engine, request)
+        request = await _resolve_host_networks(manager, context.engine, request)
     elif request.path == images.PUSH:
-        pinned = await images.ClusterImages(node, engine).pin(read_json(request, images.PushRequest))
-        request = replace(request, body=encode(pinned))
+        request = replace(request, body=encode(await images.pin(context)))
     if request.method != "GET" and not manager.is_leader:
         answered = await node.ask_leader(msgspec.msgpack.encode(request))
         return msgspec.msgpack.decode(answered, type=Response)
@@ -125,8 +113,8 @@ async def _resolve_host_networks(manager: ManagerRole, engine: EngineClient, req
     # Skip decoding if possible: the leader decodes the body anyway. JSON can escape any letter as \uXXXX.
     if b"networks" not in request.body.lower() and b"\\u" not in request.body:
         return request
-    spec = adjust_service(read_json(request, ServiceSpec), request.version)
-    unknown = unknown_networks(manager.store.view(), spec) if spec.task_template.networks else []
+    spec = request.json(ServiceSpec)
+    unknown = services.unknown_networks(manager.store.view(), spec) if spec.task_template.networks else []
     if not unknown:
         return request
     local = await engine.own_networks()

@@ -1,69 +1,80 @@
-"""The context of a cluster API handler: the request, the store, and the search term from the path."""
+"""What handlers get with a request, and how a routing table selects a handler.
+
+In a context, `term` is the {id} of the route: an id, a name or an id prefix.
+"""
 
 from __future__ import annotations
 
-import random
-from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from swarm_agent.manager.control.lookup import find
-from swarm_agent.model.base import decode
-from swarm_agent.model.errors import BadRequest, ClusterError
-from swarm_agent.model.objects import Stored
+from swarm_agent.model.errors import ClusterError
 
-from .message import JSON, Request, Response, json_list, raw_json
+from .message import Request, Response, Stream
 
 if TYPE_CHECKING:
+    from swarm_agent.node.cluster_node import ClusterNode
     from swarm_agent.node.manager_role import ManagerRole
     from swarm_agent.store.store import Store
 
-T = TypeVar("T")
+    from .engine import EngineClient
 
-RNG = random.SystemRandom()
-
-
-@dataclass(frozen=True, slots=True)
-class AbsentManager:
-    """Stands in for the manager role on a node that has none. Every attribute access raises `reason`."""
-
-    reason: ClusterError
-
-    def __getattr__(self, name: str) -> Any:
-        raise self.reason
+H = TypeVar("H")
 
 
 class Context(msgspec.Struct, frozen=True):
-    """One request to the cluster. `term` identifies the object in the path (id, name or id prefix)."""
+    """A request about the cluster's state. On a node that is no manager, `role` is the error that says why. Handlers
+    meet it only when they need the store, so an invalid request is reported first, as in Swarm."""
 
     request: Request
-    manager: ManagerRole | AbsentManager
-    term: str = ""
+    term: str
+    role: ManagerRole | ClusterError
+
+    @property
+    def manager(self) -> ManagerRole:
+        if isinstance(self.role, ClusterError):
+            raise self.role
+        return self.role
 
     @property
     def store(self) -> Store:
         return self.manager.store
 
-    def encoded(self, objects: Iterable[Stored]) -> Response:
-        """A list of stored objects, from their cached encodings."""
-        return json_list([self.store.encoded(obj) for obj in objects])
 
+class LocalContext(msgspec.Struct, frozen=True):
+    """A request that this host answers, often with the help of its engine."""
 
-async def inspect(kind: type[Stored], context: Context) -> Response:
-    """The object that the path names, as it is stored."""
-    return raw_json(context.store.encoded(find(await context.store.read(), kind, context.term)))
+    request: Request
+    term: str
+    node: ClusterNode
+    engine: EngineClient
+
+    async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
+        """The engine's JSON response to a GET in the client's API version. Raises EngineError."""
+        return await self.engine.get(Any, self.request.versioned(path), query)
+
+    async def forward(self, path: str = "", *, query: Mapping[str, str] | None = None, body: Any = None) -> Response:
+        """Send the request to the engine, optionally with another path, query or JSON body."""
+        request = self.request
+        data = request.body if body is None else msgspec.json.encode(body)
+        path = request.versioned(path or request.path)
+        return await self.engine.call(request.method, path, query or request.query, data)
 
 
 Handler = Callable[[Context], Awaitable[Response]]
+LocalHandler = Callable[[LocalContext], Awaitable[Response | Stream]]
 
 
-def read_json(request: Request, kind: type[T]) -> T:
-    """Decode the JSON body. An empty body counts as an empty object, as in the engine. Raises BadRequest."""
-    content_type = request.headers.get("content-type", "")
-    if request.body or content_type:
-        media = content_type.partition(";")[0].strip().lower()
-        if media != JSON:
-            raise BadRequest(f"unsupported Content-Type header ({content_type}): must be '{JSON}'")
-    return decode(kind, request.body or b"{}")
+def match(routes: Mapping[tuple[str, str], H], method: str, path: str) -> tuple[H, str] | None:
+    """Return a request's handler and the search term in its path, or None if no route matches."""
+    if (method, path) in routes and "{id}" not in path:
+        return routes[method, path], ""
+    parts = path.split("/")
+    for at in (2, 4):  # the positions of {id} in the routes
+        if len(parts) > at and parts[at]:
+            handler = routes.get((method, "/".join([*parts[:at], "{id}", *parts[at + 1 :]])))
+            if handler is not None:
+                return handler, parts[at]
+    return None

@@ -20,15 +20,15 @@ from swarm_agent.background import end
 from swarm_agent.engine import lines
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
-from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.store.view import Change
 
-from .engine import EngineClient
+from .context import LocalContext
 from .filters import Filters, has_labels, is_in, parse_filters
-from .message import Request, Stream
+from .message import Stream
 
 PAUSE = 0.1  # seconds without an engine event after which its past events count as complete
 _MOMENT = re.compile(r"(\d{1,11})(?:\.(\d{1,9}))?")
+_STAMP = re.compile(rb'"timeNano": ?(\d+)')
 
 _ACTOR_FILTERS = ("container", "plugin", "volume", "network", "daemon", "node", "service", "secret", "config")
 
@@ -54,33 +54,27 @@ def moment(text: str) -> int:
     return int(found[1]) * times.SECOND + int((found[2] or "0").ljust(9, "0")) if found is not None else 0
 
 
-class _Stamp(msgspec.Struct, frozen=True):
-    """An event's timestamp, the only field needed for ordering."""
-
-    at: int = msgspec.field(default=0, name="timeNano")
-
-
 def _time_of(line: bytes) -> int:
-    try:
-        return msgspec.json.decode(line, type=_Stamp).at
-    except msgspec.DecodeError:
-        return 0
+    """The timestamp of an event in the engine's stream; 0 if it has none."""
+    found = _STAMP.search(line)
+    return int(found[1]) if found is not None else 0
 
 
 def _line(event: Event) -> bytes:
     return msgspec.json.encode(event) + b"\n"
 
 
-async def open_events(node: ClusterNode, engine: EngineClient, request: Request) -> Stream:
+async def open_events(context: LocalContext) -> Stream:
     """The merged event stream. Raises ClusterError, also if the engine rejects the request."""
-    parts = _merged(node, engine, request)
+    parts = _merged(context)
     await anext(parts)
     return Stream(parts)
 
 
-async def _merged(node: ClusterNode, engine: EngineClient, request: Request) -> AsyncGenerator[bytes, None]:
+async def _merged(context: LocalContext) -> AsyncGenerator[bytes, None]:
     """Yield JSON lines until the engine's stream ends. The first item is empty: the engine accepted the request."""
-    manager = node.manager() if request.version >= (1, 30) else None  # older clients get no cluster events
+    request = context.request
+    manager = context.node.manager() if request.version >= (1, 30) else None  # older clients get no cluster events
     filters = parse_filters(request, None)
     queue: asyncio.Queue[bytes | None] = asyncio.Queue(1000)
 
@@ -96,7 +90,7 @@ async def _merged(node: ClusterNode, engine: EngineClient, request: Request) -> 
                 await queue.put(line + b"\n")
         await queue.put(None)
 
-    async with engine.stream("GET", request.versioned("/events"), request.query) as content:
+    async with context.engine.stream("GET", request.versioned("/events"), request.query) as content:
         unsubscribe = manager.store.subscribe(changed) if manager is not None else None
         since, until = moment(request.query.get("since", "")), moment(request.query.get("until", ""))
         past: deque[Event] = deque()

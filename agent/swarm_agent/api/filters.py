@@ -7,42 +7,30 @@ least one value of every filter, and all values of a label filter.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from typing import Any
 
-from swarm_agent.model.base import read_json
+import msgspec
+
 from swarm_agent.model.errors import BadRequest, ClusterError
 
 from .message import Request
 
-Filters = Mapping[str, list[str]]
+Filters = dict[str, list[str]]
+
+PRUNE_FILTERS = ("label", "label!", "until")
+
+_DECODER = msgspec.json.Decoder(dict[str, dict[str, bool] | list[str]] | None)
 
 
 def parse_filters(request: Request, accepted: Collection[str] | None) -> Filters:
     """The request's filters. Raises BadRequest for malformed JSON, and for filters not in `accepted`, if given."""
-    text = request.query.get("filters", "")
-    if not text:
-        return {}
     try:
-        value = read_json(text.encode())
-    except (BadRequest, UnicodeEncodeError):
+        given = _DECODER.decode(request.query.get("filters") or "null") or {}
+    except (msgspec.DecodeError, UnicodeError):
         raise BadRequest("invalid filter") from None
-    if value is None:
-        return {}
-    if not isinstance(value, dict):
-        raise BadRequest("invalid filter")
-    filters = {name: _values(item) for name, item in value.items()}
-    for name in filters:
+    for name in given:
         if accepted is not None and name not in accepted:
             raise BadRequest(f"invalid filter '{name}'")
-    return filters
-
-
-def _values(item: Any) -> list[str]:
-    if isinstance(item, dict) and all(isinstance(on, bool) for on in item.values()):
-        return list(item)
-    if isinstance(item, list) and all(isinstance(value, str) for value in item):
-        return item
-    raise BadRequest("invalid filter")
+    return {name: list(values) for name, values in given.items()}
 
 
 def is_in(value: str, wanted: list[str] | None) -> bool:
@@ -64,9 +52,9 @@ def has_labels(labels: Mapping[str, str], wanted: list[str] | None) -> bool:
     return True
 
 
-def check_words(name: str, values: list[str] | None, words: Collection[str]) -> list[str]:
-    """Return the values in lower case. Raises ClusterError (500, as in Swarm) for a value that is not in `words`."""
-    given = [value for value in values or () if value]
+def check_words(filters: Filters, name: str, words: Collection[str]) -> list[str]:
+    """Return a filter's values in lower case. Raises ClusterError (500, as in Swarm) for a value not in `words`."""
+    given = [value for value in filters.get(name, ()) if value]
     for value in given:
         if value.lower() not in words:
             raise ClusterError(f"Invalid {name} filter: '{value}'")

@@ -17,17 +17,22 @@ from functools import cache, partial
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+from msgspec.structs import replace
+
 from swarm_agent import audit
 from swarm_agent.background import end, spawn
-from swarm_agent.engine import EngineGone
+from swarm_agent.engine import EngineGone, connect
 from swarm_agent.model.errors import ClusterError
+from swarm_agent.node.cluster_node import ClusterNode
 
-from . import http1
+from . import http1, local
+from .context import LocalContext, LocalHandler
+from .engine import EngineClient
 from .http1 import RequestHead
-from .local import LocalApi
-from .message import Request, Response, Stream, error_response, parse_query
+from .message import Request, Response, Stream, error_response, failure, parse_query
 from .proxy import hang_up, linger, splice
-from .versions import split_version
+from .remote import RemoteContainers, RemoteTarget
+from .versions import ApiVersion, check_version, split_version
 
 log = logging.getLogger(__name__)
 
@@ -38,10 +43,12 @@ USER = "x-swarm-user"
 
 
 class FrontDoor:
-    """Serves `api` on a unix socket."""
+    """Serves the API of `node` and its engine on a unix socket."""
 
-    def __init__(self, api: LocalApi, path: Path, *, group: str = GROUP) -> None:
-        self._api = api
+    def __init__(self, node: ClusterNode, engine: EngineClient, path: Path, *, group: str = GROUP) -> None:
+        self._node = node
+        self._engine = engine
+        self._remote = RemoteContainers(node, engine)
         self._path = path
         self._group = group
         self._socket: socket.socket | None = None
@@ -60,7 +67,7 @@ class FrontDoor:
             self._accepted, sock=self._socket, limit=http1.MAX_HEAD, backlog=BACKLOG
         )
         with contextlib.suppress(EngineGone):
-            await self._api.engine.call("GET", "/_ping")  # learn the engine's version before the first request
+            await self._engine.call("GET", "/_ping")  # learn the engine's version before the first request
         log.info("API available at %s", self._path)
 
     async def stop(self) -> None:
@@ -99,17 +106,15 @@ class FrontDoor:
                 caller = partial(_on_behalf_of, head.get(USER), caller)
             url = urlsplit(head.target)
             asked, path = split_version(unquote(url.path))
-            handler = self._api.handler(head.method, path, url.query)
-            if handler is None:
-                target = await self._api.remote.route(head.method, path)
-                if target is None or target.is_proxied:
-                    name = self._api.engine.socket if target is None else f"node {target.node_id}"
-                    audit.record(head.method, path, caller(), to="engine" if target is None else f"engine of {name}")
-                    with self._api.engine_info.during(head.method):  # the target node may be this host
-                        engine = await self._api.remote.connect(target)
-                        await splice(target.head(head) if target is not None else head, reader, writer, engine, name)
+            found = local.route(self._node, head.method, path, url.query)
+            if found is None:
+                target = await self._remote.route(head.method, path)
+                if target is None or target.handler is None:
+                    to = "engine" if target is None else f"engine of node {target.node_id}"
+                    audit.record(head.method, path, caller(), to=to)
+                    await self._proxy(head, reader, writer, target)
                     return False
-                handler = partial(self._api.remote.answer, target)
+                found = target.handler, ""
             body = await http1.read_body(head, reader, writer)
         except ClusterError as error:
             writer.write(self._serialize(error_response(error.status, str(error))))
@@ -126,7 +131,7 @@ class FrontDoor:
             body=body,
             caller=caller() if head.method not in audit.READING else "",
         )
-        response = await self._api.handle(request, asked, handler)
+        response = await self._handle(request, asked, *found)
         if isinstance(response, Stream):
             audit.record(head.method, path, request.caller, status=200, body=body)
             await self._stream(head, reader, writer, response)
@@ -136,12 +141,38 @@ class FrontDoor:
         await writer.drain()
         return head.keep_alive
 
+    async def _handle(
+        self, request: Request, asked: ApiVersion | None, handler: LocalHandler, term: str
+    ) -> Response | Stream:
+        """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
+        try:
+            request = replace(request, version=check_version(asked, self._engine.version))
+            context = LocalContext(request, term, self._node, self._engine)
+            if handler is local.ask_cluster:
+                return await handler(context)
+            with self._engine.serving(request.method):
+                return await handler(context)
+        except Exception as error:
+            return failure(request, error)
+
+    async def _proxy(
+        self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: RemoteTarget | None
+    ) -> None:
+        """Hand the connection over to the target's engine, or to the local engine for None. Raises ClusterError."""
+        with self._engine.serving(head.method):  # the target node may be this host
+            if target is None:
+                await splice(head, reader, writer, await connect(self._engine.socket), self._engine.socket)
+            else:
+                head = replace(head, target=target.rewrite(head.target))
+                engine = await self._node.connect_engine(target.node_id)
+                await splice(head, reader, writer, engine, f"node {target.node_id}")
+
     async def _stream(
         self, head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, stream: Stream
     ) -> None:
         """Stream a response until it ends or the client disconnects. The connection is closed afterwards."""
         chunked = head.minor > 0
-        headers = {**self._api.engine.headers, "Connection": "close", "Content-Type": stream.content_type}
+        headers = {**self._engine.headers, "Connection": "close", "Content-Type": stream.content_type}
         if chunked:
             headers["Transfer-Encoding"] = "chunked"
         writer.write(http1.response_head(200, headers))
@@ -168,7 +199,7 @@ class FrontDoor:
 
     def _serialize(self, response: Response, head: RequestHead | None = None) -> bytes:
         """Serialize the response to the request `head`. Without a head, the response closes the connection."""
-        headers = {**self._api.engine.headers, **response.headers}
+        headers = {**self._engine.headers, **response.headers}
         body = b"" if head is not None and head.method == "HEAD" else response.body
         if response.body:
             headers["Content-Type"] = response.content_type

@@ -24,6 +24,7 @@ MAX_BODY = 8 * 1024 * 1024
 """Maximum bytes in a body that we parse. The largest config is 1.4 MB in base64; a log entry holds 1.5 MiB."""
 
 MAX_CHUNK_LINE = 4096
+CHUNKED = -1  # in place of a body's length
 
 _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
@@ -42,13 +43,13 @@ class ProtocolError(ClusterError):
 
 
 class RequestHead(msgspec.Struct, frozen=True):
-    """A request's head. `headers` has lower-case names, each with its values in order."""
+    """A request's head. `headers`: lower-case names, each with its values in order."""
 
     method: str
     target: str
     minor: int  # of HTTP/1.x
     headers: dict[str, list[str]]
-    raw: bytes
+    lines: list[str]  # the header lines as received
 
     def get(self, name: str) -> str:
         """The first header of this name (lower case), or an empty string."""
@@ -56,9 +57,7 @@ class RequestHead(msgspec.Struct, frozen=True):
 
     def tokens(self, name: str) -> set[str]:
         """The comma-separated words of all headers of this name, in lower case."""
-        if name not in self.headers:
-            return set()
-        return {word.strip().lower() for value in self.headers[name] for word in value.split(",") if word.strip()}
+        return {word.strip().lower() for value in self.headers.get(name, ()) for word in value.split(",")}
 
     @property
     def is_upgrade(self) -> bool:
@@ -69,9 +68,7 @@ class RequestHead(msgspec.Struct, frozen=True):
     def keep_alive(self) -> bool:
         """The client expects the connection to stay open after the response."""
         tokens = self.tokens("connection")
-        if self.minor == 0:
-            return "keep-alive" in tokens
-        return "close" not in tokens
+        return "keep-alive" in tokens if self.minor == 0 else "close" not in tokens
 
     @property
     def expects_continue(self) -> bool:
@@ -79,15 +76,14 @@ class RequestHead(msgspec.Struct, frozen=True):
 
     def forward(self) -> bytes:
         """The head to send to the engine. It makes the engine close after its response, unless it upgrades."""
-        lines = self.raw[: -len(b"\r\n\r\n")].split(b"\r\n")
-        kept = [line for line in lines[1:] if not line.lower().startswith((b"connection:", b"keep-alive:"))]
-        connection = b"Connection: Upgrade, close" if self.is_upgrade else b"Connection: close"
-        return b"\r\n".join([lines[0], *kept, connection, b"", b""])
+        kept = [line for line in self.lines if not line.lower().startswith(("connection:", "keep-alive:"))]
+        connection = "Connection: Upgrade, close" if self.is_upgrade else "Connection: close"
+        lines = [f"{self.method} {self.target} HTTP/1.{self.minor}", *kept, connection, "", ""]
+        return "\r\n".join(lines).encode("latin-1")
 
 
-def parse_head(raw: bytes) -> RequestHead:
-    """Parse a request head, including its final empty line. Raises ProtocolError."""
-    lines = raw.decode("latin-1").removesuffix("\r\n\r\n").split("\r\n")
+def parse_head(lines: list[str]) -> RequestHead:
+    """Parse a request line and the header lines after it. Raises ProtocolError."""
     match = _REQUEST_LINE.fullmatch(lines[0])
     if match is None:
         raise ProtocolError(400, "malformed request line")
@@ -100,18 +96,11 @@ def parse_head(raw: bytes) -> RequestHead:
         if header is None:
             raise ProtocolError(400, "malformed header line")
         headers.setdefault(header[1].lower(), []).append(header[2].strip(" \t"))
-    return RequestHead(method, target, int(minor), headers, raw)
+    return RequestHead(method, target, int(minor), headers, lines[1:])
 
 
-class Framing(msgspec.Struct, frozen=True):
-    """How long a body is: `length` bytes, or chunked."""
-
-    length: int = 0
-    chunked: bool = False
-
-
-def framing(head: RequestHead) -> Framing:
-    """Determine where the request's body ends. Raises ProtocolError if that is ambiguous."""
+def body_length(head: RequestHead) -> int:
+    """The length of the request's body, or CHUNKED. Raises ProtocolError if that is ambiguous."""
     encodings = head.headers.get("transfer-encoding")
     lengths = set(head.headers.get("content-length", ()))
     if encodings:
@@ -119,15 +108,13 @@ def framing(head: RequestHead) -> Framing:
             raise ProtocolError(400, "a request has either a Content-Length or a Transfer-Encoding")
         if ",".join(encodings).strip().lower() != "chunked":
             raise ProtocolError(501, "unsupported transfer encoding")
-        return Framing(chunked=True)
-    if not lengths:
-        return Framing()
+        return CHUNKED
     if len(lengths) > 1:
         raise ProtocolError(400, "contradicting Content-Length headers")
-    text = lengths.pop()
+    text = lengths.pop() if lengths else "0"
     if not text.isascii() or not text.isdecimal() or len(text) > 18:
         raise ProtocolError(400, "malformed Content-Length")
-    return Framing(length=int(text))
+    return int(text)
 
 
 def chunk_size(line: bytes) -> int:
@@ -143,7 +130,7 @@ async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
 
     Lines may end with LF alone (RFC 9112 §2.2), as when typed into netcat. The engine accepts that too.
     """
-    lines: list[bytes] = []
+    lines: list[str] = []
     left = MAX_HEAD
     while True:
         try:
@@ -160,19 +147,19 @@ async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
             raise ProtocolError(431, f"the request's head is larger than {MAX_HEAD} bytes")
         line = line[:-1].removesuffix(b"\r")
         if line:
-            lines.append(line)
+            lines.append(line.decode("latin-1"))
         elif lines:  # empty lines before a request are allowed
-            return parse_head(b"\r\n".join([*lines, b"", b""]))
+            return parse_head(lines)
 
 
 async def read_body(head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     """The request's whole body. Raises ProtocolError when it is too large, malformed or cut off."""
-    body = framing(head)
-    _check_size(body.length)
-    if head.expects_continue and (body.chunked or body.length):
+    length = body_length(head)
+    _check_size(length)
+    if head.expects_continue and length:
         writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     try:
-        return await (_read_chunks(reader) if body.chunked else reader.readexactly(body.length))
+        return await (_read_chunks(reader) if length == CHUNKED else reader.readexactly(length))
     except asyncio.IncompleteReadError:
         raise ProtocolError(400, "the request ends within its body") from None
 

@@ -1,7 +1,7 @@
-"""`LocalApi` answers the calls that the front door does not pass on to the engine.
+"""The routing tables of the calls that the front door does not pass on to the engine, and the calls about this node.
 
-Some are about this node (init, join, leave). Others add the cluster's part to the engine's answer (/info, /networks).
-Calls about the cluster's state go to cluster.py, here or on the leader.
+Other calls add the cluster's part to the engine's answer (/info, /networks). Calls about the cluster's state go to
+cluster.py, here or on the leader.
 """
 
 from __future__ import annotations
@@ -10,29 +10,16 @@ import asyncio
 import base64
 import importlib
 import re
-from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
 
-from msgspec.structs import replace
-
-from swarm_agent.engine import EngineGone
 from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest, SnapshotRequest, UnlockRequest
 from swarm_agent.node.cluster_node import ClusterNode
 
-from . import events, logs
-from .context import read_json
-from .engine import EngineClient, EngineInfo
-from .images import DISTRIBUTION, ClusterImages
-from .info import swarm_header, swarm_section
-from .local_networks import LocalNetworks
-from .message import EMPTY, METRICS, Request, Response, Stream, error_response, failure, json_response
-from .plain_containers import IS_TASK, NETWORK, PlainContainers, disconnect, list_containers
-from .remote import RemoteContainers
-from .versions import NEWEST, ApiVersion, adjust_init, check_version, parse_version, show
-
-Handler = Callable[[Request], Awaitable[Response | Stream]]
+from . import events, images, logs, networks, plain_containers, system
+from .context import LocalContext, LocalHandler, match
+from .message import EMPTY, METRICS, Response, Stream, json_response
 
 PAGE = "/swarm-agent/v1/ui/"
 """Path prefix of the web page's endpoints."""
@@ -43,172 +30,79 @@ _OF_THE_CLUSTER = re.compile(
 )
 """Paths of `cluster.CLUSTER`, except for those of networks."""
 
-NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
+_DISTRIBUTION = re.compile(r"/distribution/(.+)/json")
 
 
-class LocalApi:
-    def __init__(self, node: ClusterNode, engine: EngineClient) -> None:
-        self.engine = engine
-        self._node = node
-        self._networks = LocalNetworks(node, engine, self._cluster)
-        self.remote = RemoteContainers(node, engine)
-        self.engine_info = EngineInfo(engine)
-        self._images = ClusterImages(node, engine)
-        self._pages: Any = None  # ui.Pages, created on the first web page request
-        self._calls: dict[tuple[str, str], Handler] = {
-            ("GET", "/_ping"): self._ping,
-            ("HEAD", "/_ping"): self._ping,
-            ("GET", "/version"): self._version,
-            ("GET", "/info"): self._info,
-            ("GET", "/containers/json"): partial(list_containers, engine),
-            ("POST", "/swarm/init"): self._init,
-            ("POST", "/swarm/join"): self._join,
-            ("POST", "/swarm/leave"): self._leave,
-            ("POST", "/swarm/unlock"): self._unlock,
-            # swarmctl's endpoints, which Swarm does not have
-            ("GET", "/swarm-agent/v1/images"): self._images.list_images,
-            ("GET", "/swarm-agent/v1/mesh"): self._mesh,
-            ("POST", "/swarm-agent/v1/snapshot"): self._snapshot,
-            ("POST", "/swarm-agent/v1/restore"): self._restore,
-            ("GET", "/swarm-agent/v1/members"): self._members,
-            ("GET", "/swarm-agent/v1/samples"): self._samples,
-            ("GET", "/swarm-agent/v1/explain"): self._explain,
-            ("GET", "/swarm-agent/metrics"): self._metrics,
-        }
-
-    def handler(self, method: str, path: str, query: str = "") -> Handler | None:
-        """Return a request's handler, or None if it goes to the engine. `path` has no version prefix."""
-        of_networks = NETWORK in query and self._node.local_state != "inactive"
-        if path == "/containers/json" and IS_TASK not in query and not of_networks:
-            return None
-        if (method, path) in self._calls:
-            return self._calls[method, path]
-        if (method, path) == ("GET", "/events") and self._node.is_manager:
-            return partial(events.open_events, self._node, self.engine)
-        if method == "GET" and path.startswith(PAGE):
-            return self._page
-        if method == "GET" and (found := logs.PATH.fullmatch(path)) is not None:
-            return partial(logs.open_logs, self._node, found[1], found[2])
-        if _OF_THE_CLUSTER.fullmatch(path) is not None:
-            return self._cluster
-        if method == "GET" and self._node.is_manager and (found := DISTRIBUTION.fullmatch(path)) is not None:
-            return partial(self._images.distribution, name=found[1])
-        attachments = self._node.attachments
-        plain = PlainContainers(attachments, self.engine) if attachments is not None else None
-        if (method, path) == ("POST", "/containers/create") and plain is not None:
-            return plain.create
-        # Outside a cluster there are only engine networks, so the engine handles these requests.
-        if self._node.local_state == "inactive":
-            return None
-        match method, path.split("/")[1:]:
-            case "GET", ["networks"]:
-                return self._networks.list_networks
-            case "POST", ["networks", "create"]:
-                return self._networks.create
-            case "POST", ["networks", "prune"]:
-                return self._networks.prune
-            case "POST", ["networks", term, "connect"] if term:
-                return partial(plain.connect, term=term) if plain is not None else self.engine.forward
-            case "POST", ["networks", term, "disconnect"] if term:
-                return partial(disconnect, term=term, attachments=attachments, engine=self.engine)
-            case "GET", ["networks", term] if term:
-                return partial(self._networks.inspect, term=term)
-            case "DELETE", ["networks", term] if term:
-                return partial(self._networks.remove, term=term)
+def route(node: ClusterNode, method: str, path: str, query: str) -> tuple[LocalHandler, str] | None:
+    """Return a request's handler and search term, or None if it goes to the engine. `path` has no version prefix."""
+    in_cluster = node.local_state != "inactive"
+    if found := match(IN_A_CLUSTER if in_cluster else ALWAYS, method, path):
+        return found
+    if _OF_THE_CLUSTER.fullmatch(path):
+        return ask_cluster, ""
+    if (method, path) == ("POST", "/containers/create") and node.attachments is not None:
+        return partial(plain_containers.create, node.attachments), ""
+    if method != "GET":
         return None
-
-    async def handle(self, request: Request, asked: ApiVersion | None, handler: Handler) -> Response | Stream:
-        """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
-        try:
-            request = replace(request, version=check_version(asked, self.engine.version))
-            if handler == self._cluster:
-                return await handler(request)
-            with self.engine_info.during(request.method):
-                return await handler(request)
-        except Exception as error:
-            return failure(request, error)
-
-    # --- merged with the engine's answers ----------------------------------------------------------------------------
-
-    async def _ping(self, request: Request) -> Response:
-        """If the engine is down, respond with 500. The headers still give the versions and the cluster's state."""
-        headers = {**NO_CACHE, "Swarm": swarm_header(self._node)}
-        try:
-            reply = await self.engine.call("GET", "/_ping")
-        except EngineGone as error:
-            return replace(error_response(500, str(error)), headers=headers)
-        return replace(reply, headers={**reply.headers, **headers})
-
-    async def _version(self, request: Request) -> Response:
-        return json_response(limit_version(await self.engine.get_json(request.versioned("/version"))))
-
-    async def _info(self, request: Request) -> Response:
-        answer = await self.engine_info.get(request.version)
-        if self._node.local_state != "inactive" or self._node.error:
-            answer["Swarm"] = await swarm_section(self._node)
-        return json_response(answer)
-
-    # --- this node ---------------------------------------------------------------------------------------------------
-
-    async def _init(self, request: Request) -> Response:
-        wanted = adjust_init(read_json(request, InitRequest), request.version)
-        return json_response(await self._node.init(wanted))
-
-    async def _join(self, request: Request) -> Response:
-        await self._node.join(read_json(request, JoinRequest))
-        return EMPTY
-
-    async def _leave(self, request: Request) -> Response:
-        await self._node.leave(request.flag("force"))
-        return EMPTY
-
-    async def _unlock(self, request: Request) -> Response:
-        await self._node.unlock(read_json(request, UnlockRequest).unlock_key)
-        return EMPTY
-
-    async def _mesh(self, request: Request) -> Response:
-        return json_response(await self._node.mesh_report())
-
-    async def _snapshot(self, request: Request) -> Stream:
-        wanted = read_json(request, SnapshotRequest)
-        pieces = await self._node.save_snapshot(read_secret(wanted.secret))
-        return Stream(pieces, "application/octet-stream")
-
-    async def _restore(self, request: Request) -> Response:
-        wanted = read_json(request, RestoreRequest)
-        return json_response(await self._node.restore(wanted, read_secret(wanted.secret)))
-
-    async def _members(self, request: Request) -> Response:
-        return json_response(self._node.introspection.members())
-
-    async def _samples(self, request: Request) -> Response:
-        return json_response(self._node.samples())
-
-    async def _explain(self, request: Request) -> Response:
-        return json_response({"Lines": self._node.introspection.explain(request.query.get("term", ""))})
-
-    async def _page(self, request: Request) -> Response | Stream:
-        if self._pages is None:
-            # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
-            ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
-            self._pages = self._pages or ui.Pages(self._node)
-        answer: Response | Stream = await self._pages.handle(request, request.path.removeprefix(PAGE))
-        return answer
-
-    async def _metrics(self, request: Request) -> Response:
-        text = await self._node.introspection.metrics()
-        return Response(body=text.encode(), content_type=METRICS)
-
-    # --- the cluster's state -----------------------------------------------------------------------------------------
-
-    async def _cluster(self, request: Request) -> Response:
-        # Imported lazily: the module costs several MiB, and few workers ever get these requests.
-        from .cluster import answer
-
-        return await answer(self._node, self.engine, request)
+    if path == "/containers/json" and ("is-task" in query or ("network" in query and in_cluster)):
+        return plain_containers.list_containers, ""
+    if path.startswith(PAGE):
+        return _page, path.removeprefix(PAGE)
+    if path == "/events" and node.is_manager:
+        return events.open_events, ""
+    if node.is_manager and (image := _DISTRIBUTION.fullmatch(path)):
+        return images.distribution, image[1]
+    return None
 
 
-def read_secret(text: str) -> bytes:
+async def ask_cluster(context: LocalContext) -> Response:
+    # Imported lazily: the module costs several MiB, and few workers ever get these requests.
+    from .cluster import answer
+
+    return await answer(context)
+
+
+async def _page(context: LocalContext) -> Response | Stream:
+    # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
+    ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
+    answer: Response | Stream = await ui.handle(context)
+    return answer
+
+
+async def _init(context: LocalContext) -> Response:
+    return json_response(await context.node.init(context.request.json(InitRequest)))
+
+
+async def _join(context: LocalContext) -> Response:
+    await context.node.join(context.request.json(JoinRequest))
+    return EMPTY
+
+
+async def _leave(context: LocalContext) -> Response:
+    await context.node.leave(context.request.flag("force"))
+    return EMPTY
+
+
+async def _unlock(context: LocalContext) -> Response:
+    await context.node.unlock(context.request.json(UnlockRequest).unlock_key)
+    return EMPTY
+
+
+async def _mesh(context: LocalContext) -> Response:
+    return json_response(await context.node.mesh_report())
+
+
+async def _snapshot(context: LocalContext) -> Stream:
+    secret = _read_secret(context.request.json(SnapshotRequest).secret)
+    return Stream(await context.node.save_snapshot(secret), "application/octet-stream")
+
+
+async def _restore(context: LocalContext) -> Response:
+    wanted = context.request.json(RestoreRequest)
+    return json_response(await context.node.restore(wanted, _read_secret(wanted.secret)))
+
+
+def _read_secret(text: str) -> bytes:
     """Decode a base64 secret. Raises BadRequest."""
     try:
         return base64.b64decode(text, validate=True)
@@ -216,13 +110,53 @@ def read_secret(text: str) -> bytes:
         raise BadRequest("the secret must be base64") from None
 
 
-def limit_version(answer: dict[str, Any]) -> dict[str, Any]:
-    """Cap the API version in the engine's GET /version response at the newest that the front door supports."""
-    theirs = parse_version(str(answer.get("ApiVersion", "")))
-    if theirs is None or theirs <= NEWEST:
-        return answer
-    answer = {**answer, "ApiVersion": show(NEWEST)}
-    for component in answer.get("Components") or ():
-        if component.get("Name") == "Engine" and isinstance(component.get("Details"), dict):
-            component["Details"]["ApiVersion"] = show(NEWEST)
-    return answer
+async def _members(context: LocalContext) -> Response:
+    return json_response(context.node.introspection.members())
+
+
+async def _samples(context: LocalContext) -> Response:
+    return json_response(context.node.samples())
+
+
+async def _explain(context: LocalContext) -> Response:
+    return json_response({"Lines": context.node.introspection.explain(context.request.query.get("term", ""))})
+
+
+async def _metrics(context: LocalContext) -> Response:
+    text = await context.node.introspection.metrics()
+    return Response(body=text.encode(), content_type=METRICS)
+
+
+ALWAYS: dict[tuple[str, str], LocalHandler] = {
+    ("GET", "/_ping"): system.ping,
+    ("HEAD", "/_ping"): system.ping,
+    ("GET", "/version"): system.version,
+    ("GET", "/info"): system.info,
+    ("POST", "/swarm/init"): _init,
+    ("POST", "/swarm/join"): _join,
+    ("POST", "/swarm/leave"): _leave,
+    ("POST", "/swarm/unlock"): _unlock,
+    ("GET", "/services/{id}/logs"): partial(logs.open_logs, Service),
+    ("GET", "/tasks/{id}/logs"): partial(logs.open_logs, Task),
+    # swarmctl's endpoints, which Swarm does not have
+    ("GET", "/swarm-agent/v1/images"): images.list_images,
+    ("GET", "/swarm-agent/v1/mesh"): _mesh,
+    ("POST", "/swarm-agent/v1/snapshot"): _snapshot,
+    ("POST", "/swarm-agent/v1/restore"): _restore,
+    ("GET", "/swarm-agent/v1/members"): _members,
+    ("GET", "/swarm-agent/v1/samples"): _samples,
+    ("GET", "/swarm-agent/v1/explain"): _explain,
+    ("GET", "/swarm-agent/metrics"): _metrics,
+}
+
+IN_A_CLUSTER: dict[tuple[str, str], LocalHandler] = {
+    **ALWAYS,
+    # Outside a cluster there are only engine networks, so the engine handles these requests.
+    ("GET", "/networks"): networks.list_networks,
+    ("GET", "/networks/{id}"): networks.inspect,
+    ("POST", "/networks/create"): partial(networks.create, ask_cluster),
+    ("POST", "/networks/prune"): partial(networks.prune, ask_cluster),
+    ("DELETE", "/networks/{id}"): partial(networks.remove, ask_cluster),
+    ("POST", "/networks/{id}/connect"): plain_containers.connect,
+    ("POST", "/networks/{id}/disconnect"): plain_containers.disconnect,
+}

@@ -8,12 +8,17 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import parse_qs
 
 import msgspec
 
+from swarm_agent.model.base import decode, encode
 from swarm_agent.model.errors import BadRequest, ClusterError
+
+from .versions import NEWEST, ApiVersion, adjust, show
+
+T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -32,12 +37,20 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     query: dict[str, str] = {}
     headers: dict[str, str] = {}  # lower-case names
     body: bytes = b""
-    version: tuple[int, int] = (1, 51)
+    version: ApiVersion = NEWEST
     caller: str = ""  # the client's identity, for the audit log
 
     def versioned(self, path: str) -> str:
         """Prefix an Engine API path with the client's API version."""
-        return "/v{}.{}".format(*self.version) + path
+        return f"/v{show(self.version)}{path}"
+
+    def json(self, kind: type[T]) -> T:
+        """Decode the body as the client's API version defines it. An empty body counts as an empty object, as in the
+        engine. Raises BadRequest."""
+        content_type = self.headers.get("content-type", "")
+        if (self.body or content_type) and content_type.partition(";")[0].strip().lower() != JSON:
+            raise BadRequest(f"unsupported Content-Type header ({content_type}): must be '{JSON}'")
+        return adjust(decode(kind, self.body or b"{}"), self.version)
 
     def flag(self, name: str) -> bool:
         """Parse a boolean parameter leniently, like the engine's `force`: false is empty, 0, no, false or none."""
@@ -87,13 +100,8 @@ def parse_query(text: str) -> dict[str, str]:
 
 
 def json_response(value: Any, status: int = 200) -> Response:
-    """A JSON response. Structs are encoded directly, so use `model.base.encode` for stored objects."""
-    return Response(status=status, body=msgspec.json.encode(value) + b"\n")
-
-
-def raw_json(body: bytes) -> Response:
-    """A response from already encoded JSON."""
-    return Response(body=body + b"\n")
+    """A JSON response. A stored object loses its internal fields. Wrap already encoded JSON in `msgspec.Raw`."""
+    return Response(status=status, body=encode(value) + b"\n")
 
 
 def json_list(items: list[bytes]) -> Response:

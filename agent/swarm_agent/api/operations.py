@@ -15,20 +15,19 @@ import time
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import page_tokens
-from swarm_agent.manager.control import services as control
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.rebalance import simulate_moves
 from swarm_agent.manager.orchestrator.tasks import age_order
-from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, NotFound
 from swarm_agent.model.explanation import LeftAlone, PlannedMove, RebalanceAnswer, RebalanceRequest
 from swarm_agent.model.objects import Node, PageToken, Service, Task
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import View
 
-from .context import Context, read_json
-from .message import EMPTY, NO_CONTENT, Response, json_response, raw_json
+from .context import Context
+from .message import Response, json_response
+from .remote import tasks_of_slot
 
 _KINDS: dict[str, type[Service] | type[Task] | type[Node]] = {"service": Service, "task": Task, "node": Node}
 
@@ -39,37 +38,27 @@ async def explain_object(context: Context) -> Response:
     obj = _resolve(view, context.term, context.request.query.get("kind", ""))
     facts = ClusterFacts(view)
     # Run in a thread: with 100,000 tasks this would block the event loop for too long.
-    return raw_json(encode(await asyncio.to_thread(explain, facts, obj, time.time_ns())))
+    return json_response(await asyncio.to_thread(explain, facts, obj, time.time_ns()))
 
 
 def _resolve(view: View, term: str, kind: str) -> Service | Task | Node:
-    """Resolve a search term. Tries services, then tasks, then nodes. Raises NotFound, BadRequest."""
+    """Resolve a search term. Tries services, tasks, nodes, then a slot's newest task. Raises NotFound, BadRequest."""
     if kind and kind not in _KINDS:
         raise BadRequest(f"kind {kind!r} is not one of {', '.join(_KINDS)}")
+    newest = max(tasks_of_slot(view, term), key=age_order, default=None)
     if kind:
-        newest = newest_of_slot(view, term) if kind == "task" else None
-        return newest or find(view, _KINDS[kind], term)
+        return newest if newest and kind == "task" else find(view, _KINDS[kind], term)
     for one in _KINDS.values():
         if candidates(view, one, term):
             return find(view, one, term)
-    if newest := newest_of_slot(view, term):
-        return newest
-    raise NotFound(f"no service, task or node {term}")
-
-
-def newest_of_slot(view: View, term: str) -> Task | None:
-    """The newest task of a slot. `term` is SERVICE.SLOT, as `docker service ps` shows it."""
-    name, _, slot = term.rpartition(".")
-    service = view.by_name(Service, name)
-    if service is None or not slot.isdecimal():
-        return None
-    tasks = [task for task in view.find(Task, service_id=service.id) if task.slot == int(slot)]
-    return max(tasks, key=age_order, default=None)
+    if newest is None:
+        raise NotFound(f"no service, task or node {term}")
+    return newest
 
 
 async def rebalance(context: Context) -> Response:
     """Return the planned moves, and start them unless this is a dry run."""
-    wanted = read_json(context.request, RebalanceRequest)
+    wanted = context.request.json(RebalanceRequest)
     view = await context.store.read()
     services = [find(view, Service, wanted.service)] if wanted.service else view.all(Service)
     nodes, tasks = view.all(Node), view.all(Task)
@@ -78,9 +67,8 @@ async def rebalance(context: Context) -> Response:
     )
     names = {service.id: service.spec.name for service in services}
     hosts = {node.id: node.description.hostname or node.id for node in nodes}
-    marked = {move.service_id: None for move in moves}
-    if marked and not wanted.dry_run:
-        await context.store.update(lambda tx: _mark(tx, marked))
+    if moves and not wanted.dry_run:
+        await context.store.update(lambda tx: _mark(tx, {move.service_id for move in moves}))
     answer = RebalanceAnswer(
         moves=[
             PlannedMove(
@@ -95,19 +83,14 @@ async def rebalance(context: Context) -> Response:
         ],
         left_alone=[LeftAlone(service=names[id_], reason=reason) for id_, reason in left.items()],
     )
-    return raw_json(encode(answer))
+    return json_response(answer)
 
 
-def _mark(tx: Tx, service_ids: dict[str, None]) -> None:
-    for service_id in service_ids:
+def _mark(tx: Tx, service_ids: set[str]) -> None:
+    for service_id in sorted(service_ids):
         service = tx.get(Service, service_id)
         if service is not None:
             tx.update(replace(service, rebalance=tx.now))
-
-
-async def pause_update(pause: bool, context: Context) -> Response:
-    await context.store.update(lambda tx: control.pause_update(tx, context.term, pause=pause))
-    return EMPTY
 
 
 async def list_tokens(context: Context) -> Response:
@@ -116,11 +99,6 @@ async def list_tokens(context: Context) -> Response:
 
 
 async def create_token(context: Context) -> Response:
-    token = read_json(context.request, PageToken)
+    token = context.request.json(PageToken)
     await context.store.update(lambda tx: page_tokens.create(tx, token))
     return json_response({"Name": token.name}, status=201)
-
-
-async def remove_token(context: Context) -> Response:
-    await context.store.update(lambda tx: page_tokens.remove(tx, context.term))
-    return NO_CONTENT

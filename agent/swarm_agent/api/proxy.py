@@ -18,7 +18,7 @@ import socket
 from swarm_agent.background import end
 from swarm_agent.engine import gone, hung_up
 
-from .http1 import Framing, ProtocolError, RequestHead, framing
+from .http1 import CHUNKED, ProtocolError, RequestHead, body_length
 
 BUFFER = 128 * 1024
 SHORT = 4096  # body bytes sent with the head; the engine's first read takes no more
@@ -42,9 +42,7 @@ async def splice(
             raise gone(name, error) from error
         upload = asyncio.create_task(_upload(reader, writer, engine), name="splice-upload")
         try:
-            with contextlib.suppress(ConnectionError):
-                await _download(engine, writer)
-                writer.write_eof()
+            await _download(engine, writer)
         finally:
             await end(upload)
     await linger(reader)
@@ -56,19 +54,16 @@ async def _body_along(head: RequestHead, reader: asyncio.StreamReader) -> bytes:
     This is a whole short body, or the start of a chunked one. A client that waits for `100 Continue` has sent nothing.
     """
     try:
-        body = framing(head)
-    except ProtocolError:
-        body = Framing()  # the engine reports the error
-    if head.expects_continue or body.length > SHORT:
-        return b""
-    try:
-        if not body.chunked:
-            return await reader.readexactly(body.length)
+        length = body_length(head)
+        if head.expects_continue or length > SHORT:
+            return b""
+        if length != CHUNKED:
+            return await reader.readexactly(length)
         async with asyncio.timeout(0):
             return await reader.read(SHORT)
     except asyncio.IncompleteReadError as cut:
         return cut.partial
-    except TimeoutError:
+    except (TimeoutError, ProtocolError):  # the engine reports a malformed length
         return b""
 
 
@@ -86,15 +81,13 @@ async def _upload(reader: asyncio.StreamReader, client: asyncio.StreamWriter, en
 
 async def _download(engine: socket.socket, writer: asyncio.StreamWriter) -> None:
     loop = asyncio.get_running_loop()
-    while True:
-        try:
-            data = await loop.sock_recv(engine, BUFFER)
-        except ConnectionError:
-            return  # the engine closed with upload data unread; we already have its whole response
-        if not data:
-            return
-        writer.write(data)
-        await writer.drain()
+    # A reset means that the engine closed with upload data unread. We already have its whole response.
+    with contextlib.suppress(ConnectionError):
+        while data := await loop.sock_recv(engine, BUFFER):
+            writer.write(data)
+            await writer.drain()
+    with contextlib.suppress(OSError):
+        writer.write_eof()
 
 
 async def hang_up(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -15,15 +15,12 @@ returns the container's fields followed by the task's.
 from __future__ import annotations
 
 import re
-from collections import OrderedDict
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
-from socket import socket
 
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.engine import connect
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, ClusterError, NotFound
 from swarm_agent.model.objects import Node, Service, Task
@@ -32,9 +29,9 @@ from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.store.view import Reader
 
-from .engine import EngineClient
-from .http1 import RequestHead
-from .message import Request, Response
+from .context import LocalContext, LocalHandler
+from .engine import EngineClient, engine_of
+from .message import Response
 
 MAX_EXECS = 10_000  # cached exec locations; the oldest are evicted first
 SHORTEST = 4  # minimum length of an id prefix that is searched in the cluster
@@ -51,30 +48,24 @@ class RemoteTarget:
     """The node and container that a request is routed to. `container` is empty for requests about an exec."""
 
     node_id: str
-    container: str
-    creates_exec: bool = False
-    task: Task | None = None  # the task whose JSON is appended to the container's
+    container: str = ""
+    handler: LocalHandler | None = None  # makes the request on the client's behalf; without one, it is proxied
 
-    @property
-    def is_proxied(self) -> bool:
-        """Whether the connection is proxied. Otherwise the agent makes the request on the client's behalf."""
-        return not self.creates_exec and self.task is None
-
-    def head(self, head: RequestHead) -> RequestHead:
-        """The request's head with the container's id in place of the term, and without an API version."""
-        target = _VERSION.sub("", head.target)
+    def rewrite(self, target: str) -> str:
+        """A request's path and query with the container's id in place of the term, and without an API version."""
+        target = _VERSION.sub("", target)
         if self.container:
-            target = re.sub(r"(/containers/)[^/?]+", rf"\g<1>{self.container}", target, count=1)
-        line, rest = head.raw.split(b"\r\n", 1)
-        method, _, version = line.split(b" ")
-        return replace(head, target=target, raw=b" ".join((method, target.encode("latin-1"), version)) + b"\r\n" + rest)
+            target = re.sub(r"/containers/[^/?]+", f"/containers/{self.container}", target, count=1)
+        return target
 
 
+@dataclass
 class RemoteContainers:
-    def __init__(self, node: ClusterNode, engine: EngineClient) -> None:
-        self._node = node
-        self._engine = engine
-        self._execs: OrderedDict[str, str] = OrderedDict()  # exec id → node id
+    """Finds the hosts of containers and execs."""
+
+    _node: ClusterNode
+    _engine: EngineClient
+    _execs: dict[str, str] = field(default_factory=dict)  # exec id → node id, oldest first
 
     async def route(self, method: str, path: str) -> RemoteTarget | None:
         """Route a request. None means: send it unchanged to the local engine. `path` has no version prefix.
@@ -84,7 +75,7 @@ class RemoteContainers:
         found = _EXEC.fullmatch(path)
         if found is not None:
             node_id = self._execs.get(found[1]) or await self._node_of_exec(found[1])
-            return RemoteTarget(node_id, "") if node_id else None
+            return RemoteTarget(node_id) if node_id else None
         found = _CONTAINER.fullmatch(path)
         if found is None or found[1] in _NO_TERMS or (view := self._view()) is None:
             return None
@@ -96,12 +87,14 @@ class RemoteContainers:
             task = by_short_name(view, term)
         if task is None:
             return None
-        container = task.container_id if task.node_id else ""
-        if not container:
+        if not task.node_id or not task.container_id:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
-        if method == "GET" and found[2] == "/json" and task.id.startswith(term):
-            return RemoteTarget(task.node_id, container, task=task)
-        return RemoteTarget(task.node_id, container, creates_exec=method == "POST" and found[2] == "/exec")
+        handler: LocalHandler | None = None
+        if (method, found[2]) == ("GET", "/json") and task.id.startswith(term):
+            handler = partial(_inspect, task)
+        elif (method, found[2]) == ("POST", "/exec"):
+            handler = partial(self._create_exec, task)
+        return RemoteTarget(task.node_id, task.container_id, handler)
 
     def _view(self) -> Reader | None:
         """The cluster's state; None if this host is not a working manager."""
@@ -123,37 +116,40 @@ class RemoteContainers:
                 return node_id
         return ""
 
-    async def connect(self, target: RemoteTarget | None) -> socket:
-        """Connect to the target's engine, or to the local engine for None. Raises ClusterError."""
-        return await (self._node.connect_engine(target.node_id) if target is not None else connect(self._engine.socket))
-
-    async def answer(self, target: RemoteTarget, request: Request) -> Response:
-        """Handle a request that is not proxied (`is_proxied` is false). Raises ClusterError."""
-        connect_there = partial(self._node.connect_engine, target.node_id)
-        async with EngineClient(f"node {target.node_id}", connect_there) as engine:
-            path = f"/containers/{target.container}"
-            if target.task is not None:
-                try:
-                    reply = await engine.call("GET", f"{path}/json", request.query)
-                except ClusterError as error:  # on 404, `docker inspect` continues and shows only the task
-                    raise NotFound(f"the container of task {target.task.id} cannot be inspected: {error}") from error
-                return with_task(reply, target.task) if reply.status == 200 else reply
-            reply = await engine.call("POST", f"{path}/exec", request.query, request.body)
-        if reply.status == 201 and target.node_id != self._node.node_id:
-            self._remember(msgspec.json.decode(reply.body)["Id"], target.node_id)
+    async def _create_exec(self, task: Task, context: LocalContext) -> Response:
+        request = context.request
+        async with engine_of(self._node, task.node_id) as engine:
+            reply = await engine.call("POST", f"/containers/{task.container_id}/exec", request.query, request.body)
+        if reply.status == 201 and task.node_id != self._node.node_id:
+            self._remember(msgspec.json.decode(reply.body)["Id"], task.node_id)
         return reply
 
     def _remember(self, exec_id: str, node_id: str) -> None:
         self._execs[exec_id] = node_id
-        while len(self._execs) > MAX_EXECS:
-            self._execs.popitem(last=False)
+        if len(self._execs) > MAX_EXECS:
+            del self._execs[next(iter(self._execs))]
 
 
-def with_task(container: Response, task: Task) -> Response:
-    """Append the task's fields to the container's JSON. Go reads both `Id` and `ID` into one field and keeps the last.
+async def _inspect(task: Task, context: LocalContext) -> Response:
+    """Append the task's fields to its container's JSON. Go reads both `Id` and `ID` into one field and keeps the last.
     So `docker inspect --format {{.ID}}` prints the task's id, as in Swarm."""
-    body = container.body.strip()[:-1] + b"," + encode(task)[1:] + b"\n"
-    return replace(container, body=body)
+    try:
+        async with engine_of(context.node, task.node_id) as engine:
+            reply = await engine.call("GET", f"/containers/{task.container_id}/json", context.request.query)
+    except ClusterError as error:  # on 404, `docker inspect` continues and shows only the task
+        raise NotFound(f"the container of task {task.id} cannot be inspected: {error}") from error
+    if reply.status != 200:
+        return reply
+    return replace(reply, body=reply.body.strip()[:-1] + b"," + encode(task)[1:] + b"\n")
+
+
+def tasks_of_slot(view: Reader, term: str) -> list[Task]:
+    """The tasks of a slot. `term` is SERVICE.SLOT, as `docker service ps` shows it."""
+    name, _, slot = term.rpartition(".")
+    service = view.by_name(Service, name)
+    if service is None or not slot.isdecimal():
+        return []
+    return [task for task in view.find(Task, service_id=service.id) if task.slot == int(slot)]
 
 
 def by_full_name(view: Reader, term: str) -> Task | None:
@@ -167,12 +163,8 @@ def by_short_name(view: Reader, term: str) -> Task | None:
 
     A slot means its running task, or else its newest task.
     """
-    service_name, dot, slot = term.rpartition(".")
-    if dot:
-        service = view.by_name(Service, service_name)
-        if service is None or not slot.isdecimal():
-            return None
-        tasks = [task for task in view.find(Task, service_id=service.id) if task.slot == int(slot)]
+    if "." in term:
+        tasks = tasks_of_slot(view, term)
         return max(tasks, key=lambda task: (task.status.state is TaskState.RUNNING, task.created_at), default=None)
     if len(term) < SHORTEST:
         return None

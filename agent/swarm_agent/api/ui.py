@@ -14,7 +14,6 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 from typing import Any
 
-import msgspec
 from msgspec import Raw
 from msgspec.structs import asdict
 
@@ -22,6 +21,7 @@ from swarm_agent.background import end, is_set_within
 from swarm_agent.engine import EngineHttp
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.explain import ClusterFacts, explain
+from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError, NotFound, Unavailable, reason_of
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.node.cluster_node import ClusterNode
@@ -31,9 +31,11 @@ from swarm_agent.overview.schema import HostPage, MemberRow, ServicePage
 from swarm_agent.overview.service_page import service_page
 from swarm_agent.overview.services import host_name
 from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, View
 
-from .message import Request, Response, Stream, raw_json
+from .context import LocalContext
+from .message import Request, Response, Stream, json_response
 
 log = logging.getLogger(__name__)
 
@@ -45,95 +47,94 @@ KEEP_ALIVE = 15.0  # idle seconds after which a page gets a keep-alive comment
 AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
 MAX_QUEUED = 100  # changes queued for a slow page before it gets the full state instead
 
-encode = msgspec.json.Encoder().encode
+_feeds: dict[Store, OverviewFeed] = {}
+"""The running feeds. A node that becomes a manager again has a new store."""
 
 
-class Pages:
-    def __init__(self, node: ClusterNode) -> None:
-        self._node = node
-        self._feed: OverviewFeed | None = None
+async def handle(context: LocalContext) -> Response | Stream:
+    """Handle a request. The search term is the path after /ui/. Raises ClusterError."""
+    manager = context.node.manager()
+    match context.term.split("/"):
+        case ["state"]:
+            async with _subscribed(manager, context.node) as feed:
+                return json_response(Raw(feed.state()))
+        case ["stream"]:
+            parts = _stream(manager, context.node)
+            await anext(parts)  # raises before the response starts if the feed is unavailable
+            return Stream(parts, EVENT_STREAM)
+        case ["services", term]:
+            return json_response(await _service(manager.store.view(), term, context.request))
+        case ["nodes", term]:
+            return json_response(await _host(context, find(manager.store.view(), Node, term)))
+    raise NotFound("page not found")
 
-    async def handle(self, request: Request, path: str) -> Response | Stream:
-        """Handle a request. `path` is the part after /ui/. Raises ClusterError."""
-        manager = self._node.manager()
-        match path.split("/"):
-            case ["state"]:
-                async with self._subscribed(manager) as feed:
-                    return raw_json(feed.state())
-            case ["stream"]:
-                parts = self._stream(manager)
-                await anext(parts)  # raises before the response starts if the feed is unavailable
-                return Stream(parts, EVENT_STREAM)
-            case ["services", term]:
-                return raw_json(encode(await self._service(manager.store.view(), term, request)))
-            case ["nodes", term]:
-                return raw_json(encode(await self._host(find(manager.store.view(), Node, term))))
-        raise NotFound("page not found")
 
-    @staticmethod
-    async def _service(view: View, term: str, request: Request) -> ServicePage:
-        service, now = find(view, Service, term), time.time_ns()
-        facts = ClusterFacts(view)
-        # Run in a thread: with 100,000 tasks this would block the event loop for too long.
-        why = await asyncio.to_thread(explain, facts, service, now)
-        # The flag keeps its old name, because a running gateway of an earlier version sends it.
-        return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
+async def _service(view: View, term: str, request: Request) -> ServicePage:
+    service, now = find(view, Service, term), time.time_ns()
+    facts = ClusterFacts(view)
+    # Run in a thread: with 100,000 tasks this would block the event loop for too long.
+    why = await asyncio.to_thread(explain, facts, service, now)
+    # The flag keeps its old name, because a running gateway of an earlier version sends it.
+    return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
 
-    async def _host(self, node: Node) -> HostPage:
-        """Combine the stored node with live data from its agent."""
-        hears, samples = [], None
-        connect = partial(self._node.connect_engine, node.id, agent=True)
+
+async def _host(context: LocalContext, node: Node) -> HostPage:
+    """Combine the stored node with live data from its agent."""
+    hears, samples = [], None
+    connect = partial(context.node.connect_engine, node.id, agent=True)
+    try:
+        async with asyncio.timeout(AGENT_TIMEOUT), EngineHttp(f"agent of node {node.id}", connect) as agent:
+            members = (await agent.get(dict[str, Any], "/swarm-agent/v1/members"))["Members"][1:]
+            hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
+            samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
+    except (ClusterError, TimeoutError) as error:
+        log.info("cannot read the statistics of node %s: %s", node.id, reason_of(error))
+    return HostPage(
+        **asdict(host_of(node)),
+        certificate_expires=node.certified_until,
+        labels=node.spec.labels,
+        hears=hears,
+        samples=samples,
+    )
+
+
+@contextlib.asynccontextmanager
+async def _subscribed(manager: ManagerRole, node: ClusterNode) -> AsyncIterator[OverviewFeed]:
+    """The feed that all open pages share. It stops when the last page leaves."""
+    feed = _feeds.get(manager.store)
+    if feed is None or feed.stopped:
+        feed = _feeds[manager.store] = OverviewFeed(manager, node)
+    feed.users += 1
+    try:
+        await feed.ready.wait()
+        if feed.stopped:
+            raise Unavailable("the state cannot be shown now; see the agent's log")
+        yield feed
+    finally:
+        feed.users -= 1
+        if not feed.users:
+            if _feeds.get(manager.store) is feed:
+                del _feeds[manager.store]
+            await feed.close()
+
+
+async def _stream(manager: ManagerRole, node: ClusterNode) -> AsyncGenerator[bytes, None]:
+    """Server-sent events: the full state, then the changes. The first part is empty."""
+    async with _subscribed(manager, node) as feed:
+        changes: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED)
+        feed.viewers.add(changes)
         try:
-            async with asyncio.timeout(AGENT_TIMEOUT), EngineHttp(f"agent of node {node.id}", connect) as agent:
-                members = (await agent.get(dict[str, Any], "/swarm-agent/v1/members"))["Members"][1:]
-                hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
-                samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
-        except (ClusterError, TimeoutError) as error:
-            log.info("cannot read the statistics of node %s: %s", node.id, reason_of(error))
-        return HostPage(
-            **asdict(host_of(node)),
-            certificate_expires=node.certified_until,
-            labels=node.spec.labels,
-            hears=hears,
-            samples=samples,
-        )
-
-    @contextlib.asynccontextmanager
-    async def _subscribed(self, manager: ManagerRole) -> AsyncIterator[OverviewFeed]:
-        """The feed that all open pages share."""
-        feed = self._feed
-        if feed is None or feed.stopped or feed.manager is not manager:
-            feed = self._feed = OverviewFeed(manager, self._node)
-        feed.users += 1
-        try:
-            await feed.ready.wait()
-            if feed.stopped:
-                raise Unavailable("the state cannot be shown now; see the agent's log")
-            yield feed
+            yield b""
+            yield message("state", feed.state())
+            while not feed.stopped:
+                try:
+                    async with asyncio.timeout(KEEP_ALIVE):
+                        part = await changes.get()
+                except TimeoutError:
+                    part = b":\n\n"
+                yield part
         finally:
-            feed.users -= 1
-            if not feed.users:
-                if self._feed is feed:
-                    self._feed = None
-                await feed.close()
-
-    async def _stream(self, manager: ManagerRole) -> AsyncGenerator[bytes, None]:
-        """Server-sent events: the full state, then the changes. The first part is empty."""
-        async with self._subscribed(manager) as feed:
-            changes: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED)
-            feed.viewers.add(changes)
-            try:
-                yield b""
-                yield message("state", feed.state())
-                while not feed.stopped:
-                    try:
-                        async with asyncio.timeout(KEEP_ALIVE):
-                            part = await changes.get()
-                    except TimeoutError:
-                        part = b":\n\n"
-                    yield part
-            finally:
-                feed.viewers.discard(changes)
+            feed.viewers.discard(changes)
 
 
 def message(kind: str, data: bytes) -> bytes:
@@ -144,7 +145,7 @@ class OverviewFeed:
     """The tracker that pages share, and the task that keeps it up to date. `stopped`: the task has ended."""
 
     def __init__(self, manager: ManagerRole, node: ClusterNode) -> None:
-        self.manager = manager
+        self._manager = manager
         self.users = 0
         self.viewers: set[asyncio.Queue[bytes]] = set()  # one queue of unsent messages per open page
         self.ready = asyncio.Event()
@@ -184,18 +185,18 @@ class OverviewFeed:
                     viewer.put_nowait(b"")  # to wake it
 
     async def _run(self) -> None:
-        view, past = self.manager.store.view(), self.manager.history.between(0, 0)
-        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(self.manager.leader_addr)):
+        view, past = self._manager.store.view(), self._manager.history.between(0, 0)
+        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(self._manager.leader_addr)):
             await asyncio.sleep(0)
         del view
         self.ready.set()
-        while self._node.manager() is self.manager:
+        while self._node.manager() is self._manager:
             if await is_set_within(self._changed, REFRESH_INTERVAL):
                 await asyncio.sleep(DEBOUNCE)
             began = time.perf_counter()
             self._changed.clear()
             changes, self._changes = self._changes, []
-            view, has_leader = self.manager.store.view(), bool(self.manager.leader_addr)
+            view, has_leader = self._manager.store.view(), bool(self._manager.leader_addr)
             delta = self._tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
             del view
             if delta is not None:

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from functools import cache
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from msgspec.structs import replace
 
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import ServiceSpec
+
+T = TypeVar("T")
 
 ApiVersion = tuple[int, int]
 
@@ -32,10 +34,8 @@ def split_version(path: str) -> tuple[ApiVersion | None, str]:
 
 def parse_version(text: str) -> ApiVersion | None:
     """`1.41` as (1, 41); None for anything else."""
-    major, dot, minor = text.partition(".")
-    if not dot or not major.isdecimal() or not minor.isdecimal():
-        return None
-    return int(major), int(minor)
+    major, _, minor = text.partition(".")
+    return (int(major), int(minor)) if major.isdecimal() and minor.isdecimal() else None
 
 
 def show(version: ApiVersion) -> str:
@@ -83,26 +83,21 @@ _FIELDS: dict[type[Any], dict[str, ApiVersion]] = {
 """The API version that introduced each field."""
 
 
-def adjust_init(request: InitRequest, version: ApiVersion) -> InitRequest:
-    """Drop the fields that the client's API version does not have."""
-    known: InitRequest = _without(request, _newer(InitRequest, version))
-    return known
-
-
-def adjust_service(spec: ServiceSpec, version: ApiVersion) -> ServiceSpec:
+def adjust(body: T, version: ApiVersion) -> T:
     """Drop the fields that the client's API version does not have. Move old clients' networks to the task template."""
-    spec = _without(spec, _newer(ServiceSpec, version))
-    if version < (1, 44) and spec.networks:
-        task = spec.task_template
-        spec = replace(spec, task_template=replace(task, networks=task.networks or spec.networks), networks=[])
-    return spec
+    kind: Any = type(body)
+    known = _without(body, _newer(kind, version))
+    if isinstance(known, ServiceSpec) and version < (1, 44) and known.networks:
+        task = known.task_template
+        known = replace(known, task_template=replace(task, networks=task.networks or known.networks), networks=[])
+    return cast(T, known)
 
 
 @cache
 def _newer(kind: type[Any], version: ApiVersion) -> dict[str, Any]:
     """The fields introduced after a version, as a tree: {"resources": {"swap_bytes": {}}}."""
     tree: dict[str, Any] = {}
-    for path, since in _FIELDS[kind].items():
+    for path, since in _FIELDS.get(kind, {}).items():
         if version < since:
             branch = tree
             for name in path.split("."):

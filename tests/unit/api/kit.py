@@ -19,7 +19,6 @@ from aiohttp import web
 
 from swarm_agent.api.engine import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
-from swarm_agent.api.local import LocalApi
 from swarm_agent.api.message import Request, Response
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
@@ -195,7 +194,7 @@ class Door:
     path: Path
     node: SmallNode
     session: aiohttp.ClientSession
-    api: LocalApi
+    engine: EngineClient
 
     @property
     def store(self) -> Store:
@@ -230,14 +229,13 @@ class Door:
 async def open_door(folder: Path, engine_socket: Path, node: SmallNode | None = None) -> AsyncIterator[Door]:
     node = node if node is not None else SmallNode()
     engine = EngineClient(str(engine_socket))
-    api = LocalApi(node, engine)
     path = folder / "docker.sock"
-    door = FrontDoor(api, path)
+    door = FrontDoor(node, engine, path)
     door.listen()
     await door.start()
     session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(path)))
     try:
-        yield Door(path, node, session, api)
+        yield Door(path, node, session, engine)
     finally:
         await session.close()
         await door.stop()

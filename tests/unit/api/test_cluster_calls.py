@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import pytest
 
+from swarm_agent.api import local
 from swarm_agent.api.cluster import CLUSTER
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Service, Task, TaskStatus, Version
@@ -37,8 +38,9 @@ async def created(door: Door, document: dict[str, Any] | None = None, version: s
 async def test_the_front_door_routes_every_cluster_call(door: Door) -> None:
     for method, path in CLUSTER:
         if path.startswith("/networks"):
-            continue  # these pass through local_networks.py
-        assert door.api.handler(method, path.replace("{id}", "term")) == door.api._cluster, f"{method} {path}"
+            continue  # these pass through networks.py
+        found = local.route(door.node, method, path.replace("{id}", "term"), "")
+        assert found == (local.ask_cluster, ""), f"{method} {path}"
 
 
 async def names(door: Door, query: str = "", kind: str = "services") -> list[str]:

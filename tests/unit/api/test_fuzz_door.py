@@ -30,8 +30,7 @@ from urllib.parse import quote
 
 import pytest
 
-from swarm_agent.api import cluster
-from swarm_agent.api.local import LocalApi
+from swarm_agent.api import cluster, local
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Task
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.api.swarm_story import EVERYTHING, web
@@ -91,12 +90,11 @@ STREAMS = ("/events", "/swarm-agent/v1/snapshot", "/swarm-agent/v1/restore")
 LEAVES = ("/swarm/leave",)
 
 
-def calls(api: LocalApi) -> list[tuple[str, str]]:
+def calls() -> list[tuple[str, str]]:
     """Return the method and path (with {id}) of each call that the front door handles itself."""
-    table = [*cluster.CLUSTER, *api._calls]
-    table += [("GET", "/networks"), ("GET", "/networks/{id}")]
-    table += [("GET", "/services/{id}/logs"), ("GET", "/tasks/{id}/logs"), ("POST", "/containers/create")]
-    table += [("POST", "/networks/{id}/connect"), ("POST", "/networks/{id}/disconnect")]
+    table = dict.fromkeys(
+        [*cluster.CLUSTER, *local.IN_A_CLUSTER, ("GET", "/containers/json"), ("POST", "/containers/create")]
+    )
     return [(method, path) for method, path in table if path not in (*STREAMS, *LEAVES)]
 
 
@@ -241,7 +239,7 @@ async def run_requests(door: Door, count: int, seed: int) -> dict[int, int]:
     Requests go one at a time, so each change in the store belongs to a known request.
     """
     mangler, rng = Mangler(random.Random(seed)), random.Random(seed)
-    table = calls(door.api)
+    table = calls()
     seen: dict[int, int] = {}
     for number in range(count):
         if number % 250 == 0:

@@ -6,15 +6,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from swarm_agent.api.http1 import Framing, ProtocolError, chunk_size, framing, parse_head
+from swarm_agent.api.http1 import CHUNKED, ProtocolError, RequestHead, body_length, chunk_size, parse_head
 
 
 def head(text: str) -> bytes:
     return text.replace("\n", "\r\n").encode() + b"\r\n\r\n"
 
 
+def parse(text: str) -> RequestHead:
+    return parse_head(text.encode().decode("latin-1").split("\n"))
+
+
 def test_a_head_is_parsed() -> None:
-    parsed = parse_head(head("POST /v1.41/build?t=a HTTP/1.1\nHost: docker\nX-Meta-Thing:  a b \nX-Two: 1\nX-Two: 2"))
+    parsed = parse("POST /v1.41/build?t=a HTTP/1.1\nHost: docker\nX-Meta-Thing:  a b \nX-Two: 1\nX-Two: 2")
     assert (parsed.method, parsed.target, parsed.minor) == ("POST", "/v1.41/build?t=a", 1)
     assert parsed.get("x-meta-thing") == "a b"
     assert parsed.tokens("x-two") == {"1", "2"}
@@ -39,21 +43,21 @@ def test_a_head_is_parsed() -> None:
 )
 def test_malformed_heads_are_refused(text: str, status: int) -> None:
     with pytest.raises(ProtocolError) as caught:
-        parse_head(head(text))
+        parse(text)
     assert caught.value.status == status
 
 
 def test_only_the_connection_header_changes_on_the_way_to_the_engine() -> None:
-    raw = head("GET /x HTTP/1.1\nHost: a\nconnection: keep-alive\nX-Odd:  spaces kept \nKeep-Alive: 5")
+    text = "GET /x HTTP/1.1\nHost: a\nconnection: keep-alive\nX-Odd:  spaces kept \nKeep-Alive: 5"
     expected = head("GET /x HTTP/1.1\nHost: a\nX-Odd:  spaces kept \nConnection: close")
-    assert parse_head(raw).forward() == expected
+    assert parse(text).forward() == expected
 
 
 @pytest.mark.parametrize("connection", ["Upgrade", "keep-alive, upgrade"])
 def test_the_engine_closes_the_connection_when_it_refuses_an_upgrade(connection: str) -> None:
-    raw = head(f"POST /exec/1/start HTTP/1.1\nConnection: {connection}\nUpgrade: tcp")
+    text = f"POST /exec/1/start HTTP/1.1\nConnection: {connection}\nUpgrade: tcp"
     expected = head("POST /exec/1/start HTTP/1.1\nUpgrade: tcp\nConnection: Upgrade, close")
-    assert parse_head(raw).forward() == expected
+    assert parse(text).forward() == expected
 
 
 @pytest.mark.parametrize(
@@ -66,20 +70,20 @@ def test_the_engine_closes_the_connection_when_it_refuses_an_upgrade(connection:
     ],
 )
 def test_keep_alive_depends_on_version_and_connection_header(text: str, keep: bool) -> None:
-    assert parse_head(head(text)).keep_alive is keep
+    assert parse(text).keep_alive is keep
 
 
 @pytest.mark.parametrize(
     ("headers", "expected"),
     [
-        ("", Framing()),
-        ("Content-Length: 12", Framing(length=12)),
-        ("Content-Length: 12\nContent-Length: 12", Framing(length=12)),
-        ("Transfer-Encoding: Chunked", Framing(chunked=True)),
+        ("", 0),
+        ("Content-Length: 12", 12),
+        ("Content-Length: 12\nContent-Length: 12", 12),
+        ("Transfer-Encoding: Chunked", CHUNKED),
     ],
 )
-def test_body_framing_is_read_from_the_headers(headers: str, expected: Framing) -> None:
-    assert framing(parse_head(head(f"POST / HTTP/1.1\n{headers}".strip()))) == expected
+def test_body_framing_is_read_from_the_headers(headers: str, expected: int) -> None:
+    assert body_length(parse(f"POST / HTTP/1.1\n{headers}".strip())) == expected
 
 
 @pytest.mark.parametrize(
@@ -98,7 +102,7 @@ def test_body_framing_is_read_from_the_headers(headers: str, expected: Framing) 
 )
 def test_ambiguous_or_invalid_framing_is_rejected(headers: str) -> None:
     with pytest.raises(ProtocolError):
-        framing(parse_head(head(f"POST / HTTP/1.1\n{headers}")))
+        body_length(parse(f"POST / HTTP/1.1\n{headers}"))
 
 
 def test_chunk_sizes() -> None:
@@ -111,6 +115,6 @@ def test_chunk_sizes() -> None:
 @given(st.binary(max_size=300))
 def test_the_parser_raises_only_protocol_errors(data: bytes) -> None:
     try:
-        framing(parse_head(data + b"\r\n\r\n"))
+        body_length(parse_head(data.decode("latin-1").split("\r\n")))
     except ProtocolError:
         pass

@@ -61,7 +61,7 @@ class LogEngine:
         try:
             for line in self.logs[container]:
                 await reply.write(self.encode(*line))
-            follow = request.query["follow"] == "1" and container not in self.created
+            follow = request.query.get("follow") == "1" and container not in self.created
             while follow and (line := await self.more.get()) is not None:
                 await reply.write(self.encode(*line))
         finally:
@@ -175,9 +175,7 @@ async def test_the_clients_options_are_passed_to_the_engine(world):
     await get(door, "/services/web/logs?stderr=1&tail=5&since=1700000000.5&until=1800000000")
     assert first.queries == [
         {
-            "stdout": "0",
             "stderr": "1",
-            "follow": "0",
             "timestamps": "1",
             "details": "1",
             "tail": "5",
@@ -372,6 +370,20 @@ def test_frames_are_parsed_at_any_chunk_boundary():
 
 
 def test_details_are_escaped_and_sorted():
-    options = logs.Options(stdout=True, stderr=True, follow=False, timestamps=False, details=True, tail="all", since="")
+    options = {"details": "1"}
     payload = logs.render(f"{STAMP} z=1,a=%3D line".encode(), {"m&n": "x y"}, options)
     assert payload == b"a=%3D,m%26n=x+y,z=1 line"
+
+
+async def test_a_client_that_leaves_a_long_log_unread_leaves_nothing_behind(world):
+    door, engine, _ = world
+    engine.logs["c1"] = [(1, "", "x" * 4000)] * (4 * logs.QUEUED)
+    await put(door, task_of(1, container="c1"))
+    reader, writer = await asyncio.open_unix_connection(str(door.path))
+    writer.write(b"GET /services/web/logs?stdout=1 HTTP/1.1\r\n\r\n")
+    await reader.readuntil(b"xxx")
+    await asyncio.sleep(0.3)  # the socket's buffer and the queue fill up
+    writer.close()
+    async with asyncio.timeout(10):
+        while any(task.get_name() == "logs" for task in asyncio.all_tasks()):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)

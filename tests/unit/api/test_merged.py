@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import quote, unquote
 
 import msgspec
 import pytest
 
-from swarm_agent.api.engine import INFO_TTL, EngineInfo
-from swarm_agent.api.local import limit_version
+from swarm_agent.api import local
+from swarm_agent.api.engine import INFO_TTL
+from swarm_agent.api.system import limit_version
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Endpoint, EndpointVirtualIP, Network, NetworkAttachment, Service, Task, TaskStatus
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec, TaskSpec
@@ -159,9 +161,15 @@ def asked_for_info(engine: HttpEngine) -> int:
     return sum(path == "/info" for _, path, _ in engine.seen)
 
 
-async def test_the_engines_info_is_cached_briefly(swarm: Door, engine: HttpEngine) -> None:
-    clock = [100.0]
-    swarm.api.engine_info = EngineInfo(swarm.api.engine, clock=lambda: clock[0])
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The time of the /info cache. It stands still unless a test changes it."""
+    now = [100.0]
+    monkeypatch.setattr("swarm_agent.api.engine.time", SimpleNamespace(monotonic=lambda: now[0]))
+    return now
+
+
+async def test_the_engines_info_is_cached_briefly(swarm: Door, engine: HttpEngine, clock: list[float]) -> None:
     for _ in range(3):
         await swarm_of(swarm)
     assert asked_for_info(engine) == 1
@@ -173,8 +181,8 @@ async def test_the_engines_info_is_cached_briefly(swarm: Door, engine: HttpEngin
     assert asked_for_info(engine) == 2
 
 
+@pytest.mark.usefixtures("clock")
 async def test_a_write_to_the_engine_invalidates_the_info_cache(swarm: Door, engine: HttpEngine) -> None:
-    swarm.api.engine_info = EngineInfo(swarm.api.engine, clock=lambda: 100.0)
     await swarm_of(swarm)
     for method, path in (("POST", "/containers/x/start"), ("DELETE", "/images/x"), ("POST", "/networks/prune")):
         asked = asked_for_info(engine)
@@ -183,7 +191,7 @@ async def test_a_write_to_the_engine_invalidates_the_info_cache(swarm: Door, eng
         assert asked_for_info(engine) == asked + 1, path
     asked = asked_for_info(engine)
     await swarm.call("GET", "/containers/json")
-    with swarm.api.engine_info.during("POST"):  # simulates an upload in progress
+    with swarm.engine.serving("POST"):  # simulates an upload in progress
         await swarm_of(swarm)
         await swarm_of(swarm)
     assert asked_for_info(engine) == asked + 2
@@ -422,7 +430,7 @@ async def test_containers_on_an_overlay_are_found_by_its_id(
 
 
 async def test_outside_a_cluster_container_lists_are_proxied(door: Door) -> None:
-    assert not door.api.handler("GET", "/containers/json", 'filters={"network":["x"]}')
+    assert not local.route(door.node, "GET", "/containers/json", 'filters={"network":["x"]}')
 
 
 async def test_a_non_boolean_is_task_filter_is_rejected(swarm: Door) -> None:

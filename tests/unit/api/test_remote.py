@@ -11,7 +11,6 @@ import pytest
 from aiohttp import web
 from msgspec.structs import replace
 
-from swarm_agent.api.http1 import parse_head
 from swarm_agent.api.remote import RemoteTarget
 from swarm_agent.model.objects import ContainerStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ContainerSpec, ServiceSpec, TaskSpec
@@ -225,10 +224,6 @@ async def test_upgraded_connections_are_proxied(door, tmp_path):
 
 
 def test_only_the_path_of_a_request_is_changed():
-    raw = b"POST /v1.41/containers/web.1/attach?x=/containers/a HTTP/1.1\r\nHost: a\r\nX: web.1\r\n\r\n"
-    head = RemoteTarget(OTHER, "c0ffee").head(parse_head(raw))
-    assert head.raw == raw.replace(b"/v1.41/containers/web.1", b"/containers/c0ffee")
-    assert head.target == "/containers/c0ffee/attach?x=/containers/a"
-    assert (
-        RemoteTarget(OTHER, "").head(parse_head(b"POST /v1.41/exec/e/start HTTP/1.1\r\n\r\n")).target == "/exec/e/start"
-    )
+    target = RemoteTarget(OTHER, "c0ffee").rewrite("/v1.41/containers/web.1/attach?x=/containers/a")
+    assert target == "/containers/c0ffee/attach?x=/containers/a"
+    assert RemoteTarget(OTHER).rewrite("/v1.41/exec/e/start") == "/exec/e/start"

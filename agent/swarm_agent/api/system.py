@@ -1,4 +1,4 @@
-"""This host's cluster status in /info and /_ping."""
+"""/_ping, /version and /info: the engine's responses, with this host's API version and cluster status."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.engine import EngineGone
 from swarm_agent.manager.control.cluster import get_cluster
 from swarm_agent.manager.control.roots import public_ca
 from swarm_agent.model.base import encode
@@ -14,6 +15,11 @@ from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.node.cluster_node import ClusterNode
 
+from .context import LocalContext
+from .message import Response, error_response, json_response
+from .versions import NEWEST, parse_version, show
+
+NO_CACHE = {"Cache-Control": "no-cache, no-store, must-revalidate", "Pragma": "no-cache"}
 TWO_MANAGERS = (
     "WARNING: Running Swarm in a two-manager configuration. This configuration provides\n"
     "         no fault tolerance, and poses a high risk to lose control over the cluster.\n"
@@ -22,12 +28,47 @@ TWO_MANAGERS = (
 )
 
 
+async def ping(context: LocalContext) -> Response:
+    """If the engine is down, respond with 500. The headers still give the versions and the cluster's state."""
+    state = str(context.node.local_state)
+    if state == "active":
+        state += "/manager" if context.node.is_manager else "/worker"
+    try:
+        reply = await context.engine.call("GET", "/_ping")
+    except EngineGone as error:
+        reply = error_response(500, str(error))
+    return replace(reply, headers={**reply.headers, **NO_CACHE, "Swarm": state})
+
+
+async def version(context: LocalContext) -> Response:
+    return json_response(limit_version(await context.get("/version")))
+
+
+def limit_version(answer: dict[str, Any]) -> dict[str, Any]:
+    """Cap the API version in the engine's GET /version response at the newest that the front door supports."""
+    theirs = parse_version(str(answer.get("ApiVersion", "")))
+    if theirs is None or theirs <= NEWEST:
+        return answer
+    answer = {**answer, "ApiVersion": show(NEWEST)}
+    for component in answer.get("Components") or ():
+        if component.get("Name") == "Engine" and isinstance(component.get("Details"), dict):
+            component["Details"]["ApiVersion"] = show(NEWEST)
+    return answer
+
+
+async def info(context: LocalContext) -> Response:
+    answer = await context.engine.info(context.request.version)
+    if context.node.local_state != "inactive" or context.node.error:
+        answer["Swarm"] = await _swarm_section(context.node)
+    return json_response(answer)
+
+
 def shown(cluster: Cluster) -> Cluster:
     """The cluster as clients see it, without the signing CA's certificate and key. See `roots.public_ca`."""
     return replace(cluster, spec=replace(cluster.spec, ca_config=public_ca(cluster.spec.ca_config)))
 
 
-async def swarm_section(node: ClusterNode) -> dict[str, Any]:
+async def _swarm_section(node: ClusterNode) -> dict[str, Any]:
     """What /info shows under "Swarm". Without a quorum, it has this manager's local view and the error."""
     peers = [{"NodeID": peer.node_id, "Addr": peer.addr} for peer in node.remote_managers()]
     section: dict[str, Any] = {
@@ -58,11 +99,3 @@ async def swarm_section(node: ClusterNode) -> dict[str, Any]:
     if managers == 2:
         section["Warnings"] = [TWO_MANAGERS]
     return section
-
-
-def swarm_header(node: ClusterNode) -> str:
-    """The `Swarm` header of /_ping: inactive, pending, error, locked, active/worker or active/manager."""
-    state = str(node.local_state)
-    if state != "active":
-        return state
-    return "active/manager" if node.is_manager else "active/worker"

@@ -1,0 +1,353 @@
+"""Handlers for the cluster's stored objects: the swarm, nodes, services, tasks, secrets, configs and networks.
+
+A handler parses the request and reads the store or calls `manager.control`. cluster.py has the routing table.
+"""
+
+from __future__ import annotations
+
+import datetime
+import random
+import re
+from collections.abc import Callable
+
+from msgspec import Raw
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import cluster, networks, nodes, secrets, services
+from swarm_agent.manager.control.lookup import find
+from swarm_agent.manager.control.normalize import with_defaults
+from swarm_agent.manager.control.roots import new_ca_dependency, no_external
+from swarm_agent.manager.orchestrator.tasks import is_dirty
+from swarm_agent.manager.predicates import mode_of
+from swarm_agent.model import times
+from swarm_agent.model.base import encode
+from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.extensions import read_duration
+from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
+from swarm_agent.model.requests import NetworkCreateRequest
+from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
+from swarm_agent.model.states import TaskState
+from swarm_agent.store.errors import TooLarge
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import View
+
+from .context import Context, Handler
+from .filters import PRUNE_FILTERS, Filters, check_words, has_labels, has_prefix, is_in, parse_filters
+from .message import EMPTY, NO_CONTENT, Response, json_list, json_response
+from .system import shown
+from .versions import show
+
+RNG = random.SystemRandom()
+
+NODE_FILTERS = ("name", "id", "label", "role", "membership", "node.label")
+SERVICE_FILTERS = ("name", "id", "label", "mode", "runtime")
+TASK_FILTERS = ("name", "id", "label", "service", "node", "desired-state", "runtime", "_up-to-date")
+_STATES = frozenset(state.value for state in TaskState)
+
+SecretKind = type[Secret] | type[Config]
+
+
+def _encoded(context: Context, obj: Stored) -> bytes:
+    """An object's JSON, from the store's cache. Responses never include a secret's data."""
+    if isinstance(obj, Secret):
+        return encode(replace(obj, spec=replace(obj.spec, data="")))
+    return context.store.encoded(obj)
+
+
+async def inspect(kind: type[Stored], context: Context) -> Response:
+    """The object that the path names."""
+    return json_response(Raw(_encoded(context, find(await context.store.read(), kind, context.term))))
+
+
+def change(control: Callable[[Tx, str], object], response: Response = NO_CONTENT) -> Handler:
+    """The handler for a change that needs nothing but the search term, such as a removal."""
+
+    async def handler(context: Context) -> Response:
+        await context.store.update(lambda tx: control(tx, context.term))
+        return response
+
+    return handler
+
+
+# --- /swarm -----------------------------------------------------------------------------------------------------------
+
+
+async def inspect_swarm(context: Context) -> Response:
+    return json_response(shown(cluster.get_cluster(await context.store.read())))
+
+
+async def update_swarm(context: Context) -> Response:
+    request = context.request
+    spec = request.json(SwarmSpec)
+    version = request.object_version("swarm")
+    rotate_worker, rotate_manager = (
+        request.strict_flag(f"rotate{role}Token", detailed=False) for role in ("Worker", "Manager")
+    )
+    rotate_unlock_key = request.strict_flag("rotateManagerUnlockKey", detailed=False)
+    # A newly required external CA must be reachable, because it will sign for the nodes.
+    current = cluster.get_cluster(context.store.view())
+    needed = new_ca_dependency(current, spec.ca_config, datetime.datetime.now(datetime.UTC))
+    if needed is not None and not await context.manager.reaches_external(needed.root, needed.urls):
+        raise no_external(needed.which)
+    await context.store.update(
+        lambda tx: cluster.update_cluster(
+            tx,
+            version,
+            spec,
+            RNG,
+            rotate_worker_token=rotate_worker,
+            rotate_manager_token=rotate_manager,
+            rotate_unlock_key=rotate_unlock_key,
+        )
+    )
+    return EMPTY
+
+
+async def unlock_key(context: Context) -> Response:
+    return json_response({"UnlockKey": cluster.get_cluster(await context.store.read()).unlock_key})
+
+
+# --- /nodes ----------------------------------------------------------------------------------------------------------
+
+
+async def list_nodes(context: Context) -> Response:
+    filters = parse_filters(context.request, NODE_FILTERS)
+    roles = check_words(filters, "role", nodes.ROLES)
+    # Swarm's nodes are always accepted; the filter is left over from a plan to accept them by hand.
+    membership = check_words(filters, "membership", ("accepted", "pending"))
+    view = await context.store.read()
+    found = [
+        node
+        for node in view.all(Node)
+        if has_prefix(node.description.hostname, filters.get("name"))
+        and has_prefix(node.id, filters.get("id"))
+        and has_labels(node.description.engine.labels, filters.get("label"))
+        and has_labels(node.spec.labels, filters.get("node.label"))
+        and is_in(node.spec.role, roles)
+        and is_in("accepted", membership)
+    ]
+    return json_list([context.store.encoded(node) for node in found])
+
+
+async def update_node(context: Context) -> Response:
+    spec = context.request.json(NodeSpec)
+    version = context.request.object_version("node")
+    await context.store.update(
+        lambda tx: nodes.update_node(tx, context.term, version, spec, can_remove=context.manager.can_remove)
+    )
+    return EMPTY
+
+
+async def remove_node(context: Context) -> Response:
+    manager, force = context.manager, context.request.flag("force")
+
+    def remove(tx: Tx, *, with_tasks: bool = True) -> None:
+        nodes.remove_node(tx, context.term, force=force, is_member=manager.is_raft_member, with_tasks=with_tasks)
+
+    try:
+        await context.store.update(remove)
+    except TooLarge:
+        await context.store.update(lambda tx: remove(tx, with_tasks=False))
+    return EMPTY
+
+
+# --- /services --------------------------------------------------------------------------------------------------------
+
+
+async def list_services(context: Context) -> Response:
+    filters = parse_filters(context.request, SERVICE_FILTERS)
+    with_status = context.request.version >= (1, 41) and context.request.strict_flag("status")
+    view = await context.store.read()
+    found = [
+        service
+        for service in view.all(Service)
+        if has_prefix(service.spec.name, filters.get("name"))
+        and has_prefix(service.id, filters.get("id"))
+        and has_labels(service.spec.labels, filters.get("label"))
+        and is_in(mode_of(service.spec), filters.get("mode"))
+        and _has_runtime(service.spec.task_template, filters)
+    ]
+    encoded = context.store.encoded
+    return json_list([_with_status(encoded(item), view, item) if with_status else encoded(item) for item in found])
+
+
+def _has_runtime(spec: TaskSpec, filters: Filters) -> bool:
+    """Without a runtime filter, Swarm lists the specs of containers and those with no runtime set."""
+    return (spec.runtime or "container") in (filters.get("runtime") or ["container"])
+
+
+def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
+    """Append the running, desired and completed task counts to an encoded service. For jobs, only the current
+    iteration counts. Appending is much cheaper than encoding the service again."""
+    mode = service.spec.mode
+    tasks = view.find(Task, service_id=service.id)
+    if service.job_status is not None:
+        iteration = service.job_status.job_iteration.index
+        tasks = [task for task in tasks if task.job_iteration is not None and task.job_iteration.index == iteration]
+    states = [task.status.state for task in tasks]
+    if mode.replicated is not None:
+        desired = mode.replicated.replicas or 0
+    elif mode.replicated_job is not None:
+        desired = mode.replicated_job.max_concurrent or 0
+    else:
+        desired = sum([_is_desired(task) for task in tasks])
+    completed = states.count(TaskState.COMPLETE) if service.job_status is not None else 0
+    status = (states.count(TaskState.RUNNING), desired, completed)
+    return encoded[:-1] + b',"ServiceStatus":{"RunningTasks":%d,"DesiredTasks":%d,"CompletedTasks":%d}}' % status
+
+
+def _is_desired(task: Task) -> bool:
+    """Whether a task of a global service or job should run, or still has to complete."""
+    wanted = task.desired_state
+    return wanted is TaskState.RUNNING or (wanted is TaskState.COMPLETE and task.status.state is not TaskState.COMPLETE)
+
+
+async def create_service(context: Context) -> Response:
+    spec = context.request.json(ServiceSpec)
+    auth = context.request.headers.get("x-registry-auth", "")
+    service = await context.store.update(lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth))
+    return json_response({"ID": service.id, "Warnings": None}, status=201)
+
+
+async def inspect_service(context: Context) -> Response:
+    if not context.request.strict_flag("insertDefaults"):
+        return await inspect(Service, context)
+    service = find(await context.store.read(), Service, context.term)
+    return json_response(replace(service, spec=with_defaults(service.spec)))
+
+
+async def update_service(context: Context) -> Response:
+    request = context.request
+    spec = request.json(ServiceSpec)
+    version = request.object_version("service")
+    await context.store.update(
+        lambda tx: services.update_service(
+            tx,
+            context.term,
+            version,
+            spec,
+            RNG,
+            rollback=request.query.get("rollback", ""),
+            registry_auth=request.headers.get("x-registry-auth", ""),
+            registry_auth_from=request.query.get("registryAuthFrom", ""),
+        )
+    )
+    return json_response({"Warnings": None})
+
+
+# --- /tasks: read-only, because the orchestrators create and stop tasks -----------------------------------------------
+
+
+async def list_tasks(context: Context) -> Response:
+    filters = parse_filters(context.request, TASK_FILTERS)
+    view = await context.store.read()
+    service_ids = [find(view, Service, term).id for term in filters.get("service", ())]
+    node_ids = [find(view, Node, term).id for term in filters.get("node", ())]
+    desired = check_words(filters, "desired-state", _STATES)
+    if service_ids:  # select through the narrowest index
+        tasks = [task for id_ in dict.fromkeys(service_ids) for task in view.find(Task, service_id=id_)]
+    elif node_ids:
+        tasks = [task for id_ in dict.fromkeys(node_ids) for task in view.find(Task, node_id=id_)]
+    else:
+        tasks = view.all(Task)
+    found = [
+        task
+        for task in tasks
+        if is_in(task.node_id, node_ids)
+        and is_in(task.desired_state, desired)
+        and has_prefix(task.name, filters.get("name"))
+        and has_prefix(task.id, filters.get("id"))
+        and has_labels(task.service_labels, filters.get("label"))
+        and _has_runtime(task.spec, filters)
+        and (not filters.get("_up-to-date") or _is_up_to_date(view, task))
+    ]
+    return json_list(list(map(context.store.encoded, found)))
+
+
+def _is_up_to_date(view: View, task: Task) -> bool:
+    """Whether the task matches its service's current spec. Progress displays wait for this."""
+    service = view.get(Service, task.service_id)
+    return service is not None and not is_dirty(service, task, view.get(Node, task.node_id))
+
+
+# --- /secrets and /configs --------------------------------------------------------------------------------------------
+
+
+def _wanted(obj: Secret | Config, filters: Filters) -> bool:
+    """Whether the object passes the filters. Unlike other kinds, one match among names, name prefixes and id prefixes
+    is enough, and names are case-insensitive."""
+    names, prefixes = ([value.lower() for value in filters.get(key, ())] for key in ("names", "name"))
+    ids = filters.get("id", [])
+    if names or prefixes or ids:
+        name = obj.spec.name.lower()
+        if name not in names and not name.startswith(tuple(prefixes)) and not obj.id.startswith(tuple(ids)):
+            return False
+    return has_labels(obj.spec.labels, filters.get("label"))
+
+
+async def list_secrets(kind: SecretKind, context: Context) -> Response:
+    accepted = ("name", "id", "label", "names") if kind is Secret else ("name", "id", "label")
+    filters = parse_filters(context.request, accepted)
+    view = await context.store.read()
+    return json_list([_encoded(context, obj) for obj in view.all(kind) if _wanted(obj, filters)])
+
+
+async def create_secret(kind: SecretKind, context: Context) -> Response:
+    request = context.request
+    spec = request.json(SecretSpec) if kind is Secret else request.json(ConfigSpec)
+    if spec.templating is not None and request.version < (1, 37):
+        version = show(request.version)
+        raise BadRequest(f"{kind.KIND} templating is not supported on the specified API version: {version}")
+    created = await context.store.update(lambda tx: secrets.create(tx, kind, spec, RNG))
+    return json_response({"ID": created.id}, status=201)
+
+
+async def update_secret(kind: SecretKind, context: Context) -> Response:
+    request = context.request
+    spec = request.json(SecretSpec) if kind is Secret else request.json(ConfigSpec)
+    version = request.object_version(kind.KIND, detailed=False)
+    await context.store.update(lambda tx: secrets.relabel(tx, kind, context.term, version, spec))
+    return EMPTY
+
+
+def remove_secret(kind: SecretKind) -> Handler:
+    return change(lambda tx, term: secrets.remove(tx, kind, term))
+
+
+# --- /networks: the cluster's part of the calls in networks.py --------------------------------------------------------
+
+
+async def create_network(context: Context) -> Response:
+    request = context.request.json(NetworkCreateRequest)
+    network = await context.store.update(lambda tx: networks.create_network(tx, request, RNG))
+    return json_response({"Id": network.id, "Warning": ""}, status=201)
+
+
+async def prune_networks(context: Context) -> Response:
+    """Remove the unused networks that match the filters, and return their names."""
+    filters = parse_filters(context.request, PRUNE_FILTERS)
+
+    def prune(tx: Tx) -> list[str]:
+        limits = [_moment(text, tx.now) for text in filters.get("until", ())]
+        wanted = [
+            network
+            for network in networks.unused_networks(tx)
+            if has_labels(network.spec.labels, filters.get("label"))
+            and not any(has_labels(network.spec.labels, [label]) for label in filters.get("label!", ()))
+            and all(times.parse_rfc3339(network.created_at) < limit for limit in limits)
+        ]
+        for network in wanted:
+            tx.delete(Network, network.id)
+        return [network.spec.name for network in wanted]
+
+    return json_response({"NetworksDeleted": await context.store.update(prune)})
+
+
+def _moment(text: str, now: str) -> int:
+    """Parse `until`: seconds since the epoch, RFC 3339, or a duration back from now ("1h30m"). Raises BadRequest."""
+    if re.fullmatch(r"\d{1,12}(\.\d{1,9})?", text):
+        return int(float(text) * times.SECOND)
+    try:
+        return times.parse_rfc3339(text) if "-" in text else times.parse_rfc3339(now) - read_duration(text)
+    except (ValueError, OverflowError):
+        raise BadRequest(f"invalid filter 'until=[{text}]'") from None

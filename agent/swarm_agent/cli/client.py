@@ -1,37 +1,68 @@
-"""HTTP over the agent's unix socket, for commands."""
+"""What all commands share: their declaration, the table style, and HTTP over the agent's unix socket."""
 
 from __future__ import annotations
 
+import argparse
 import http.client
+import inspect
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
+
+from rich.table import Column, Table
 
 from swarm_agent.model.errors import message_of, reason_of
 from swarm_agent.unix_http import UnixConnection
 
 PIECE = 1 << 20  # bytes per read of a long response
+_AS_WRITTEN = argparse.RawDescriptionHelpFormatter
+
+Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+
+
+def add_command(commands: Commands, name: str, run: Callable[..., None], summary: str) -> argparse.ArgumentParser:
+    """Declare a command. The docstring of `run` is its help text. `run` raises CommandError on failure, and names as
+    its parameters what it needs: `agent`, `console`, and the arguments that the caller adds to the returned parser."""
+    parser = commands.add_parser(name, help=summary, description=inspect.getdoc(run), formatter_class=_AS_WRITTEN)
+    parser.set_defaults(run=run)
+    return parser
+
+
+def add_group(commands: Commands, name: str, summary: str, description: str | None = None) -> Commands:
+    """Declare a command that only has subcommands."""
+    parser = commands.add_parser(name, help=summary, description=description, formatter_class=_AS_WRITTEN)
+    return parser.add_subparsers(required=True, metavar="ACTION")
+
+
+def plain_table(*columns: str | Column) -> Table:
+    """A table without lines, like those of the docker CLI."""
+    return Table(*columns, box=None, pad_edge=False, show_header=bool(columns))
 
 
 class CommandError(Exception):
     """The command failed. The message says why and what to do."""
 
 
-class Agent:
-    """A client for the local agent's API socket."""
+class NoAnswer(CommandError):
+    """The agent cannot be reached, or its response broke off."""
 
-    def __init__(self, path: Path, timeout: float = 60.0) -> None:
-        self.path = path
-        self._timeout = timeout
+
+@dataclass
+class Agent:
+    """A client for the local agent's API socket. `timeout`: seconds for each socket operation."""
+
+    path: Path
+    timeout: float = 60.0
 
     def call(self, method: str, path: str, body: object = None) -> bytes:
         """Send a request with an optional JSON body and return the response body. Raises CommandError on failure."""
         return b"".join(self.stream(method, path, body))
 
     def stream(self, method: str, path: str, body: object = None) -> Iterator[bytes]:
-        """Like `call`, but yields the response in chunks. It can also raise between chunks."""
-        connection = UnixConnection(self.path, self._timeout)
+        """Like `call`, but yields the response as it arrives. It can also raise between pieces."""
+        connection = UnixConnection(self.path, self.timeout)
         try:
             if body is None:
                 connection.request(method, path)
@@ -40,18 +71,16 @@ class Agent:
             response = connection.getresponse()
             if response.status >= 400:
                 raise CommandError(message_of(response.read()) or f"the agent answered {response.status}")
-            while piece := response.read(PIECE):
+            while piece := response.read1(PIECE):
                 yield piece
             if response.length:
                 raise http.client.IncompleteRead(b"", response.length)
         except FileNotFoundError:
-            raise CommandError(f"no agent at {self.path}; see: systemctl status swarm-agent") from None
+            raise NoAnswer(f"no agent at {self.path}; see: systemctl status swarm-agent") from None
         except PermissionError:
-            raise CommandError(
-                f"{self.path}: permission denied; run as root or as a member of the group docker"
-            ) from None
+            raise NoAnswer(f"{self.path}: permission denied; run as root or as a member of the group docker") from None
         except (OSError, http.client.HTTPException) as error:
-            raise CommandError(f"{method} {path} at {self.path}: {reason_of(error)}") from None
+            raise NoAnswer(f"{method} {path} at {self.path}: {reason_of(error)}") from None
         finally:
             connection.close()
 

@@ -12,7 +12,6 @@ Services need none of this: a host that lacks the image of a task gets it from o
 
 from __future__ import annotations
 
-import argparse
 import time
 from typing import Any
 from urllib.parse import quote
@@ -22,39 +21,36 @@ from rich.table import Table
 
 from swarm_agent.model.images import SHARING
 
-from .client import Agent, CommandError
+from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
-HELP = "show and distribute images"
 ID = 12  # characters of an image's id that are shown
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    verbs = parser.add_subparsers(dest="action", required=True, metavar="ACTION")
-    listing = verbs.add_parser("ls", help="which hosts have which images")
-    listing.add_argument("image", metavar="IMAGE", nargs="?", default="", help="only this one, host by host")
-    push = verbs.add_parser("push", help="give an image to hosts")
-    push.add_argument("image", metavar="IMAGE", help="an image of a manager")
-    push.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
-    push.add_argument("--from", dest="source", metavar="NODE", default="", help="whose image (default: a manager's)")
-    sharing = verbs.add_parser("sharing", help="whether hosts give images to each other")
-    sharing.add_argument("state", choices=("on", "off"))
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "image", "show and distribute images", __doc__)
+    parser = add_command(actions, "ls", ls, "which hosts have which images")
+    parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="only this one, host by host")
+    parser = add_command(actions, "push", push, "give an image to hosts")
+    parser.add_argument("image", metavar="IMAGE", help="an image of a manager")
+    parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
+    parser.add_argument("--from", dest="source", metavar="NODE", default="", help="whose image (default: a manager's)")
+    parser = add_command(actions, "sharing", sharing, "whether hosts give images to each other")
+    parser.add_argument("state", choices=("on", "off"))
 
 
-def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    if arguments.action == "sharing":
-        agent.set_label(SHARING, "off" if arguments.state == "off" else "")
-        console.print(f"image sharing is {arguments.state}")
-    elif arguments.action == "push":
-        push(agent, arguments.image, arguments.nodes, arguments.source, console)
-    elif arguments.image:
-        console.print(hosts(agent.json(f"/swarm-agent/v1/images?name={quote(arguments.image, safe='')}")))
-    else:
-        console.print(images(agent.json("/swarm-agent/v1/images")))
+def sharing(agent: Agent, console: Console, state: str) -> None:
+    agent.set_label(SHARING, "off" if state == "off" else "")
+    console.print(f"image sharing is {state}")
+
+
+def ls(agent: Agent, console: Console, image: str) -> None:
+    found = agent.json(f"/swarm-agent/v1/images?name={quote(image, safe='')}")
+    console.print(hosts(found) if image else images(found))
 
 
 def hosts(found: list[dict[str, Any]]) -> Table:
     """A table of one image's state on each host."""
-    table = Table("HOST", "IMAGE ID", "SIZE", "STATE", box=None, pad_edge=False)
+    table = plain_table("HOST", "IMAGE ID", "SIZE", "STATE")
     for one in found:
         table.add_row(one["Hostname"], short(one.get("ID", "")), size(one["Size"]), one.get("Error") or "present")
     return table
@@ -66,7 +62,7 @@ def images(found: list[dict[str, Any]]) -> Table:
     for one in found:
         for tag in one["Tags"] or (["<none>"] if one.get("ID") else []):
             rows.setdefault((tag, one["ID"], one["Size"]), []).append(one["Hostname"])
-    table = Table("IMAGE", "IMAGE ID", "SIZE", "HOSTS", box=None, pad_edge=False)
+    table = plain_table("IMAGE", "IMAGE ID", "SIZE", "HOSTS")
     for (tag, image, amount), names in sorted(rows.items()):
         table.add_row(tag, short(image), size(amount), ", ".join(sorted(names)))
     for one in found:
@@ -75,8 +71,8 @@ def images(found: list[dict[str, Any]]) -> Table:
     return table
 
 
-def push(agent: Agent, image: str, nodes: list[str], source: str, console: Console) -> None:
-    """Start the distribution and wait for all hosts to finish. Raises CommandError if any host fails."""
+def push(agent: Agent, console: Console, image: str, nodes: list[str], source: str) -> None:
+    """Start the distribution and wait for all hosts to finish. The command fails if any host fails."""
     request = {"Reference": image, "Nodes": nodes, "Source": source, "Start": True}
     reported: dict[str, str] = {}
     while True:

@@ -9,31 +9,27 @@ verifies it before renaming it to FILE."""
 
 from __future__ import annotations
 
-import argparse
-import base64
 import getpass
 import os
+from base64 import b64encode
 from pathlib import Path
 
 from rich.console import Console
-from rich.table import Table
 
 from swarm_agent.store.archive import ArchiveError, ArchiveHead, read
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 
-from .client import Agent, CommandError
+from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
-HELP = "save, check and restore the cluster's state"
 VARIABLE = "SWARMCTL_PASSPHRASE"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the three actions and their arguments."""
-    actions = parser.add_subparsers(dest="action", required=True, metavar="ACTION")
-    saving = actions.add_parser("save", help="save the state of the running cluster; on a manager")
-    checking = actions.add_parser("check", help="read a file whole and say what is in it")
-    restoring = actions.add_parser("restore", help="restore the cluster on a host that is in no cluster")
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "snapshot", "save, check and restore the cluster's state", __doc__)
+    saving = add_command(actions, "save", save, "save the state of the running cluster; on a manager")
+    checking = add_command(actions, "check", check, "verify a file and show what it holds")
+    restoring = add_command(actions, "restore", restore, "restore the cluster on a host that is in no cluster")
     for action in (saving, checking, restoring):
         action.add_argument("file", type=Path, metavar="FILE")
         action.add_argument("--key-file", type=Path, help=f"file with the secret (else ${VARIABLE}, or you are asked)")
@@ -41,51 +37,50 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         restoring.add_argument(f"--{name}-addr", default="", help="as of `docker swarm init`")
 
 
-def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Run the action. Raises CommandError."""
-    {"save": save, "check": check, "restore": restore}[arguments.action](agent, arguments, console)
-
-
-def save(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
+def save(agent: Agent, console: Console, file: Path, key_file: Path | None) -> None:
     """Download the snapshot to a temporary file, verify it, and rename it."""
-    secret = secret_of(arguments, confirm=True)
-    target: Path = arguments.file
-    partial = target.with_name(target.name + ".partial")
+    secret = secret_of(key_file, confirm=True)
+    partial = file.with_name(file.name + ".partial")
     try:
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            for piece in agent.stream("POST", "/swarm-agent/v1/snapshot", {"Secret": _text(secret)}):
-                file.write(piece)
-            file.flush()
-            os.fsync(file.fileno())
+        with os.fdopen(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as output:
+            output.writelines(agent.stream("POST", "/swarm-agent/v1/snapshot", {"Secret": b64encode(secret).decode()}))
+            output.flush()
+            os.fsync(output.fileno())
         head, counts = inspect(partial, secret)
-        partial.replace(target)
+        partial.replace(file)
     except OSError as error:
-        raise CommandError(f"{error.filename or target}: {error.strerror}") from None
+        raise CommandError(f"{error.filename or file}: {error.strerror}") from None
     finally:
         partial.unlink(missing_ok=True)
-    show(target, head, counts, console)
+    show(file, head, counts, console)
 
 
-def check(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
+def check(console: Console, file: Path, key_file: Path | None) -> None:
     """Verify the whole file without changing anything. Needs no agent."""
-    head, counts = inspect(arguments.file, secret_of(arguments))
-    show(arguments.file, head, counts, console)
+    head, counts = inspect(file, secret_of(key_file))
+    show(file, head, counts, console)
 
 
-def restore(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
+def restore(
+    agent: Agent,
+    console: Console,
+    file: Path,
+    key_file: Path | None,
+    listen_addr: str,
+    advertise_addr: str,
+    data_path_addr: str,
+) -> None:
     """Ask the agent to restore the cluster from the file."""
-    secret = secret_of(arguments)
-    path: Path = arguments.file.absolute()
-    inspect(path, secret)
-    with path.open("rb") as file:
+    secret = secret_of(key_file)
+    inspect(file.absolute(), secret)
+    with file.open("rb") as opened:
         request = {
             # The agent's sandbox hides folders such as /root. It can still read this process's open files.
-            "Path": f"/proc/{os.getpid()}/fd/{file.fileno()}",
-            "Secret": _text(secret),
-            "ListenAddr": arguments.listen_addr,
-            "AdvertiseAddr": arguments.advertise_addr,
-            "DataPathAddr": arguments.data_path_addr,
+            "Path": f"/proc/{os.getpid()}/fd/{opened.fileno()}",
+            "Secret": b64encode(secret).decode(),
+            "ListenAddr": listen_addr,
+            "AdvertiseAddr": advertise_addr,
+            "DataPathAddr": data_path_addr,
         }
         node_id = agent.json("/swarm-agent/v1/restore", request)
     console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
@@ -108,25 +103,22 @@ def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:
 
 def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console) -> None:
     """Print a summary of a valid snapshot."""
-    table = Table(show_header=False, box=None, pad_edge=False)
-    for name, value in (
-        ("file", f"{path} ({path.stat().st_size} bytes)"),
-        ("cluster", head.cluster_id),
-        ("saved", f"{head.created} by {head.hostname}"),
-        ("log index", str(head.index)),
-        ("holds", ", ".join(f"{count} {kind}s" for kind, count in counts.items() if count)),
-    ):
-        table.add_row(name, value)
+    table = plain_table()
+    table.add_row("file", f"{path} ({path.stat().st_size} bytes)")
+    table.add_row("cluster", head.cluster_id)
+    table.add_row("saved", f"{head.created} by {head.hostname}")
+    table.add_row("log index", str(head.index))
+    table.add_row("holds", ", ".join(f"{count} {kind}s" for kind, count in counts.items() if count))
     console.print(table)
 
 
-def secret_of(arguments: argparse.Namespace, *, confirm: bool = False) -> bytes:
+def secret_of(key_file: Path | None, *, confirm: bool = False) -> bytes:
     """The secret from the key file, the environment or the terminal. Raises CommandError."""
-    if arguments.key_file is not None:
+    if key_file is not None:
         try:
-            return bytes(arguments.key_file.read_bytes()).strip()
+            return key_file.read_bytes().strip()
         except OSError as error:
-            raise CommandError(f"{arguments.key_file}: {error.strerror}") from None
+            raise CommandError(f"{key_file}: {error.strerror}") from None
     if VARIABLE in os.environ:
         return os.environ[VARIABLE].encode()
     try:
@@ -136,7 +128,3 @@ def secret_of(arguments: argparse.Namespace, *, confirm: bool = False) -> bytes:
     except EOFError:
         raise CommandError(f"no passphrase: use --key-file or ${VARIABLE}") from None
     return secret.encode()
-
-
-def _text(secret: bytes) -> str:
-    return base64.b64encode(secret).decode()

@@ -1,16 +1,7 @@
-"""`swarmctl ui`: show the cluster on a web page.
-
-    swarmctl ui                             print a URL for your browser; Ctrl-C stops the server
-    swarmctl ui --view                      serve a read-only page
-    swarmctl ui --listen :8443              serve other users too, with TLS and a token for each user
-    swarmctl ui token create --role view anna      print a new token; ls and rm manage them
-
-From your own computer: ssh -t -L 7080:127.0.0.1:7080 HOST sudo swarmctl ui
-"""
+"""`swarmctl ui`: serves the web page, and manages the tokens that sign its users in."""
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import hashlib
 import secrets
@@ -20,60 +11,61 @@ from pathlib import Path
 from urllib.parse import quote
 
 from rich.console import Console
-from rich.table import Table
 
 from swarm_agent.model.extensions import read_duration
 from swarm_agent.model.times import rfc3339
 
-from .client import Agent, CommandError
+from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
-HELP = "show the cluster on a web page"
 PORT = 7080
 TOKENS = "/swarm-agent/v1/page-tokens"
 
 
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add the server options and the `token` subcommands."""
+def add_commands(commands: Commands) -> None:
+    parser = add_command(commands, "ui", ui, "show the cluster on a web page")
     parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0: any (default: %(default)s)")
     parser.add_argument("--view", action="store_true", help="the page can only read")
     parser.add_argument("--listen", metavar="[ADDRESS]:PORT", help="serve others too; they sign in with tokens")
     parser.add_argument("--cert", type=Path, metavar="FILE", help="with --listen: certificate chain (PEM)")
     parser.add_argument("--key", type=Path, metavar="FILE", help="with --listen: its key (PEM)")
-    parts = parser.add_subparsers(dest="part", metavar="token")
-    token = parts.add_parser("token", help="manage the tokens that sign users in")
-    actions = token.add_subparsers(dest="action", required=True, metavar="create|ls|rm")
-    create = actions.add_parser("create", help="make a token and print it, this once")
+    actions = add_group(parser.add_subparsers(metavar="token"), "token", "manage the tokens that sign users in")
+    create = add_command(actions, "create", create_token, "create a token and print it once")
     create.add_argument("name", metavar="NAME", help="who uses it; appears in the audit log")
     create.add_argument("--role", choices=("view", "operate"), default="view", help="default: %(default)s")
     create.add_argument("--expires", default="90d", help="as 12h, 30d, or off (default: %(default)s)")
-    actions.add_parser("ls", help="list tokens")
-    actions.add_parser("rm", help="revoke a token").add_argument("name", metavar="NAME")
+    add_command(actions, "ls", list_tokens, "list tokens")
+    add_command(actions, "rm", remove_token, "revoke a token").add_argument("name", metavar="NAME")
 
 
-def run(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Serve the page until Ctrl-C, or manage tokens. Raises CommandError."""
-    if arguments.part == "token":
-        manage(agent, arguments, console)
-        return
-    certificate = (arguments.cert, arguments.key)
-    if any(certificate) and not (all(certificate) and arguments.listen):
+def ui(
+    agent: Agent, console: Console, port: int, view: bool, listen: str | None, cert: Path | None, key: Path | None
+) -> None:
+    """Show the cluster on a web page.
+
+        swarmctl ui                             print a URL for your browser; Ctrl-C stops the server
+        swarmctl ui --view                      serve a read-only page
+        swarmctl ui --listen :8443              serve other users too, with TLS and a token for each user
+        swarmctl ui token create --role view anna      print a new token; ls and rm manage them
+
+    From your own computer: ssh -t -L 7080:127.0.0.1:7080 HOST sudo swarmctl ui
+    """
+    certificate = (cert, key) if cert and key and listen else None
+    if (cert or key) and certificate is None:
         raise CommandError("use --cert, --key and --listen together")
     swarm = agent.json("/info")["Swarm"]
-    if not swarm.get("ControlAvailable") and not arguments.listen:  # with --listen, serve anyway: it may be promoted
+    if not swarm.get("ControlAvailable") and not listen:  # with --listen, serve anyway: it may be promoted
         managers = [peer["Addr"].rpartition(":")[0].strip("[]") for peer in swarm.get("RemoteManagers") or []]
         raise CommandError(worker_error(managers) if managers else "this host is in no cluster")
     from swarm_agent.gateway import run as gateway  # imports a web server, which no other command needs
 
     say = partial(console.print, soft_wrap=True)
-
     try:
-        if arguments.listen:
-            files = certificate if arguments.cert else None
-            asyncio.run(gateway.serve_all(agent.path, arguments.listen, files, say=say))
+        if listen:
+            asyncio.run(gateway.serve_all(agent.path, listen, certificate, say=say))
         else:
-            asyncio.run(gateway.serve_one_person(agent.path, arguments.port, view=arguments.view, say=say))
+            asyncio.run(gateway.serve_one_person(agent.path, port, view=view, say=say))
     except (OSError, ValueError) as error:
-        where = arguments.listen or f"127.0.0.1:{arguments.port}"
+        where = listen or f"127.0.0.1:{port}"
         raise CommandError(f"cannot serve the page at {where}: {error}") from None
 
 
@@ -84,26 +76,25 @@ def worker_error(managers: list[str]) -> str:
     return f"only managers can show the cluster. Run this on your own computer:\n{tunnel}{others}"
 
 
-def manage(agent: Agent, arguments: argparse.Namespace, console: Console) -> None:
-    """Create, list or revoke tokens. Only a token's hash leaves this command. Raises CommandError."""
-    if arguments.action == "rm":
-        agent.call("DELETE", f"{TOKENS}/{quote(arguments.name, safe='')}")
-    elif arguments.action == "ls":
-        table = Table("name", "role", "created", "expires", box=None, pad_edge=False)
-        for token in agent.json(TOKENS):
-            table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])
-        console.print(table)
-    else:
-        try:
-            life = read_duration(arguments.expires)
-        except ValueError as error:
-            raise CommandError(f"--expires: {error}") from None
-        text = secrets.token_urlsafe(24)
-        token = {
-            "Name": arguments.name,
-            "Role": arguments.role,
-            "Hash": hashlib.sha256(text.encode()).hexdigest(),
-            "ExpiresAt": rfc3339(time.time_ns() + life) if life else "",
-        }
-        agent.json(TOKENS, token)
-        console.print(text)
+def create_token(agent: Agent, console: Console, name: str, role: str, expires: str) -> None:
+    """Create a token. Only its hash leaves this command."""
+    try:
+        life = read_duration(expires)
+    except ValueError as error:
+        raise CommandError(f"--expires: {error}") from None
+    text = secrets.token_urlsafe(24)
+    digest = hashlib.sha256(text.encode()).hexdigest()
+    expires_at = rfc3339(time.time_ns() + life) if life else ""
+    agent.json(TOKENS, {"Name": name, "Role": role, "Hash": digest, "ExpiresAt": expires_at})
+    console.print(text)
+
+
+def list_tokens(agent: Agent, console: Console) -> None:
+    table = plain_table("name", "role", "created", "expires")
+    for token in agent.json(TOKENS):
+        table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])
+    console.print(table)
+
+
+def remove_token(agent: Agent, name: str) -> None:
+    agent.call("DELETE", f"{TOKENS}/{quote(name, safe='')}")

@@ -15,7 +15,7 @@ import pytest
 from rich.console import Console
 
 from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.cli.main import VERBS, build_parser
+from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.manager.allocator.core import Allocator
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
@@ -87,8 +87,7 @@ async def ctl(door: Door, *words: str) -> str:
     """Return the output of `swarmctl WORDS` on a wide terminal."""
     printed = io.StringIO()
     arguments = build_parser().parse_args(["--socket", str(door.path), *words])
-    run = VERBS[arguments.verb].run
-    await asyncio.to_thread(run, Agent(arguments.socket), arguments, Console(file=printed, width=200))
+    await asyncio.to_thread(execute, Agent(arguments.socket), arguments, Console(file=printed, width=200))
     return printed.getvalue()
 
 

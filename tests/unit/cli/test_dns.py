@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli import dns
+from swarm_agent.cli import network
 from swarm_agent.cli.client import Agent, CommandError
-from swarm_agent.cli.main import build_parser
+from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.dns.service import DnsService
 from swarm_agent.node.settings import Settings
 from tests.unit.dns.tables import NETWORKS, row
@@ -53,7 +53,7 @@ def server(monkeypatch):
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     service, port = asyncio.run_coroutine_threadsafe(open_on_a_free_port(), loop).result(10)
-    monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=port))
+    monkeypatch.setattr(network, "load", lambda: Settings(dns_port=port))
     yield port
     asyncio.run_coroutine_threadsafe(service.close(), loop).result(10)
     loop.call_soon_threadsafe(loop.stop)
@@ -62,7 +62,7 @@ def server(monkeypatch):
 
 
 def shown(capsys, *words: str) -> list[list[str]]:
-    dns.run(Door(), build_parser().parse_args(["dns", *words]), Console(width=200))
+    execute(Door(), build_parser().parse_args(["dns", *words]), Console(width=200))
     return [line.split() for line in capsys.readouterr().out.splitlines()[1:]]
 
 
@@ -78,9 +78,9 @@ def test_an_address_is_resolved_to_its_names(server, capsys):
 def test_a_missing_record_and_a_missing_server_give_different_errors(server, capsys, monkeypatch):
     with pytest.raises(CommandError, match="no A record of nobody"):
         shown(capsys, "nobody")
-    monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=1))
+    monkeypatch.setattr(network, "load", lambda: Settings(dns_port=1))
     with pytest.raises(CommandError, match="no answer from"):
         shown(capsys, "web")
-    monkeypatch.setattr(dns, "load", lambda: Settings(dns_port=0))
+    monkeypatch.setattr(network, "load", lambda: Settings(dns_port=0))
     with pytest.raises(CommandError, match="dns_port is 0"):
         shown(capsys, "web")

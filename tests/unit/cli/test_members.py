@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.cli import members
+from swarm_agent.cli import network
 from swarm_agent.cli.client import CommandError
-from swarm_agent.cli.main import build_parser, console_for
+from swarm_agent.cli.main import build_parser, console_for, execute
 
 USUAL = {
     "Incarnation": 1700000000000, "Since": 5.0, "Heard": 0.4, "VerdictIn": None, "Accusers": [], "Flaps": 0.0,
@@ -38,7 +38,7 @@ class Agent:
         if path.startswith("/swarm-agent/v1/explain"):
             return {"Lines": ["aa is this node: health score 0 (healthy)", "[brackets] stay"]}
         self.looks += 1
-        counters = dict.fromkeys(members.RATES, 10 * self.looks) | {"refused_replayed": 2, "deaths": 1}
+        counters = dict.fromkeys(network.RATES, 10 * self.looks) | {"refused_replayed": 2, "deaths": 1}
         queues = {"membership": 0, "own": 1, "relayed": 2}
         people = [
             member("aa"),
@@ -51,7 +51,7 @@ class Agent:
 
 def show(agent: Agent, *arguments: str) -> str:
     shown = io.StringIO()
-    members.run(agent, build_parser().parse_args(["members", *arguments]), console_for(shown))  # type: ignore[arg-type]
+    execute(agent, build_parser().parse_args(["members", *arguments]), console_for(shown))  # type: ignore[arg-type]
     return shown.getvalue()
 
 
@@ -79,4 +79,4 @@ def test_explain_rejects_an_empty_term() -> None:
 
 
 def test_rates_are_per_second() -> None:
-    assert members.rates_between({"probes": 4}, {"probes": 10}, 2.0)["probes"] == 3.0
+    assert network.rates_between({"probes": 4}, {"probes": 10}, 2.0)["probes"] == 3.0

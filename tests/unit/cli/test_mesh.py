@@ -1,11 +1,9 @@
 """`swarmctl mesh` prints what the agent reports."""
 
-import argparse
-
 import pytest
 from rich.console import Console
 
-from swarm_agent.cli import mesh
+from swarm_agent.cli import network
 from swarm_agent.cli.client import CommandError
 
 BACKEND = {
@@ -32,7 +30,7 @@ class Agent:
 
 def printed(what="", as_json=False):
     console = Console(width=160, record=True)
-    mesh.run(Agent(), argparse.Namespace(what=what, json=as_json), console)
+    network.mesh(Agent(), console, what, as_json)
     return console.export_text()
 
 

@@ -1,13 +1,15 @@
 """`swarmctl` against a real unix socket: its output, and its error when no agent listens."""
 
 import http.server
+import inspect
 import json
 import socketserver
 import threading
 
 import pytest
 
-from swarm_agent.cli.main import VERBS, main
+from swarm_agent.cli import cluster, image, network, snapshot, top, ui
+from swarm_agent.cli.main import main
 
 NODE = {
     "Description": {"Hostname": "host1"},
@@ -145,8 +147,29 @@ def test_ui_needs_cert_key_and_listen_together(options: list[str]) -> None:
         main(["--socket", "/nowhere", "ui", *options])
 
 
+FUNCTIONS = (
+    cluster.status,
+    cluster.explain,
+    cluster.rebalance,
+    cluster.update,
+    network.members,
+    network.dns,
+    network.mesh,
+)
+VERBS = {"image": image, "snapshot": snapshot} | {run.__name__: run for run in (*FUNCTIONS, top.top, ui.ui)}
+
+
 @pytest.mark.parametrize("verb", VERBS)
 def test_help_keeps_the_layout_of_examples(verb, capsys):
     with pytest.raises(SystemExit):
         main([verb, "--help"])
-    assert VERBS[verb].__doc__.strip() in capsys.readouterr().out
+    assert inspect.getdoc(VERBS[verb]) in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "words", ["image ls", "image ls a", "image push a", "image sharing on", "ui", "ui token create a", "ui token ls",
+              "ui token rm a", "update pause a", "mesh", "members", "top"]
+)  # fmt: skip
+def test_a_command_gets_its_arguments_and_asks_the_agent(words: str) -> None:
+    with pytest.raises(SystemExit, match="no agent at /nowhere"):
+        main(["--socket", "/nowhere", *words.split()])

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from swarm_agent.cli import top
-from swarm_agent.cli.main import build_parser, console_for
+from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.cli.screen import apply, screen
 from swarm_agent.model.objects import Node
 from tests.unit.api.kit import Door, http_engine, open_door
@@ -143,6 +143,6 @@ async def test_top_updates_live_in_a_terminal(door: Door) -> None:
 async def test_top_prints_plain_lines_without_a_terminal(door: Door, capsys: pytest.CaptureFixture[str]) -> None:
     agent = top.Agent(door.path)
     arguments = build_parser().parse_args(["top"])
-    await asyncio.to_thread(top.run, agent, arguments, console_for(sys.stdout))
+    await asyncio.to_thread(execute, agent, arguments, console_for(sys.stdout))
     printed = capsys.readouterr().out
     assert "\x1b" not in printed and "first (leader):\n" in printed and "SERVICE" in printed

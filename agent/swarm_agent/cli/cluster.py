@@ -1,0 +1,157 @@
+"""The commands about the cluster's services and nodes: `status`, `explain`, `rebalance` and `update`."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import quote
+
+from rich.console import Console
+from rich.table import Column, Table
+
+from swarm_agent.model.extensions import REBALANCE
+
+from .client import Agent, CommandError, Commands, add_command, plain_table
+
+NODES = 20  # maximum number of nodes that `explain` shows
+
+
+def add_commands(commands: Commands) -> None:
+    add_command(commands, "status", status, "show this host's part, the nodes and the services")
+
+    parser = add_command(commands, "explain", explain, "explain the state of a service, task or node")
+    parser.add_argument("term", metavar="SERVICE|TASK|NODE", help="a name, an id, an id prefix, or SERVICE.SLOT")
+    parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="if a name is ambiguous")
+    parser.add_argument("--json", action="store_true", help="the agent's answer as it is")
+
+    parser = add_command(commands, "rebalance", rebalance, "spread tasks over the nodes again")
+    parser.add_argument("service", metavar="SERVICE", nargs="?", default="", help="only this one")
+    parser.add_argument("--dry-run", action="store_true", help="only say what would be moved")
+    parser.add_argument("--auto", choices=("on", "off"), help="whether the cluster does it by itself")
+
+    parser = add_command(commands, "update", update, "pause or continue the update of a service")
+    parser.add_argument("action", choices=("pause", "continue"))
+    parser.add_argument("service", metavar="SERVICE", help="name or id")
+
+
+def status(agent: Agent, console: Console) -> None:
+    """Show the cluster in one screen, as this host sees it."""
+    swarm = agent.json("/info")["Swarm"]
+    console.print(f"this host: {swarm['LocalNodeState']}")
+    if swarm.get("Error"):
+        console.print(f"error: {swarm['Error']}")
+    if not swarm.get("NodeID"):
+        return
+    console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
+    if not swarm.get("ControlAvailable"):
+        managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
+        console.print(f"a worker; managers: {managers}")
+        return
+    console.print(nodes_table(agent))
+    console.print(services_table(agent))
+
+
+def nodes_table(agent: Agent) -> Table:
+    """All nodes, managers first."""
+    table = Table("node", "address", "state", "availability", "manager", title="nodes", title_justify="left")
+    for node in sorted(agent.json("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
+        manager = node.get("ManagerStatus", {})
+        role = "leader" if manager.get("Leader") else manager.get("Reachability", "")
+        status, spec = node["Status"], node["Spec"]
+        table.add_row(_hostname(node), status.get("Addr", ""), status["State"], spec.get("Availability", ""), role)
+    return table
+
+
+def services_table(agent: Agent) -> Table:
+    """A table of all services with their task counts and update status."""
+    table = Table("service", "mode", "running", "image", "update", title="services", title_justify="left")
+    for service in sorted(agent.json("/v1.41/services?status=true"), key=lambda service: service["Spec"]["Name"]):
+        spec, status = service["Spec"], service.get("ServiceStatus", {})
+        mode = next(iter(spec["Mode"]), "")
+        counts = f"{status.get('RunningTasks', 0)}/{status.get('DesiredTasks', 0)}"
+        image = spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "")
+        update = service.get("UpdateStatus", {})
+        progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
+        table.add_row(spec["Name"], mode, counts, image, progress)
+    return table
+
+
+def _hostname(node: dict[str, dict[str, str]]) -> str:
+    return node["Description"].get("Hostname", "")
+
+
+def explain(agent: Agent, console: Console, term: str, kind: str, json: bool) -> None:
+    """Explain why a task waits, why it was moved or replaced, why a node is empty.
+
+    swarmctl explain web                   whether it matches its spec, why tasks wait, which were replaced and why
+    swarmctl explain web.2                 the newest task in this slot
+    swarmctl explain web.2.k3jx…           one task (also by id or id prefix)
+    swarmctl explain --kind node web       the node, if a service has the same name
+    """
+    answer = agent.json(f"/swarm-agent/v1/explain/{quote(term, safe='')}" + (f"?kind={kind}" if kind else ""))
+    if json:
+        console.print_json(data=answer)
+        return
+    lines = [f"{answer['Kind']} {answer['Name']} ({answer['ID'][:12]})", *(f"  {fact}" for fact in answer["Facts"])]
+    if answer["Nodes"]:
+        lines.append("\nnodes for it:")
+        for node in answer["Nodes"][:NODES]:
+            lines.append(f"  {node['Hostname']}: {'; '.join(node['Objections']) or 'could take it'}")
+        if len(answer["Nodes"]) > NODES:
+            lines.append(f"  and {len(answer['Nodes']) - NODES} more (--json shows all)")
+    console.print("\n".join(lines), soft_wrap=True)
+    if answer["Story"]:
+        console.print()
+        console.print(history_table(answer["Story"]))
+
+
+def history_table(steps: list[dict[str, Any]]) -> Table:
+    """A table of tasks and why each was created, newest first."""
+    table = plain_table(*(Column(name, no_wrap=True) for name in ("MADE", "TASK", "NODE", "STATE")))
+    table.add_column("WHY", overflow="fold")
+    for step in steps:
+        name, _, task_id = step["Name"].rpartition(".")
+        state, wanted = step["State"], step["DesiredState"]
+        state = state if state == wanted else f"{state}, wanted {wanted}"
+        made = step["CreatedAt"][:19].replace("T", " ")
+        table.add_row(made, f"{name}.{task_id[:12]}", step.get("Hostname", ""), state, step["Why"])
+    return table
+
+
+def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto: str | None) -> None:
+    """Spread the tasks of replicated services over the nodes again, one by one.
+
+        swarmctl rebalance --dry-run          show what would move, and why; change nothing
+        swarmctl rebalance                    move tasks, except those that keep data on their node
+        swarmctl rebalance web                move tasks of this service, even if they keep data on their node
+        swarmctl rebalance --auto on|off      rebalance automatically and gradually when nodes join or leave
+
+    A service that updates start-first is moved start-first. `swarmctl explain SERVICE` shows the progress.
+    """
+    if auto is not None:
+        if service or dry_run:
+            raise CommandError("--auto is a setting of the cluster; give neither a service nor --dry-run with it")
+        agent.set_label(REBALANCE, "auto" if auto == "on" else "")
+        console.print(f"automatic rebalancing is {auto}")
+        return
+    answer = agent.json("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
+    moves = answer["Moves"]
+    if moves:
+        table = plain_table("SERVICE", "SLOT", "FROM", "TO", "BECAUSE")
+        for move in moves:
+            table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
+        console.print(table)
+    word = "would be moved" if dry_run else "are being moved, one of a service at a time"
+    nothing = "nothing to move now" if answer["LeftAlone"] else "all services are balanced"
+    console.print(f"{len(moves)} tasks {word}" if moves else nothing)
+    for left in answer["LeftAlone"]:
+        console.print(f"left alone: {left['Service']}: {left['Reason']}", soft_wrap=True)
+
+
+def update(agent: Agent, console: Console, action: str, service: str) -> None:
+    """Pause or resume a service's update.
+
+    Updated tasks keep the new version. The others keep the old one until the update continues.
+    `docker service rollback SERVICE` reverts a paused update.
+    """
+    agent.call("POST", f"/swarm-agent/v1/services/{quote(service, safe='')}/{action}")
+    console.print(f"the update of {service} {'is paused' if action == 'pause' else 'continues'}")

@@ -90,29 +90,23 @@ async def _merged(context: LocalContext) -> AsyncGenerator[bytes, None]:
                 await queue.put(line + b"\n")
         await queue.put(None)
 
-    async with context.engine.stream("GET", request.versioned("/events"), request.query) as content:
-        unsubscribe = manager.store.subscribe(changed) if manager is not None else None
-        since, until = moment(request.query.get("since", "")), moment(request.query.get("until", ""))
+    events = context.engine.stream("GET", request.versioned("/events"), request.query)
+    async with events as content, contextlib.AsyncExitStack() as cleanup:
         past: deque[Event] = deque()
-        if manager is not None and (since or until):
-            past.extend(event for event in manager.history.between(since, until) if matches(event, filters))
-        reading = asyncio.create_task(read(content), name="engine-events")
-        try:
-            yield b""
-            while past:
-                try:
-                    async with asyncio.timeout(PAUSE):
-                        line = await queue.get()
-                except TimeoutError:
-                    line = b""
-                while past and (not line or past[0]["timeNano"] <= _time_of(line)):
-                    yield _line(past.popleft())
-                if line is None:
-                    return
-                yield line
-            while (line := await queue.get()) is not None:
-                yield line
-        finally:
-            if unsubscribe is not None:
-                unsubscribe()
-            await end(reading)
+        if manager is not None:
+            cleanup.callback(manager.store.subscribe(changed))
+            since, until = moment(request.query.get("since", "")), moment(request.query.get("until", ""))
+            if since or until:
+                past.extend(event for event in manager.history.between(since, until) if matches(event, filters))
+        cleanup.push_async_callback(end, asyncio.create_task(read(content), name="engine-events"))
+        yield b""
+        line: bytes | None = b""
+        while line is not None:
+            try:
+                async with asyncio.timeout(PAUSE if past else None):
+                    line = await queue.get()
+            except TimeoutError:
+                line = b""
+            while past and (not line or past[0]["timeNano"] <= _time_of(line)):
+                yield _line(past.popleft())
+            yield line or b""

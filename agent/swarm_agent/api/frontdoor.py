@@ -83,9 +83,9 @@ class FrontDoor:
         spawn(self._connections, self._connection(reader, writer), "front-door")
 
     async def _connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        caller = cache(partial(audit.peer_of, writer.get_extra_info("socket")))
+        peer = cache(partial(audit.peer_of, writer.get_extra_info("socket")))
         try:
-            while await self._request(reader, writer, caller):
+            while await self._request(reader, writer, peer):
                 pass
         except (ConnectionError, asyncio.IncompleteReadError):
             pass  # the client is gone
@@ -95,15 +95,16 @@ class FrontDoor:
             writer.close()
 
     async def _request(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, caller: Callable[[], str]
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, peer: Callable[[], str]
     ) -> bool:
-        """Handle one request. Returns true if the connection can be reused. `caller()` identifies the client."""
+        """Handle one request. Returns true if the connection can be reused. `peer()` describes the client."""
         try:
             head = await http1.read_head(reader)
             if head is None:
                 return False
-            if head.get(USER):
-                caller = partial(_on_behalf_of, head.get(USER), caller)
+            caller = "" if head.method in audit.READING else peer()
+            if caller and head.get(USER):
+                caller += f" for {head.get(USER)[:64]!r}"
             url = urlsplit(head.target)
             asked, path = split_version(unquote(url.path))
             found = local.route(self._node, head.method, path, url.query)
@@ -111,7 +112,7 @@ class FrontDoor:
                 target = await self._remote.route(head.method, path)
                 if target is None or target.handler is None:
                     to = "engine" if target is None else f"engine of node {target.node_id}"
-                    audit.record(head.method, path, caller(), to=to)
+                    audit.record(head.method, path, caller, to=to)
                     await self._proxy(head, reader, writer, target)
                     return False
                 found = target.handler, ""
@@ -129,15 +130,15 @@ class FrontDoor:
             query=parse_query(url.query),
             headers={name: head.get(name) for name in ("content-type", "x-registry-auth") if head.get(name)},
             body=body,
-            caller=caller() if head.method not in audit.READING else "",
+            caller=caller,
         )
         response = await self._handle(request, asked, *found)
         if isinstance(response, Stream):
-            audit.record(head.method, path, request.caller, status=200, body=body)
+            audit.record(head.method, path, caller, status=200, body=body)
             await self._stream(head, reader, writer, response)
             return False
         writer.write(self._serialize(response, head))
-        audit.record(head.method, path, request.caller, status=response.status, body=body)  # after the response is sent
+        audit.record(head.method, path, caller, status=response.status, body=body)  # after the response is sent
         await writer.drain()
         return head.keep_alive
 
@@ -210,11 +211,6 @@ class FrontDoor:
         elif head.minor == 0:
             headers["Connection"] = "keep-alive"  # without this, HTTP/1.0 clients wait for the connection to close
         return http1.response_head(response.status, headers) + body
-
-
-def _on_behalf_of(user: str, caller: Callable[[], str]) -> str:
-    """Describe the calling process and the user that it claims to act for."""
-    return f"{caller()} for {user[:64]!r}"
 
 
 def bind(path: Path, group: str) -> socket.socket:

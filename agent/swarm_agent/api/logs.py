@@ -13,10 +13,13 @@ import asyncio
 import contextlib
 import logging
 import re
+import struct
 import time
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable
 from dataclasses import dataclass, field
 from urllib.parse import quote_plus
+
+from aiohttp import StreamReader
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineGone, EngineRefusal
@@ -39,7 +42,7 @@ RAW = "application/vnd.docker.raw-stream"
 MULTIPLEXED_SINCE = (1, 42)  # older clients always get the raw content type, as from the engine
 
 SYSTEM = 3  # the stream of error messages, after stdout (1) and stderr (2)
-HEADER = 8
+HEADER = struct.Struct(">BxxxL")  # of a frame: its stream and the length of its payload
 QUEUED = 256  # frames buffered for the client before reads from the engines pause
 RETRY = 0.5  # seconds before a broken stream is opened again
 
@@ -72,36 +75,30 @@ def read_options(request: Request) -> Options:
     return {**options, "tail": tail}
 
 
-def split_frames(data: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
-    """Split data into complete (stream, payload) frames and the rest. Header bytes: 1 stream, 3 zero, 4 length."""
-    frames = []
-    at = 0
-    while len(data) >= at + HEADER:
-        end = at + HEADER + int.from_bytes(data[at + 4 : at + 8], "big")
-        if len(data) < end:
-            break
-        frames.append((data[at], data[at + HEADER : end]))
-        at = end
-    return frames, data[at:]
+async def read_frames(body: StreamReader) -> AsyncIterator[tuple[int, bytes]]:
+    """Yield the stream and payload of each complete frame."""
+    with contextlib.suppress(asyncio.IncompleteReadError):
+        while True:
+            stream, length = HEADER.unpack(await body.readexactly(HEADER.size))
+            yield stream, await body.readexactly(length)
 
 
 def frame(stream: int, payload: bytes) -> bytes:
     """One frame of a multiplexed stream."""
-    return bytes((stream, 0, 0, 0)) + len(payload).to_bytes(4, "big") + payload
+    return HEADER.pack(stream, len(payload)) + payload
 
 
-def origin(task: Task) -> dict[str, str]:
-    """The attributes that identify a log line's node, service and task."""
-    prefix = "com.docker.swarm"
-    return {f"{prefix}.node.id": task.node_id, f"{prefix}.service.id": task.service_id, f"{prefix}.task.id": task.id}
+def origin(task: Task) -> list[bytes]:
+    """The details that identify a log line's node, service and task."""
+    ids = {"node": task.node_id, "service": task.service_id, "task": task.id}
+    return [f"com.docker.swarm.{kind}.id={quote_plus(id_)}".encode() for kind, id_ in ids.items()]
 
 
-def render(payload: bytes, pairs: dict[str, str], options: Options) -> bytes:
-    """Convert the engine's `TIME k=v,k2=v2 message` to the format that the client requested."""
+def render(payload: bytes, own: list[bytes], options: Options) -> bytes:
+    """Convert the engine's `TIME k=v,k2=v2 message` to the format that the client requested. `own`: more details."""
     stamp, _, rest = payload.partition(b" ")
     details, _, line = rest.partition(b" ")
     if "details" in options:
-        own = [f"{quote_plus(key)}={quote_plus(value)}".encode() for key, value in pairs.items()]
         line = b",".join(sorted([*filter(None, details.split(b",")), *own])) + b" " + line
     return stamp + b" " + line if "timestamps" in options else line
 
@@ -230,20 +227,17 @@ class _Logs:
     async def _copy(self, task: Task, query: Options) -> bool:
         """Copy the task's log from its engine to the queue, and advance `query` past the copied lines. Returns whether
         the log can be resumed: the output of a TTY has no positions. Raises ClusterError."""
-        resumable, pairs, rest = True, origin(task), b""
-        path = f"/containers/{task.container_id}/logs"
+        own, path = origin(task), f"/containers/{task.container_id}/logs"
         async with engine_of(self.node, task.node_id) as engine, engine.stream("GET", path, query) as body:
-            async for chunk in body.iter_any():
-                if self.tty:
-                    resumable = False
+            if self.tty:
+                async for chunk in body.iter_any():
                     await self.queue.put(chunk)
-                    continue
-                frames, rest = split_frames(rest + chunk)
-                for stream, payload in frames:
-                    await self.queue.put(frame(stream, render(payload, pairs, self.options)))
-                    if "follow" in query:
-                        query |= _after(payload)
-        return resumable
+                return body.total_bytes == 0
+            async for stream, payload in read_frames(body):
+                await self.queue.put(frame(stream, render(payload, own, self.options)))
+                if "follow" in query:
+                    query |= _after(payload)
+        return True
 
 
 def _after(payload: bytes) -> Options:

@@ -50,7 +50,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         content_type = self.headers.get("content-type", "")
         if (self.body or content_type) and content_type.partition(";")[0].strip().lower() != JSON:
             raise BadRequest(f"unsupported Content-Type header ({content_type}): must be '{JSON}'")
-        return adjust(decode(kind, self.body or b"{}"), self.version)
+        body: T = adjust(decode(kind, self.body or b"{}"), self.version)
+        return body
 
     def flag(self, name: str) -> bool:
         """Parse a boolean parameter leniently, like the engine's `force`: false is empty, 0, no, false or none."""

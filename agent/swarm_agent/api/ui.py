@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 import time
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator
 from functools import partial
 from typing import Any
@@ -45,7 +46,7 @@ PAUSE_FACTOR = 50  # updates may use 1/50 of the time, so a busy cluster adds de
 REFRESH_INTERVAL = 3.0  # seconds after which the overview is refreshed even if the store has not changed
 KEEP_ALIVE = 15.0  # idle seconds after which a page gets a keep-alive comment
 AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
-MAX_QUEUED = 100  # changes queued for a slow page before it gets the full state instead
+MAX_BEHIND = 100  # changes that a slow page may miss before it gets the full state instead
 
 _feeds: dict[Store, OverviewFeed] = {}
 """The running feeds. A node that becomes a manager again has a new store."""
@@ -102,12 +103,12 @@ async def _host(context: LocalContext, node: Node) -> HostPage:
 async def _subscribed(manager: ManagerRole, node: ClusterNode) -> AsyncIterator[OverviewFeed]:
     """The feed that all open pages share. It stops when the last page leaves."""
     feed = _feeds.get(manager.store)
-    if feed is None or feed.stopped:
+    if feed is None or feed.task.done():
         feed = _feeds[manager.store] = OverviewFeed(manager, node)
     feed.users += 1
     try:
         await feed.ready.wait()
-        if feed.stopped:
+        if feed.task.done():
             raise Unavailable("the state cannot be shown now; see the agent's log")
         yield feed
     finally:
@@ -115,26 +116,23 @@ async def _subscribed(manager: ManagerRole, node: ClusterNode) -> AsyncIterator[
         if not feed.users:
             if _feeds.get(manager.store) is feed:
                 del _feeds[manager.store]
-            await feed.close()
+            await end(feed.task)
 
 
 async def _stream(manager: ManagerRole, node: ClusterNode) -> AsyncGenerator[bytes, None]:
     """Server-sent events: the full state, then the changes. The first part is empty."""
     async with _subscribed(manager, node) as feed:
-        changes: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED)
-        feed.viewers.add(changes)
-        try:
-            yield b""
-            yield message("state", feed.state())
-            while not feed.stopped:
-                try:
-                    async with asyncio.timeout(KEEP_ALIVE):
-                        part = await changes.get()
-                except TimeoutError:
-                    part = b":\n\n"
-                yield part
-        finally:
-            feed.viewers.discard(changes)
+        yield b""
+        seen = feed.published
+        yield message("state", feed.state())
+        while not feed.task.done():
+            missed, seen = feed.published - seen, feed.published
+            if missed > MAX_BEHIND:
+                yield message("state", feed.state())
+            elif missed:
+                yield b"".join(list(feed.recent)[-missed:])
+            elif not await is_set_within(feed.next_change, KEEP_ALIVE):
+                yield b":\n\n"
 
 
 def message(kind: str, data: bytes) -> bytes:
@@ -142,24 +140,18 @@ def message(kind: str, data: bytes) -> bytes:
 
 
 class OverviewFeed:
-    """The tracker that pages share, and the task that keeps it up to date. `stopped`: the task has ended."""
+    """The tracker that pages share, and the task that keeps it up to date."""
 
     def __init__(self, manager: ManagerRole, node: ClusterNode) -> None:
-        self._manager = manager
         self.users = 0
-        self.viewers: set[asyncio.Queue[bytes]] = set()  # one queue of unsent messages per open page
+        self.published = 0  # the number of changes so far
+        self.recent: deque[bytes] = deque(maxlen=MAX_BEHIND)  # their latest messages
+        self.next_change = asyncio.Event()  # replaced after each change; also set when the task ends
         self.ready = asyncio.Event()
-        self.stopped = False
-        self._node = node
         self._tracker = OverviewTracker(host_name(manager.store.view(), manager.node_id))
         self._changes: list[Change] = []
         self._changed = asyncio.Event()
-        self._unsubscribe = manager.store.subscribe(self._store_changed)
-        self._task = asyncio.create_task(self._follow(), name="feed")
-
-    async def close(self) -> None:
-        self._unsubscribe()
-        await end(self._task)
+        self.task = asyncio.create_task(self._follow(manager, node), name="feed")
 
     def state(self) -> bytes:
         """The full state as JSON. Wait for `ready` first."""
@@ -169,43 +161,39 @@ class OverviewFeed:
         self._changes += changes
         self._changed.set()
 
-    async def _follow(self) -> None:
+    async def _follow(self, manager: ManagerRole, node: ClusterNode) -> None:
         """Keep the tracker up to date. If this stops for any reason, the streams end and the pages reconnect."""
+        unsubscribe = manager.store.subscribe(self._store_changed)
         try:
-            await self._run()
+            await self._load(manager)
+            while node.manager() is manager:
+                if await is_set_within(self._changed, REFRESH_INTERVAL):
+                    await asyncio.sleep(DEBOUNCE)
+                began = time.perf_counter()
+                self._update(manager)
+                await asyncio.sleep((time.perf_counter() - began) * PAUSE_FACTOR)
         except ClusterError as error:
             log.info("stopped updating the web page: %s", error)
         except Exception:
             log.exception("cannot compute the web page's state")
         finally:
-            self.stopped = True
+            unsubscribe()
             self.ready.set()
-            for viewer in self.viewers:
-                if viewer.empty():
-                    viewer.put_nowait(b"")  # to wake it
+            self.next_change.set()
 
-    async def _run(self) -> None:
-        view, past = self._manager.store.view(), self._manager.history.between(0, 0)
-        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(self._manager.leader_addr)):
+    async def _load(self, manager: ManagerRole) -> None:
+        view, past = manager.store.view(), manager.history.between(0, 0)
+        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(manager.leader_addr)):
             await asyncio.sleep(0)
-        del view
         self.ready.set()
-        while self._node.manager() is self._manager:
-            if await is_set_within(self._changed, REFRESH_INTERVAL):
-                await asyncio.sleep(DEBOUNCE)
-            began = time.perf_counter()
-            self._changed.clear()
-            changes, self._changes = self._changes, []
-            view, has_leader = self._manager.store.view(), bool(self._manager.leader_addr)
-            delta = self._tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
-            del view
-            if delta is not None:
-                self._publish(message("change", encode(delta)))
-            await asyncio.sleep((time.perf_counter() - began) * PAUSE_FACTOR)
 
-    def _publish(self, change: bytes) -> None:
-        for viewer in self.viewers:
-            behind = viewer.full()
-            while behind and not viewer.empty():
-                viewer.get_nowait()
-            viewer.put_nowait(message("state", self.state()) if behind else change)
+    def _update(self, manager: ManagerRole) -> None:
+        self._changed.clear()
+        changes, self._changes = self._changes, []
+        view, has_leader = manager.store.view(), bool(manager.leader_addr)
+        delta = self._tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
+        if delta is not None:
+            self.published += 1
+            self.recent.append(message("change", encode(delta)))
+            self.next_change.set()
+            self.next_change = asyncio.Event()

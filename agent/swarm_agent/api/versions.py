@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import re
-from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any
 
 from msgspec.structs import replace
 
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import ServiceSpec
-
-T = TypeVar("T")
 
 ApiVersion = tuple[int, int]
 
@@ -83,46 +80,24 @@ _FIELDS: dict[type[Any], dict[str, ApiVersion]] = {
 """The API version that introduced each field."""
 
 
-def adjust(body: T, version: ApiVersion) -> T:
+def adjust(body: Any, version: ApiVersion) -> Any:
     """Drop the fields that the client's API version does not have. Move old clients' networks to the task template."""
-    kind: Any = type(body)
-    known = _without(body, _newer(kind, version))
-    if isinstance(known, ServiceSpec) and version < (1, 44) and known.networks:
-        task = known.task_template
-        known = replace(known, task_template=replace(task, networks=task.networks or known.networks), networks=[])
-    return cast(T, known)
-
-
-@cache
-def _newer(kind: type[Any], version: ApiVersion) -> dict[str, Any]:
-    """The fields introduced after a version, as a tree: {"resources": {"swap_bytes": {}}}."""
-    tree: dict[str, Any] = {}
-    for path, since in _FIELDS.get(kind, {}).items():
+    for path, since in _FIELDS.get(type(body), {}).items():
         if version < since:
-            branch = tree
-            for name in path.split("."):
-                branch = branch.setdefault(name, {})
-    return tree
+            body = _without(body, path)
+    if isinstance(body, ServiceSpec) and version < (1, 44) and body.networks:
+        task = body.task_template
+        body = replace(body, task_template=replace(task, networks=task.networks or body.networks), networks=[])
+    return body
 
 
-@cache
-def _empty(kind: type[Any]) -> Any:
-    """The struct with all fields at their defaults."""
-    return kind()
-
-
-def _without(obj: Any, fields: dict[str, Any]) -> Any:
-    """Reset the given tree of fields to their defaults in a struct or a list of structs. Copies only structs that
-    change, because few requests set these fields."""
-    if not obj or not fields:
-        return obj
+def _without(obj: Any, path: str) -> Any:
+    """Reset the field at a dotted path to its default, in a struct or in each struct of a list."""
     if isinstance(obj, list):
-        return [_without(item, fields) for item in obj]
-    kind: Any = type(obj)
-    empty, changes = _empty(kind), {}
-    for name, inner in fields.items():
-        old = getattr(obj, name)
-        new = _without(old, inner) if inner else getattr(empty, name)
-        if new is not old and new != old:
-            changes[name] = new
-    return replace(obj, **changes) if changes else obj
+        return [_without(item, path) for item in obj]
+    name, _, rest = path.partition(".")
+    old = getattr(obj, name)
+    if old is None:
+        return obj
+    new = _without(old, rest) if rest else getattr(type(obj)(), name)
+    return obj if new is old else replace(obj, **{name: new})

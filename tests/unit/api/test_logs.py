@@ -361,18 +361,20 @@ async def test_a_broken_stream_resumes_where_it_stopped(world, monkeypatch):
         reply.close()
 
 
-def test_frames_are_parsed_at_any_chunk_boundary():
+async def test_frames_are_parsed_at_any_chunk_boundary():
     data = logs.frame(1, b"one") + logs.frame(2, b"") + logs.frame(2, b"three")
     for cut in range(len(data)):
-        found, rest = logs.split_frames(data[:cut])
-        more, rest = logs.split_frames(rest + data[cut:])
-        assert (found + more, rest) == ([(1, b"one"), (2, b""), (2, b"three")], b"")
+        body = asyncio.StreamReader()
+        body.feed_data(data[:cut])
+        asyncio.get_running_loop().call_soon(body.feed_data, data[cut:])
+        asyncio.get_running_loop().call_soon(body.feed_eof)
+        assert [frame async for frame in logs.read_frames(body)] == [(1, b"one"), (2, b""), (2, b"three")]
 
 
 def test_details_are_escaped_and_sorted():
     options = {"details": "1"}
-    payload = logs.render(f"{STAMP} z=1,a=%3D line".encode(), {"m&n": "x y"}, options)
-    assert payload == b"a=%3D,m%26n=x+y,z=1 line"
+    payload = logs.render(f"{STAMP} z=1,a=%3D line".encode(), logs.origin(task_of(1, "x y&")), options)
+    assert payload.decode() == f"a=%3D,{origin(1, 'x+y%26')},z=1 line"
 
 
 async def test_a_client_that_leaves_a_long_log_unread_leaves_nothing_behind(world):

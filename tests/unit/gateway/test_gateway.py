@@ -178,10 +178,10 @@ async def test_tokens_sign_in_until_they_are_revoked_or_expire(swarm: Door) -> N
 async def test_the_stream_fails_at_once_when_the_state_cannot_be_built(
     swarm: Door, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def fail(feed: OverviewFeed) -> None:
+    async def fail(feed: OverviewFeed, manager: object) -> None:
         raise ValueError("a fault")
 
-    monkeypatch.setattr(OverviewFeed, "_run", fail)
+    monkeypatch.setattr(OverviewFeed, "_load", fail)
     assert (await swarm.call("GET", "/swarm-agent/v1/ui/stream"))[0] == 503
     monkeypatch.undo()
     assert (await swarm.call("GET", "/swarm-agent/v1/ui/state"))[0] == 200

@@ -15,11 +15,9 @@ import logging
 import re
 import struct
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass, field
 from urllib.parse import quote_plus
-
-from aiohttp import StreamReader
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineGone, EngineRefusal
@@ -75,12 +73,17 @@ def read_options(request: Request) -> Options:
     return {**options, "tail": tail}
 
 
-async def read_frames(body: StreamReader) -> AsyncIterator[tuple[int, bytes]]:
-    """Yield the stream and payload of each complete frame."""
-    with contextlib.suppress(asyncio.IncompleteReadError):
-        while True:
-            stream, length = HEADER.unpack(await body.readexactly(HEADER.size))
-            yield stream, await body.readexactly(length)
+def split_frames(data: bytes) -> tuple[list[tuple[int, bytes]], bytes]:
+    """Split data into complete (stream, payload) frames and the rest."""
+    frames = []
+    at = 0
+    while (start := at + HEADER.size) <= len(data):
+        stream, length = HEADER.unpack_from(data, at)
+        if len(data) < start + length:
+            break
+        at = start + length
+        frames.append((stream, data[start:at]))
+    return frames, data[at:]
 
 
 def frame(stream: int, payload: bytes) -> bytes:
@@ -227,17 +230,19 @@ class _Logs:
     async def _copy(self, task: Task, query: Options) -> bool:
         """Copy the task's log from its engine to the queue, and advance `query` past the copied lines. Returns whether
         the log can be resumed: the output of a TTY has no positions. Raises ClusterError."""
-        own, path = origin(task), f"/containers/{task.container_id}/logs"
+        own, rest = origin(task), b""
+        path = f"/containers/{task.container_id}/logs"
         async with engine_of(self.node, task.node_id) as engine, engine.stream("GET", path, query) as body:
-            if self.tty:
-                async for chunk in body.iter_any():
+            async for chunk in body.iter_any():
+                if self.tty:
                     await self.queue.put(chunk)
-                return body.total_bytes == 0
-            async for stream, payload in read_frames(body):
-                await self.queue.put(frame(stream, render(payload, own, self.options)))
-                if "follow" in query:
-                    query |= _after(payload)
-        return True
+                    continue
+                frames, rest = split_frames(rest + chunk)
+                for stream, payload in frames:
+                    await self.queue.put(frame(stream, render(payload, own, self.options)))
+                    if "follow" in query:
+                        query |= _after(payload)
+            return not self.tty or body.total_bytes == 0
 
 
 def _after(payload: bytes) -> Options:

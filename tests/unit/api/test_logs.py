@@ -361,14 +361,12 @@ async def test_a_broken_stream_resumes_where_it_stopped(world, monkeypatch):
         reply.close()
 
 
-async def test_frames_are_parsed_at_any_chunk_boundary():
+def test_frames_are_parsed_at_any_chunk_boundary():
     data = logs.frame(1, b"one") + logs.frame(2, b"") + logs.frame(2, b"three")
     for cut in range(len(data)):
-        body = asyncio.StreamReader()
-        body.feed_data(data[:cut])
-        asyncio.get_running_loop().call_soon(body.feed_data, data[cut:])
-        asyncio.get_running_loop().call_soon(body.feed_eof)
-        assert [frame async for frame in logs.read_frames(body)] == [(1, b"one"), (2, b""), (2, b"three")]
+        found, rest = logs.split_frames(data[:cut])
+        more, rest = logs.split_frames(rest + data[cut:])
+        assert (found + more, rest) == ([(1, b"one"), (2, b""), (2, b"three")], b"")
 
 
 def test_details_are_escaped_and_sorted():

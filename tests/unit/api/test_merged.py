@@ -516,3 +516,14 @@ async def test_invalid_overlay_options_are_rejected(swarm: Door, body: dict[str,
     answered, answer = await swarm.call("POST", "/networks/create", {"Name": "net", "Driver": "overlay", **body})
     assert answered == status and words in answer["message"], answer
     assert swarm.store.view().by_name(Network, "net") is None
+
+
+@pytest.mark.parametrize(
+    ("until", "pruned"),
+    [("1.5h", False), ("1h500ms", False), ("1", False), ("99999999999", True), ("2999-01-01T00:00:00Z", True)],
+)
+async def test_prune_removes_only_overlays_created_before_until(swarm: Door, until: str, pruned: bool) -> None:
+    assert (await swarm.call("POST", "/networks/create", {"Name": "idle", "Driver": "overlay"}))[0] == 201
+    status, answer = await swarm.call("POST", f"/networks/prune?filters={json.dumps({'until': [until]})}")
+    assert status == 200
+    assert ("idle" in answer["NetworksDeleted"]) is pruned

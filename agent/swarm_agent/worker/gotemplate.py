@@ -10,79 +10,19 @@ from __future__ import annotations
 import html
 import re
 import urllib.parse
-from collections import ChainMap
+from collections import ChainMap, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 Function = Callable[..., Any]
+Scope = ChainMap[str, Any]
+"""Everything that a template can name, innermost block first: variables ("$x"), the dot (".") and functions."""
 
 
 class TemplateError(Exception):
     """The template cannot be parsed or evaluated. The message follows Go's format."""
-
-
-# --- lexing ----------------------------------------------------------------------------------------------------------
-
-_TOKEN = re.compile(
-    r"""\s*(?:
-      (?P<string>"(?:\\.|[^"\\\n])*"|`[^`]*`)
-    | (?P<char>'(?:\\.|[^'\\])+')
-    | (?P<number>[+-]?(?:0[xX][0-9a-fA-F]+|\d+(?:\.\d+)?))
-    | (?P<variable>\$\w*)
-    | (?P<field>\.\w+)
-    | (?P<dot>\.)
-    | (?P<name>[A-Za-z_]\w*)
-    | (?P<punct>:=|=|\||\(|\)|,)
-    )""",
-    re.VERBOSE,
-)
-
-
-@dataclass(frozen=True, slots=True)
-class Token:
-    kind: str
-    text: str
-    spaced: bool  # white space before it: `$x .Y` is two operands, `$x.Y` one
-
-
-def _tokens(action: str) -> list[Token]:
-    found, at = [], 0
-    action = action.rstrip()
-    while at < len(action):
-        match = _TOKEN.match(action, at)
-        if match is None:
-            raise TemplateError(f"unexpected {action[at:].strip()[:20]!r} in {{{{{action}}}}}")
-        kind = match.lastgroup or ""
-        found.append(Token(kind, match.group(kind), match.start(kind) > at))
-        at = match.end()
-    return found
-
-
-_ACTION = re.compile(r"\{\{(?P<left>-(?=\s))?(?P<body>.*?)(?P<right>(?<=\s)-)?\}\}", re.DOTALL)
-
-
-def _split(source: str) -> list[tuple[str, str]]:
-    """("text", …) and ("action", …) pieces with the trim markers applied."""
-    pieces: list[tuple[str, str]] = []
-    at, trim = 0, False
-    for match in _ACTION.finditer(source):
-        text = source[at : match.start()]
-        text = text.lstrip() if trim else text
-        text = text.rstrip() if match["left"] else text
-        pieces.append(("text", text))
-        body = match["body"].strip()
-        if not (body.startswith("/*") and body.endswith("*/")):
-            pieces.append(("action", body))
-        at, trim = match.end(), bool(match["right"])
-    rest = source[at:]
-    if "{{" in rest:
-        raise TemplateError("unclosed action")
-    pieces.append(("text", rest.lstrip() if trim else rest))
-    return pieces
-
-
-# --- the tree --------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,25 +32,22 @@ class Literal:
 
 @dataclass(frozen=True, slots=True)
 class Path:
-    """Fields of a variable, or of a pipeline in parentheses."""
+    """Fields of a variable, of the dot, or of a pipeline in parentheses."""
 
     base: Pipeline | str
-    fields: tuple[str, ...]
+    fields: list[str]
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
-    name: str
-
-
-Operand = Literal | Path | Call
+Operand = Literal | Path | str  # a string is the name of a function
 
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    commands: tuple[tuple[Operand, ...], ...]
-    variables: tuple[str, ...] = ()
-    declare: bool = False
+    """Commands joined by "|". `variables` receive the result; `declare` tells ":=" from "="."""
+
+    commands: list[list[Operand]]
+    variables: list[str]
+    declare: bool
 
 
 @dataclass(slots=True)
@@ -126,151 +63,144 @@ class ControlBlock:
 Node = str | Pipeline | ControlBlock
 
 
+# --- parsing ---------------------------------------------------------------------------------------------------------
+
+# The trim markers "{{- " and " -}}" take the white space next to the action with them.
+_ACTION = re.compile(r"(?:(?<!\s)\s+(?=\{\{-\s))?\{\{(?:-(?=\s))?(.*?)(?:(?<=\s)-\}\}\s*|\}\})", re.DOTALL)
+_TOKEN = re.compile(
+    r"""( "(?:\\.|[^"\\\n])*" | `[^`]*` | '(?:\\.|[^'\\])+'  # a string or a character
+        | [+-]?(?:0[xX][0-9a-fA-F]+|\d+(?:\.\d+)?)           # a number
+        | (?:\$\w*|\.\w+|\))(?:\.\w+)*                       # a variable, a field or ")", each with its fields
+        | [A-Za-z_]\w* | := | [.=|(,]
+        )
+      | (\S[\s\S]*)                                          # anything else is an error
+    """,
+    re.VERBOSE,
+)
+_ASSIGNMENT = re.compile(r"\$\w* (?:, \$\w* )?:?=")  # the tokens of `$x :=`, `$x =` or `$i, $x :=`
 _CONSTANTS = {"true": True, "false": False, "nil": None}
+_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
 
 
-class _ActionParser:
-    """Reads the tokens of one action."""
+class _Action:
+    """Reads the tokens between one pair of double braces."""
 
-    def __init__(self, tokens: list[Token], source: str) -> None:
-        self.tokens, self.at, self.source = tokens, 0, source
+    def __init__(self, source: str) -> None:
+        self.shown = "{{" + source + "}}"
+        self.tokens: deque[str] = deque()
+        for token, rest in _TOKEN.findall(source):
+            if rest:
+                raise TemplateError(f"unexpected {rest[:20]!r} in {self.shown}")
+            self.tokens.append(token)
+        if not self.tokens:
+            raise TemplateError("missing value for command")
 
     def takes(self, *texts: str) -> str:
         """Read the next token if it is one of these; else return ""."""
-        if self.at == len(self.tokens) or self.tokens[self.at].text not in texts:
-            return ""
-        self.at += 1
-        return self.tokens[self.at - 1].text
+        return self.tokens.popleft() if self.tokens and self.tokens[0] in texts else ""
 
     def whole(self) -> Pipeline:
-        pipeline = self.pipeline()
-        if self.at < len(self.tokens):
-            raise TemplateError(f"unexpected {self.tokens[self.at].text!r} in {{{{{self.source}}}}}")
+        """Read all remaining tokens."""
+        pipeline = self._pipeline()
+        if self.tokens:
+            raise TemplateError(f"unexpected ')' in {self.shown}")
         return pipeline
 
-    def pipeline(self) -> Pipeline:
-        variables, declare = self._assignment()
-        commands: list[tuple[Operand, ...]] = []
-        while not commands or self.takes("|"):
-            operands: list[Operand] = []
-            while self.at < len(self.tokens) and self.tokens[self.at].text not in ("|", ")"):
-                operands.append(self._operand())
-            if not operands:
-                raise TemplateError(f"missing value for command in {{{{{self.source}}}}}")
-            commands.append(tuple(operands))
-        return Pipeline(tuple(commands), variables, declare)
+    def _pipeline(self) -> Pipeline:
+        head = _ASSIGNMENT.match(" ".join(islice(self.tokens, 4)))
+        *names, sign = [self.tokens.popleft() for _ in head[0].split()] if head else [""]
+        commands = [self._command()]
+        while self.takes("|"):
+            commands.append(self._command())
+        return Pipeline(commands, names[::2], declare=sign == ":=")
 
-    def _assignment(self) -> tuple[tuple[str, ...], bool]:
-        """`$x :=`, `$x =` or `$i, $x :=` at the start of a pipeline."""
-        names, start = [], self.at
-        while self.at < len(self.tokens) and self.tokens[self.at].kind == "variable":
-            names.append(self.tokens[self.at].text)
-            self.at += 1
-            if not self.takes(","):
-                break
-        if names and (sign := self.takes(":=", "=")):
-            return tuple(names), sign == ":="
-        self.at = start
-        return (), False
+    def _command(self) -> list[Operand]:
+        operands = []
+        while self.tokens and not self.tokens[0].startswith(("|", ")")):
+            operands.append(self._operand(self.tokens.popleft()))
+        if not operands:
+            raise TemplateError(f"missing value for command in {self.shown}")
+        return operands
 
-    def _operand(self) -> Operand:
-        token = self.tokens[self.at]
-        self.at += 1
-        if token.kind in ("string", "char", "number"):
-            return Literal(_literal(token))
-        if token.kind == "name":
-            return Literal(_CONSTANTS[token.text]) if token.text in _CONSTANTS else Call(token.text)
-        if token.kind == "dot":
-            return Path(".", ())
-        if token.kind == "field":
-            return Path(".", (token.text[1:], *self._more_fields()))
-        if token.kind == "variable":
-            return Path(token.text, self._more_fields())
-        if token.text == "(":
-            inner = self.pipeline()
-            if not self.takes(")"):
-                raise TemplateError(f"unclosed left paren in {{{{{self.source}}}}}")
-            return Path(inner, self._more_fields())
-        raise TemplateError(f"unexpected {token.text!r} in {{{{{self.source}}}}}")
-
-    def _more_fields(self) -> tuple[str, ...]:
-        start = self.at
-        while self.at < len(self.tokens) and self.tokens[self.at].kind == "field" and not self.tokens[self.at].spaced:
-            self.at += 1
-        return tuple(token.text[1:] for token in self.tokens[start : self.at])
-
-
-_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "\\": "\\", '"': '"', "'": "'", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
+    def _operand(self, token: str) -> Operand:
+        if token in (":=", "=", ","):
+            raise TemplateError(f"unexpected {token!r} in {self.shown}")
+        if token == "(":
+            inner = self._pipeline()
+            if not self.tokens:
+                raise TemplateError(f"unclosed left paren in {self.shown}")
+            return Path(inner, self.tokens.popleft().split(".")[1:])
+        if token.startswith(("$", ".")):
+            variable, *fields = token.removesuffix(".").split(".")
+            return Path(variable or ".", fields)
+        if token in _CONSTANTS:
+            return Literal(_CONSTANTS[token])
+        return token if token.isidentifier() else Literal(_literal(token))
 
 
 def _unquote(text: str) -> str:
     def one(match: re.Match[str]) -> str:
         code = match[1]
-        return chr(int(code[1:], 16)) if code[0] in "xuU" else _ESCAPES.get(code, code)
+        return chr(int(code[1:], 16)) if len(code) > 1 else _ESCAPES.get(code, code)
 
-    return re.sub(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", one, text)
+    return re.sub(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4}|.)", one, text[1:-1])
 
 
-def _literal(token: Token) -> Any:
-    if token.kind == "string":
-        return token.text[1:-1] if token.text[0] == "`" else _unquote(token.text[1:-1])
-    if token.kind == "char":
-        character = _unquote(token.text[1:-1])
-        if len(character) != 1:
-            raise TemplateError(f"malformed character constant: {token.text}")
-        return ord(character)
-    return float(token.text) if "." in token.text else int(token.text, 0 if "x" in token.text.lower() else 10)
+def _literal(token: str) -> str | int | float:
+    if token[0] == "`":
+        return token[1:-1]
+    if token[0] == '"':
+        return _unquote(token)
+    if token[0] == "'":
+        if len(_unquote(token)) != 1:
+            raise TemplateError(f"malformed character constant: {token}")
+        return ord(_unquote(token))
+    return float(token) if "." in token else int(token, 0 if "x" in token.lower() else 10)
 
 
 def parse(source: str) -> list[Node]:
     """The template's nodes. Raises `TemplateError`."""
-    root: list[Node] = []
-    # The open blocks: the node, and which of its two lists gets the next nodes. After `else if` only the nested block
-    # is open: one `end` closes the whole chain.
-    stack: list[tuple[ControlBlock, list[Node]]] = []
-
-    def target() -> list[Node]:
-        return stack[-1][1] if stack else root
-
-    for kind, piece in _split(source):
-        if kind == "text":
-            if piece:
-                target().append(piece)
-            continue
-        tokens = _tokens(piece)
-        if not tokens:
-            raise TemplateError("missing value for command")
-        word = tokens[0].text if tokens[0].kind == "name" else ""
-        if word in ("if", "with", "range"):
-            branch = ControlBlock(word, _ActionParser(tokens[1:], piece).whole())
-            target().append(branch)
-            stack.append((branch, branch.body))
-        elif word == "else":
-            if not stack:
-                raise TemplateError("unexpected {{else}}")
-            branch, _ = stack.pop()
-            if len(tokens) > 1:
-                nested = ControlBlock(tokens[1].text, _ActionParser(tokens[2:], piece).whole())
-                if nested.kind not in ("if", "with"):
-                    raise TemplateError(f"unexpected {{{{{piece}}}}}")
-                branch.otherwise.append(nested)
-                stack.append((nested, nested.body))
-            else:
-                stack.append((branch, branch.otherwise))
-        elif word == "end":
-            if not stack:
-                raise TemplateError("unexpected {{end}}")
-            stack.pop()
-        elif word in ("define", "template", "block", "break", "continue"):
-            raise TemplateError(f"{{{{{word}}}}} is not supported here")
-        else:
-            target().append(_ActionParser(tokens, piece).whole())
-    if stack:
+    pieces = _ACTION.split(source)  # text and actions in turn
+    if "{{" in pieces[-1]:
+        raise TemplateError("unclosed action")
+    root: list[Node] = [pieces[0]]
+    # For each open block: the list that gets the next nodes, and the list that gets them after `else`.
+    stack: list[tuple[list[Node], list[Node]]] = [(root, [])]
+    for body, text in zip(map(str.strip, pieces[1::2]), pieces[2::2], strict=True):
+        if not (body.startswith("/*") and body.endswith("*/")):
+            _add(_Action(body), stack)
+        stack[-1][0].append(text)
+    if len(stack) > 1:
         raise TemplateError("unexpected EOF")
     return root
 
 
-# --- evaluation ------------------------------------------------------------------------------------------------------
+def _add(action: _Action, stack: list[tuple[list[Node], list[Node]]]) -> None:
+    """Add an action to the innermost open block, or open or close a block."""
+    nodes, otherwise = stack[-1]
+    word = action.takes("if", "with", "range", "else", "end", "define", "template", "block", "break", "continue")
+    if word in ("else", "end"):
+        if len(stack) == 1:
+            raise TemplateError(f"unexpected {{{{{word}}}}}")
+        stack.pop()
+    if word == "else" and action.tokens:
+        # `else if` opens a nested block in place of the outer one, so one `end` closes the whole chain.
+        nodes, word = otherwise, action.takes("if", "with")
+        if not word:
+            raise TemplateError(f"unexpected {action.shown}")
+    if word in ("if", "with", "range"):
+        block = ControlBlock(word, action.whole())
+        nodes.append(block)
+        stack.append((block.body, block.otherwise))
+    elif word == "else":
+        stack.append((otherwise, otherwise))
+    elif not word:
+        nodes.append(action.whole())
+    elif word != "end":
+        raise TemplateError(f"{{{{{word}}}}} is not supported here")
+
+
+# --- functions -------------------------------------------------------------------------------------------------------
 
 
 def show(value: Any) -> str:
@@ -314,13 +244,6 @@ def _print(*values: Any) -> str:
     return text
 
 
-def _last_or_first(stop_at: bool) -> Function:
-    def pick(*values: Any) -> Any:
-        return next((value for value in values if bool(value) is stop_at), values[-1])
-
-    return pick
-
-
 # Widths are limited as in Go, so that a template cannot allocate gigabytes.
 _GO_VERB = re.compile(r"%([-+# 0]*)(\d{0,6})(?:\.(\d{1,6}))?([vsdqxXtcfgb%])")
 
@@ -351,8 +274,8 @@ def _printf(form: str, *values: Any) -> str:
 
 BUILTINS: dict[str, Function] = {
     "join": lambda separator, *items: separator.join(items),  # SwarmKit's only addition: the separator comes first
-    "and": _last_or_first(False),
-    "or": _last_or_first(True),
+    "and": lambda *values: next((value for value in values if not value), values[-1]),
+    "or": lambda *values: next((value for value in values if value), values[-1]),
     "not": lambda value: not value,
     "len": len,
     "index": _index,
@@ -371,95 +294,90 @@ BUILTINS: dict[str, Function] = {
 }
 
 
-class _Evaluator:
-    """Evaluates nodes. The dot is a variable like others, named "."."""
+# --- evaluation ------------------------------------------------------------------------------------------------------
 
-    def __init__(self, root: Any, functions: Mapping[str, Function]) -> None:
-        self.functions = {**BUILTINS, **functions}
-        self.variables: ChainMap[str, Any] = ChainMap({"$": root, ".": root})  # innermost scope first
 
-    def run(self, nodes: list[Node]) -> str:
-        return "".join([self.text(node) for node in nodes])
-
-    def text(self, node: Node) -> str:
+def _render(nodes: list[Node], scope: Scope) -> str:
+    parts = []
+    for node in nodes:
         if isinstance(node, str):
-            return node
-        if isinstance(node, Pipeline):
-            value = self.value(node)
-            return "" if node.variables else show(value)
-        self.variables = self.variables.new_child()
-        try:
-            return self.loop(node) if node.kind == "range" else self.branch(node)
-        finally:
-            self.variables = self.variables.parents
-
-    def branch(self, node: ControlBlock) -> str:
-        value = self.value(node.pipeline)
-        if value and node.kind == "with":
-            self.variables["."] = value
-        return self.run(node.body if value else node.otherwise)
-
-    def loop(self, node: ControlBlock) -> str:
-        value = self.value(Pipeline(node.pipeline.commands))
-        if isinstance(value, Mapping):
-            pairs = sorted(value.items())
-        elif isinstance(value, list | tuple):
-            pairs = list(enumerate(value))
+            parts.append(node)
+        elif isinstance(node, Pipeline):
+            value = _evaluate(node, scope)
+            parts.append("" if node.variables else show(value))
+        elif node.kind == "range":
+            parts.append(_loop(node, scope.new_child()))
         else:
-            raise TemplateError(f"range can't iterate over {show(value)}")
-        text, names = "", node.pipeline.variables
-        for key, item in pairs:
-            self.variables["."] = item
-            self.variables.update(zip(names, (key, item) if len(names) == 2 else (item,), strict=False))
-            text += self.run(node.body)
-        return text if pairs else self.run(node.otherwise)
+            inner = scope.new_child()
+            value = _evaluate(node.pipeline, inner)
+            if value and node.kind == "with":
+                inner["."] = value
+            parts.append(_render(node.body if value else node.otherwise, inner))
+    return "".join(parts)
 
-    def value(self, pipeline: Pipeline) -> Any:
-        piped: tuple[Any, ...] = ()
-        for command in pipeline.commands:
-            piped = (self.command(command, piped),)
-        if pipeline.variables:
-            name, scopes = pipeline.variables[0], self.variables.maps
-            scope = scopes[0] if pipeline.declare else next((one for one in scopes if name in one), None)
-            if scope is None:
-                raise TemplateError(f"undefined variable {name!r}")
-            scope[name] = piped[0]
-        return piped[0]
 
-    def command(self, operands: tuple[Operand, ...], piped: tuple[Any, ...] = ()) -> Any:
-        first, *others = operands
-        if isinstance(first, Call):
-            function = self.functions.get(first.name)
-            if function is None:
-                raise TemplateError(f'function "{first.name}" not defined')
-            arguments = [self.operand(one) for one in others]
-            try:
-                return function(*arguments, *piped)
-            except TemplateError:
-                raise
-            except Exception as error:
-                raise TemplateError(f"error calling {first.name}: {error}") from error
-        if others or piped:
+def _loop(node: ControlBlock, scope: Scope) -> str:
+    value = _pipe(node.pipeline.commands, scope)
+    if not isinstance(value, Mapping | list | tuple):
+        raise TemplateError(f"range can't iterate over {show(value)}")
+    text, names = "", node.pipeline.variables
+    for key, item in sorted(value.items()) if isinstance(value, Mapping) else enumerate(value):
+        scope["."] = item
+        scope.update(zip(names, (key, item) if len(names) == 2 else (item,), strict=False))
+        text += _render(node.body, scope)
+    return text if value else _render(node.otherwise, scope)
+
+
+def _evaluate(pipeline: Pipeline, scope: Scope) -> Any:
+    """The pipeline's value, which is also stored in its variable."""
+    value = _pipe(pipeline.commands, scope)
+    if pipeline.variables:
+        name = pipeline.variables[0]
+        owner = scope if pipeline.declare else next((one for one in scope.maps if name in one), None)
+        if owner is None:
+            raise TemplateError(f"undefined variable {name!r}")
+        owner[name] = value
+    return value
+
+
+def _pipe(commands: list[list[Operand]], scope: Scope) -> Any:
+    """Run the commands. Each gets the result of the one before as its last argument."""
+    piped: list[Any] = []
+    for first, *others in commands:
+        if isinstance(first, str):
+            piped = [_call(first, [_value(one, scope) for one in others] + piped, scope)]
+        elif others or piped:
             raise TemplateError("can't give argument to non-function")
-        return self.operand(first)
-
-    def operand(self, operand: Operand) -> Any:
-        if isinstance(operand, Literal):
-            return operand.value
-        if isinstance(operand, Call):
-            return self.command((operand,))
-        if isinstance(operand.base, Pipeline):
-            value = self.value(operand.base)
-        elif operand.base in self.variables:
-            value = self.variables[operand.base]
         else:
-            raise TemplateError(f'undefined variable "{operand.base}"')
-        for name in operand.fields:
-            if not isinstance(value, Mapping) or name not in value:
-                kind = "map has no entry for key" if isinstance(value, Mapping) else "can't evaluate field"
-                raise TemplateError(f'executing "expansion" at <.{".".join(operand.fields)}>: {kind} "{name}"')
-            value = value[name]
-        return value
+            piped = [_value(first, scope)]
+    return piped[0]
+
+
+def _call(name: str, arguments: list[Any], scope: Scope) -> Any:
+    if name not in scope:
+        raise TemplateError(f'function "{name}" not defined')
+    try:
+        return scope[name](*arguments)
+    except TemplateError:
+        raise
+    except Exception as error:
+        raise TemplateError(f"error calling {name}: {error}") from error
+
+
+def _value(operand: Operand, scope: Scope) -> Any:
+    if isinstance(operand, Literal):
+        return operand.value
+    if isinstance(operand, str):
+        return _call(operand, [], scope)
+    if isinstance(operand.base, str) and operand.base not in scope:
+        raise TemplateError(f'undefined variable "{operand.base}"')
+    value = scope[operand.base] if isinstance(operand.base, str) else _evaluate(operand.base, scope)
+    for name in operand.fields:
+        if not isinstance(value, Mapping) or name not in value:
+            kind = "map has no entry for key" if isinstance(value, Mapping) else "can't evaluate field"
+            raise TemplateError(f'executing "expansion" at <.{".".join(operand.fields)}>: {kind} "{name}"')
+        value = value[name]
+    return value
 
 
 def expand(source: str, data: Any, functions: Mapping[str, Function] | None = None) -> str:
@@ -467,6 +385,6 @@ def expand(source: str, data: Any, functions: Mapping[str, Function] | None = No
     if "{{" not in source:
         return source
     try:
-        return _Evaluator(data, functions or {}).run(parse(source))
+        return _render(parse(source), ChainMap({"$": data, ".": data, **BUILTINS, **(functions or {})}))
     except TemplateError as error:
         raise TemplateError(f"template: expansion: {error}") from None

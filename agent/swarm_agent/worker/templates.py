@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ContainerSpec, Mount
@@ -33,43 +33,31 @@ def context(task: Task, node: Node, hostname: str) -> dict[str, Any]:
 
 def expand_spec(spec: ContainerSpec, values: Mapping[str, Any]) -> ContainerSpec:
     """The spec with its templates expanded. Raises `TemplateError` saying which part failed."""
-    return msgspec.structs.replace(
+
+    def text(part: str, source: str) -> str:
+        try:
+            return expand(source, values)
+        except TemplateError as error:
+            raise TemplateError(f"expanding {part} failed: {error}") from None
+
+    variables = [entry.partition("=") for entry in spec.env]  # only the value of NAME=VALUE is a template
+    return replace(
         spec,
-        env=_labelled("env", lambda: [_expand_env(entry, values) for entry in spec.env]),
-        mounts=_labelled("mounts", lambda: [_expand_mount(mount, values) for mount in spec.mounts]),
-        hostname=_labelled("hostname", lambda: expand(spec.hostname, values)),
+        env=[name + equals + text("env", value) for name, equals, value in variables],
+        mounts=[_expand_mount(mount, partial(text, "mounts")) for mount in spec.mounts],
+        hostname=text("hostname", spec.hostname),
     )
 
 
-def _labelled(part: str, work: Callable[[], Any]) -> Any:
-    try:
-        return work()
-    except TemplateError as error:
-        raise TemplateError(f"expanding {part} failed: {error}") from None
-
-
-def _expand_env(entry: str, values: Mapping[str, Any]) -> str:
-    """Only the value of NAME=VALUE is a template."""
-    name, equals, value = entry.partition("=")
-    return name + equals + expand(value, values) if equals else entry
-
-
-def _expand_mount(mount: Mount, values: Mapping[str, Any]) -> Mount:
+def _expand_mount(mount: Mount, text: Callable[[str], str]) -> Mount:
     options = mount.volume_options
     if options is not None:
         driver = options.driver_config
         if driver is not None:
-            driver = msgspec.structs.replace(
-                driver, options={key: expand(value, values) for key, value in driver.options.items()}
-            )
-        options = msgspec.structs.replace(
-            options,
-            labels={key: expand(value, values) for key, value in options.labels.items()},
-            driver_config=driver,
-        )
-    return msgspec.structs.replace(
-        mount, source=expand(mount.source, values), target=expand(mount.target, values), volume_options=options
-    )
+            driver = replace(driver, options={key: text(value) for key, value in driver.options.items()})
+        labels = {key: text(value) for key, value in options.labels.items()}
+        options = replace(options, labels=labels, driver_config=driver)
+    return replace(mount, source=text(mount.source), target=text(mount.target), volume_options=options)
 
 
 def payload_functions(

@@ -45,6 +45,7 @@ DATA = {
         ("a {{- /* gone */ -}} b", "ab"),
         ("a {{- .Task.Slot -}} b", "a1b"),
         ('{{"q\\"uoted\\n"}}', 'q"uoted\n'),
+        (r'{{"\x41\u00e9 \xz \UFFFFFFFF"}}', "Aé xz UFFFFFFFF"),
         ("{{$.Service.Name}}", "web"),
         ('{{slice "abcdef" 1 3}}', "bc"),
         ('{{slice "abcdef" 2}} {{slice "ab"}}', "cdef ab"),

@@ -10,8 +10,7 @@ from __future__ import annotations
 import functools
 import re
 from collections.abc import Callable
-from types import UnionType
-from typing import Any, TypeVar, Union, get_args, get_origin
+from typing import Any, TypeVar, get_args
 
 import msgspec
 
@@ -65,63 +64,39 @@ def always(factory: Callable[[], Any]) -> Any:
     return msgspec.field(default_factory=factory)
 
 
-def strip_nulls(value: Any) -> Any:
-    """The JSON value without nulls, which Go reads as zero values. Raises BadRequest for integers beyond int64."""
+def _struct_in(kind: Any) -> Any:
+    """The struct that a type is, or that it holds in a list or as an optional value. None if there is none."""
+    if get_args(kind):
+        return _struct_in(get_args(kind)[0])
+    return kind if isinstance(kind, type) and issubclass(kind, msgspec.Struct) else None
+
+
+@functools.cache
+def _fields(struct: Any) -> dict[str, Any]:
+    """JSON name → `_struct_in` the field's type."""
+    return {field.encode_name: _struct_in(field.type) for field in msgspec.structs.fields(struct)}
+
+
+def _clean(value: Any, struct: Any) -> Any:
+    """A JSON value without nulls, and with the struct's field names in their usual case. Go matches names
+    case-insensitively, and clients rely on that: docker-py writes {"Mode": {"replicated": ...}}."""
     if isinstance(value, dict):
+        fields = _fields(struct) if struct else {}
+        if fields and not fields.keys() >= value.keys():  # rare: unknown names, or known ones in another spelling
+            names = {name.lower(): name for name in fields}
+            given = [key for key in value if value[key] is not None and key.lower() in names]
+            # Exact names come last, so that they win.
+            value = {names[key.lower()]: value[key] for key in sorted(given, key=fields.__contains__)}
         return {
-            key: item if isinstance(item, str) else strip_nulls(item)  # most are strings: skip the call
+            key: item if isinstance(item, str) else _clean(item, fields.get(key))  # most are strings: skip the call
             for key, item in value.items()
             if item is not None
         }
     if isinstance(value, list):
-        return [strip_nulls(item) for item in value if item is not None]
+        return [_clean(item, struct) for item in value if item is not None]
     if isinstance(value, int) and not MIN_INT64 <= value <= MAX_INT64:
         raise BadRequest(f"invalid JSON: number {value} is out of range")
     return value
-
-
-Clean = Callable[[Any], Any]
-
-
-@functools.cache
-def _clean_for(kind: Any) -> Clean:
-    """A function that removes nulls from a JSON value of this type and normalizes the case of field names. Go matches
-    names case-insensitively, and clients rely on that: docker-py writes {"Mode": {"replicated": ...}}."""
-    if get_origin(kind) in (Union, UnionType):
-        return next((clean for part in get_args(kind) if (clean := _clean_for(part)) is not strip_nulls), strip_nulls)
-    if get_origin(kind) in (list, dict):
-        clean = _clean_for(get_args(kind)[-1])
-        return strip_nulls if clean is strip_nulls else functools.partial(_clean_items, clean)
-    if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
-        return functools.partial(_clean_struct, kind)
-    return strip_nulls
-
-
-@functools.cache
-def _fields(kind: type[msgspec.Struct]) -> dict[str, Clean]:
-    return {field.encode_name: _clean_for(field.type) for field in msgspec.structs.fields(kind)}
-
-
-def _clean_items(clean: Clean, value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: clean(item) for key, item in value.items() if item is not None}
-    return [clean(item) for item in value if item is not None] if isinstance(value, list) else value
-
-
-def _clean_struct(kind: type[msgspec.Struct], value: Any) -> Any:
-    if not isinstance(value, dict):
-        return value
-    fields = _fields(kind)
-    if not fields.keys() >= value.keys():  # rare: unknown names, or known ones in another spelling
-        names = {name.lower(): name for name in fields}
-        # Exact names come last, so that they win.
-        spelled = sorted(value, key=fields.__contains__)
-        value = {names[key.lower()]: value[key] for key in spelled if value[key] is not None and key.lower() in names}
-    return {
-        key: item if isinstance(item, str) else fields[key](item)  # most are strings: skip the call
-        for key, item in value.items()
-        if item is not None
-    }
 
 
 TOO_DEEP = "invalid JSON: it is nested too deeply"
@@ -140,24 +115,16 @@ def read_json(body: bytes | str) -> Any:
 def decode(kind: type[T], body: bytes) -> T:
     """Read a client's JSON. Unknown fields are ignored, nulls are zero values and case does not matter, as in Go.
 
-    Raises `BadRequest` that names the field at fault.
+    Raises `BadRequest` that names the field at fault, or an integer beyond int64.
     """
     value = read_json(body)
-    if value is None:
-        value = {}
     try:
-        return msgspec.convert(_clean_for(kind)(value), kind)  # type: ignore[arg-type]
+        return msgspec.convert(_clean({} if value is None else value, _struct_in(kind)), kind)
     except msgspec.ValidationError as error:
-        raise BadRequest(f"invalid JSON: {_go_path(str(error))}") from None
+        problem = re.sub(r"at `\$\.?(.*)`", r"at \1", str(error))  # the path as Go writes it
+        raise BadRequest(f"invalid JSON: {problem}") from None
     except RecursionError:
         raise BadRequest(TOO_DEEP) from None
-
-
-def _go_path(message: str) -> str:
-    return re.sub(r"at `\$\.?(.*)`", r"at \1", message)
-
-
-_stored_encoder = msgspec.json.Encoder()
 
 
 @functools.cache
@@ -177,9 +144,8 @@ def public(obj: T) -> T:
 
 def encode(obj: Any) -> bytes:
     """The object's JSON for clients, internal fields left out (of the object itself; nested ones have none)."""
-    return _stored_encoder.encode(public(obj) if isinstance(obj, msgspec.Struct) else obj)
+    return encode_stored(public(obj) if isinstance(obj, msgspec.Struct) else obj)
 
 
-def encode_stored(obj: msgspec.Struct) -> bytes:
-    """The object's JSON for log and snapshot, internal fields included."""
-    return _stored_encoder.encode(obj)
+encode_stored = msgspec.json.Encoder().encode
+"""The object's JSON for log and snapshot, internal fields included."""

@@ -15,10 +15,10 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from .base import Object, always
 from .cron import Schedule
 from .times import SECOND
 
@@ -54,32 +54,31 @@ _NODE_TEST = re.compile(
 _RUNTIME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]*")
 
 
-@dataclass(frozen=True, slots=True)
-class Device:
-    """A host device mapped into the container. `permissions` combines r(ead), w(rite) and m(knod)."""
+class Device(Object, frozen=True):
+    """A host device mapped into the container. The permissions combine r(ead), w(rite) and m(knod)."""
 
-    host: str
-    container: str
-    permissions: str = "rwm"
-
-
-@dataclass(frozen=True, slots=True)
-class Gpus:
-    """The GPUs that the container requests from its runtime: `count` (-1 for all), or specific `ids`."""
-
-    count: int = 0
-    ids: tuple[str, ...] = ()
+    path_on_host: str
+    path_in_container: str
+    cgroup_permissions: str
 
 
-@dataclass(frozen=True, slots=True)
-class TaskOptions:
-    """Container options that ContainerSpec lacks. `shm_size` is in bytes; 0 means the engine's default."""
+class Gpus(Object, frozen=True):
+    """The GPUs that the container requests from its runtime: `count` (-1 for all), or specific `device_ids`."""
 
-    devices: tuple[Device, ...] = ()
+    driver: str = always(str)
+    count: int = always(int)
+    device_ids: list[str] = always(list)
+    capabilities: list[list[str]] = always(lambda: [["gpu"]])
+
+
+class TaskOptions(Object, frozen=True):
+    """Container options that ContainerSpec lacks, as fields of the engine's HostConfig. `shm_size` is in bytes."""
+
+    devices: list[Device] = []
     privileged: bool = False
     shm_size: int = 0
     runtime: str = ""
-    gpus: Gpus | None = None
+    device_requests: list[Gpus] = []
 
 
 # --- readers of single values: ValueError says what is wrong ---------------------------------------------------------
@@ -97,7 +96,7 @@ def read_size(text: str) -> int:
     found = _SIZE.fullmatch(text.strip())
     if found is None:
         raise ValueError(f"{text!r} is not a size; write bytes or e.g. 64m, 1g")
-    size = int(float(found[1]) * 1024 ** "kmgt".find(found[2].lower()) * 1024) if found[2] else int(float(found[1]))
+    size = int(float(found[1]) * 1024 ** ("", "k", "m", "g", "t").index(found[2].lower()))
     if size <= 0:
         raise ValueError(f"{text!r} is not a size above 0")
     return size
@@ -114,9 +113,9 @@ def read_duration(text: str) -> int:
     return sum(int(float(part[1]) * _UNITS[part[2]]) for part in parts)
 
 
-def read_devices(text: str) -> tuple[Device, ...]:
+def read_devices(text: str) -> list[Device]:
     """Parse comma-separated devices in the format of `docker run --device`: HOST[:CONTAINER[:PERMISSIONS]]."""
-    return tuple(_device(part.strip()) for part in text.split(",") if part.strip())
+    return [_device(part.strip()) for part in text.split(",") if part.strip()]
 
 
 def _device(text: str) -> Device:
@@ -131,16 +130,16 @@ def _device(text: str) -> Device:
     return Device(parts[0], parts[1] if len(parts) > 1 else parts[0], permissions)
 
 
-def read_gpus(text: str) -> Gpus:
+def read_gpus(text: str) -> list[Gpus]:
     """Parse the format of `docker run --gpus`: "all", a number, or "device=ID,ID"."""
     word = text.strip()
     if word == "all":
-        return Gpus(count=-1)
+        return [Gpus(count=-1)]
     if word.isdecimal() and int(word) > 0:
-        return Gpus(count=int(word))
-    ids = tuple(part.strip() for part in word.removeprefix("device=").split(",") if part.strip())
+        return [Gpus(count=int(word))]
+    ids = [part.strip() for part in word.removeprefix("device=").split(",") if part.strip()]
     if word.startswith("device=") and ids:
-        return Gpus(ids=ids)
+        return [Gpus(device_ids=ids)]
     raise ValueError(f"{text!r} is not a GPU request; write all, a number above 0, or device=ID,ID")
 
 
@@ -239,11 +238,11 @@ def task_options(labels: Mapping[str, str]) -> TaskOptions:
     if not any(name.startswith("swarm.task.") for name in labels):
         return _NO_OPTIONS
     return TaskOptions(
-        devices=_read(labels, DEVICES, ()),
+        devices=_read(labels, DEVICES, []),
         privileged=_read(labels, PRIVILEGED, False),
         shm_size=_read(labels, SHM_SIZE, 0),
         runtime=_read(labels, RUNTIME, ""),
-        gpus=_read(labels, GPUS, None),
+        device_requests=_read(labels, GPUS, []),
     )
 
 

@@ -50,19 +50,19 @@ class ContainerView:
     pid: int = 0
     exit_code: int = 0
     error: str = ""
-    ports: tuple[specs.PortConfig, ...] = ()
+    ports: tuple[specs.PortConfig, ...] = ()  # bound on the host, while it runs
     exit_cause: str = ""
     hostname: str = ""
     exposed: frozenset[int] = frozenset()  # TCP ports that the image or the service exposes
     macs: tuple[tuple[str, str], ...] = ()  # (IPv4 address, MAC) on each network, while it runs
 
+    def status(self) -> objects.ContainerStatus:
+        if self.life is Life.RUNNING:
+            return objects.ContainerStatus(container_id=self.id, pid=self.pid)
+        return objects.ContainerStatus(container_id=self.id, exit_code=self.exit_code)
 
-_NEVER = "0001-01-01T00:00:00Z"
-_HEALTH = {
-    "starting": HealthState.STARTING,
-    "healthy": HealthState.HEALTHY,
-    "unhealthy": HealthState.UNHEALTHY,
-}
+
+_HEALTH = {state.name.lower(): state for state in HealthState}
 
 
 def view_of(container: engine.Container) -> ContainerView:
@@ -70,7 +70,7 @@ def view_of(container: engine.Container) -> ContainerView:
     # "restarting" cannot occur: task containers have no restart policy. A paused container counts as running.
     if state.running or state.paused:
         life = Life.RUNNING
-    elif state.started_at in ("", _NEVER) and state.status not in ("exited", "dead"):
+    elif state.started_at in ("", objects.ZERO_TIME) and state.status not in ("exited", "dead"):
         life = Life.CREATED
     else:
         life = Life.ENDED
@@ -82,7 +82,7 @@ def view_of(container: engine.Container) -> ContainerView:
         pid=state.pid,
         exit_code=state.exit_code,
         error=state.error,
-        ports=_bound_ports(container),
+        ports=_bound_ports(container) if life is Life.RUNNING else (),
         hostname=container.config.hostname,
         exposed=frozenset(
             int(port)
@@ -103,19 +103,6 @@ def _bound_ports(container: engine.Container) -> tuple[specs.PortConfig, ...]:
             for port in dict.fromkeys(int(one.host_port) for one in bindings or [] if one.host_port)
         ]
     return tuple(found)
-
-
-def container_status(view: ContainerView | None) -> objects.ContainerStatus | None:
-    if view is None:
-        return None
-    running = view.life is Life.RUNNING
-    return objects.ContainerStatus(
-        container_id=view.id, pid=view.pid if running else 0, exit_code=0 if running else view.exit_code
-    )
-
-
-def port_status(view: ContainerView | None) -> objects.PortStatus:
-    return objects.PortStatus(ports=list(view.ports) if view is not None and view.life is Life.RUNNING else [])
 
 
 def exit_text(view: ContainerView, cause: str = "") -> str:

@@ -24,26 +24,16 @@ from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import reason_of
-from swarm_agent.model.objects import Config, Network, Node, Secret, Task, TaskStatus
+from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.task_rows import attachment_configs
 
 from . import container_config, task_state, templates
 from .engine import Container, Engine
 from .files import FilesError, FileStore, MissingDependency, plan_files
 from .gotemplate import TemplateError
-from .observe import (
-    ContainerView,
-    HealthState,
-    Life,
-    container_status,
-    default_gateway,
-    endpoint_row,
-    port_status,
-    view_of,
-)
+from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
 from .sockets import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
@@ -245,8 +235,8 @@ class Runner:
         if decision.state.rank >= TaskState.STARTING.rank:
             status = msgspec.structs.replace(
                 status,
-                container_status=container_status(self.view) or self.status.container_status,
-                port_status=port_status(self.view),
+                container_status=self.view.status() if self.view else self.status.container_status,
+                port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
             )
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:
@@ -302,38 +292,36 @@ class Runner:
         image, networks = await self._interruptible(
             _both(host.puller.fetch(reference, task.registry_auth, self._report_image), self._attach_networks())
         )
-        spec = msgspec.structs.replace(spec, image=image)
         mounts = await asyncio.to_thread(host.files.write, task.id, files) if files else []
-        plan = container_config.plan(
+        body, later = container_config.plan(
             task,
-            spec,
+            msgspec.structs.replace(spec, image=image, mounts=spec.mounts + mounts),
             api_version=host.engine.api_version,
             networks=networks,
-            files=mounts,
             resolvers=host.resolvers(task) if container_config.attaches(task) else (),
         )
         if self.unwanted:
             raise _Interrupted
         try:
-            created = await host.engine.create(plan.name, plan.body)
+            created = await host.engine.create(task.name, body)
         except EngineRefusal as error:
             if error.status != 409:
                 raise
             # A name conflict: adopt the container if this task created it before a crash.
-            found = await host.engine.inspect(plan.name)
+            found = await host.engine.inspect(task.name)
             if (found.config.labels or {}).get(container_config.TASK_ID_LABEL) != task.id:
                 raise
             self.set_view(view_of(found))
             raise _Interrupted from None  # decide again, now that the container is known
         try:
-            for network, endpoint in plan.connects:
+            for network, endpoint in later.items():
                 await host.engine.connect(network, created, endpoint)
         except EngineRefusal:
             await host.engine.remove(created)
             raise
         self.set_view(ContainerView(created, Life.CREATED, hostname=spec.hostname))
 
-    async def _attach_networks(self) -> list[container_config.ContainerNetwork]:
+    async def _attach_networks(self) -> container_config.Endpoints:
         # Put the ingress network last, because the first one becomes the container's primary network.
         attachments = sorted(self.task.networks_attachments, key=lambda one: one.network.spec.ingress)
 
@@ -346,12 +334,7 @@ class Runner:
             raise
         except Exception as error:
             raise PrepareError(reason_of(error)) from error
-        found = []
-        for name, one in zip(names, attachments, strict=True):
-            wanted = attachment_configs(self.task, one.network)
-            options = {key: value for config in wanted for key, value in config.driver_opts.items()}
-            found.append(container_config.engine_network(name, one.addresses, options))
-        return found
+        return {name: container_config.endpoint(self.task, one) for name, one in zip(names, attachments, strict=True)}
 
     async def _interruptible(self, work: Coroutine[Any, Any, T], still: Callable[[], bool] = lambda: True) -> T:
         """Await `work`. Cancel it as soon as the task is no longer wanted or `still()` returns false."""

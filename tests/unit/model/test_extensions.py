@@ -36,17 +36,17 @@ def test_durations(text: str, seconds: int) -> None:
 
 
 def test_devices_are_written_as_for_docker_run() -> None:
-    assert read_devices("/dev/fuse, /dev/kvm:rw,/dev/sda:/dev/xvda:r") == (
-        Device("/dev/fuse", "/dev/fuse"),
+    assert read_devices("/dev/fuse, /dev/kvm:rw,/dev/sda:/dev/xvda:r") == [
+        Device("/dev/fuse", "/dev/fuse", "rwm"),
         Device("/dev/kvm", "/dev/kvm", "rw"),
         Device("/dev/sda", "/dev/xvda", "r"),
-    )
+    ]
 
 
 def test_gpus_are_all_a_count_or_a_list_of_ids() -> None:
-    assert read_gpus("all") == Gpus(count=-1)
-    assert read_gpus("2") == Gpus(count=2)
-    assert read_gpus("device=0,GPU-1") == Gpus(ids=("0", "GPU-1"))
+    assert read_gpus("all") == [Gpus(count=-1)]
+    assert read_gpus("2") == [Gpus(count=2)]
+    assert read_gpus("device=0,GPU-1") == [Gpus(device_ids=["0", "GPU-1"])]
 
 
 @pytest.mark.parametrize(

@@ -36,13 +36,7 @@ from swarm_agent.model.specs import (
     VolumeOptions,
 )
 from swarm_agent.model.task_rows import attachment_configs
-from swarm_agent.worker.container_config import (
-    ContainerNetwork,
-    attaches,
-    engine_network,
-    plan,
-    stop_grace_seconds,
-)
+from swarm_agent.worker.container_config import attaches, endpoint, plan, stop_grace_seconds
 
 
 def a_task(spec: ContainerSpec | None = None, **changes: Any) -> Task:
@@ -54,7 +48,7 @@ def a_task(spec: ContainerSpec | None = None, **changes: Any) -> Task:
 
 def made(task: Task, api: tuple[int, int] = (1, 41), **more: Any) -> dict[str, Any]:
     assert task.spec.container_spec is not None
-    return plan(task, task.spec.container_spec, api_version=api, **more).body
+    return plan(task, task.spec.container_spec, api_version=api, **{"networks": {}, **more})[0]
 
 
 def test_a_minimal_spec_keeps_the_defaults_of_image_and_engine() -> None:
@@ -254,35 +248,39 @@ def test_only_host_mode_ports_are_bound() -> None:
     assert body["HostConfig"]["PortBindings"] == {"80/tcp": [{"HostPort": "8080"}], "53/udp": [{"HostPort": ""}]}
 
 
-NETWORKS = [
-    ContainerNetwork("one", "10.0.1.3", "02:42:0a:00:01:03"),
-    ContainerNetwork("in", "10.0.0.4", "02:42:0a:00:00:04"),
-]
+def settings(*addresses: str, options: dict[str, str] | None = None) -> dict[str, Any]:
+    task = a_task(template={"networks": [NetworkAttachmentConfig("n", driver_opts=options or {})]})
+    return endpoint(task, NetworkAttachment(network=Network(id="n"), addresses=list(addresses)))
+
+
+NETWORKS = {"one": settings("10.0.1.3/24"), "in": settings("10.0.0.4/24")}
 
 
 def test_old_engines_take_one_network_at_create_and_the_others_after() -> None:
-    result = plan(a_task(), ContainerSpec(image="x"), api_version=(1, 43), networks=NETWORKS, resolvers=["10.0.1.1"])
-    assert result.body["HostConfig"]["NetworkMode"] == "one"
-    assert result.body["HostConfig"]["Dns"] == ["10.0.1.1"]
-    assert result.body["MacAddress"] == "02:42:0a:00:01:03"
-    assert result.body["NetworkingConfig"] == {"EndpointsConfig": {"one": {"IPAMConfig": {"IPv4Address": "10.0.1.3"}}}}
-    assert result.connects == [("in", {"IPAMConfig": {"IPv4Address": "10.0.0.4"}})]
+    body, later = plan(
+        a_task(), ContainerSpec(image="x"), api_version=(1, 43), networks=NETWORKS, resolvers=["10.0.1.1"]
+    )
+    assert body["HostConfig"]["NetworkMode"] == "one"
+    assert body["HostConfig"]["Dns"] == ["10.0.1.1"]
+    assert body["MacAddress"] == "02:42:0a:00:01:03"
+    assert body["NetworkingConfig"] == {"EndpointsConfig": {"one": {"IPAMConfig": {"IPv4Address": "10.0.1.3"}}}}
+    assert later == {"in": {"IPAMConfig": {"IPv4Address": "10.0.0.4"}}}
 
 
 def test_an_invalid_dns_server_is_passed_on_for_the_engine_to_reject() -> None:
     spec = ContainerSpec(image="x", dns_config=DNSConfig(nameservers=["odd"]))
-    result = plan(a_task(), spec, api_version=(1, 44), networks=NETWORKS, resolvers=["10.0.1.1"])
-    assert result.body["HostConfig"]["Dns"] == ["odd"]
+    body, _ = plan(a_task(), spec, api_version=(1, 44), networks=NETWORKS, resolvers=["10.0.1.1"])
+    assert body["HostConfig"]["Dns"] == ["odd"]
 
 
 def test_new_engines_take_all_networks_with_their_macs() -> None:
-    result = plan(a_task(), ContainerSpec(image="x"), api_version=(1, 44), networks=NETWORKS)
-    assert "MacAddress" not in result.body
-    assert result.body["NetworkingConfig"]["EndpointsConfig"] == {
+    body, later = plan(a_task(), ContainerSpec(image="x"), api_version=(1, 44), networks=NETWORKS)
+    assert "MacAddress" not in body
+    assert body["NetworkingConfig"]["EndpointsConfig"] == {
         "one": {"IPAMConfig": {"IPv4Address": "10.0.1.3"}, "MacAddress": "02:42:0a:00:01:03"},
         "in": {"IPAMConfig": {"IPv4Address": "10.0.0.4"}, "MacAddress": "02:42:0a:00:00:04"},
     }
-    assert result.connects == []
+    assert later == {}
 
 
 def test_the_engines_own_networks_are_used_by_name() -> None:
@@ -290,7 +288,7 @@ def test_the_engines_own_networks_are_used_by_name() -> None:
     for network in (*predefined.NETWORKS.values(), macvlan):
         task = a_task(networks_attachments=[NetworkAttachment(network=network)])
         assert not attaches(task)
-        body = made(task, networks=[engine_network(network.spec.name, [])])
+        body = made(task, networks={network.spec.name: settings()})
         assert body["HostConfig"]["NetworkMode"] == network.spec.name
         assert "NetworkingConfig" not in body and "MacAddress" not in body
     assert attaches(a_task(networks_attachments=[NetworkAttachment(network=Network(id="o"))]))
@@ -298,12 +296,13 @@ def test_the_engines_own_networks_are_used_by_name() -> None:
 
 def test_options_for_a_networks_driver_are_handed_to_the_engine() -> None:
     options = {"com.docker.network.endpoint.sysctls": "net.ipv4.conf.IFNAME.forwarding=1"}
-    given = [engine_network("one", ["10.0.1.3/24"], options), engine_network("lan", [], {"a": "b"})]
-    old, new = (plan(a_task(), ContainerSpec(image="x"), api_version=api, networks=given) for api in ((1, 41), (1, 44)))
-    endpoints = new.body["NetworkingConfig"]["EndpointsConfig"]
+    given = {"one": settings("10.0.1.3/24", options=options), "lan": settings(options={"a": "b"})}
+    old, later = plan(a_task(), ContainerSpec(image="x"), api_version=(1, 41), networks=given)
+    new = made(a_task(), (1, 44), networks=given)
+    endpoints = new["NetworkingConfig"]["EndpointsConfig"]
     assert endpoints["one"]["DriverOpts"] == options and endpoints["lan"] == {"DriverOpts": {"a": "b"}}
-    assert old.body["NetworkingConfig"]["EndpointsConfig"]["one"]["DriverOpts"] == options
-    assert old.connects == [("lan", {"DriverOpts": {"a": "b"}})]
+    assert old["NetworkingConfig"]["EndpointsConfig"]["one"]["DriverOpts"] == options
+    assert later == {"lan": {"DriverOpts": {"a": "b"}}}
 
 
 def test_attachment_configs_match_a_network_by_id_or_name() -> None:
@@ -313,16 +312,17 @@ def test_attachment_configs_match_a_network_by_id_or_name() -> None:
 
 
 def test_the_mac_follows_from_the_address() -> None:
-    assert engine_network("n", ["10.0.1.3/24"]) == ContainerNetwork("n", "10.0.1.3", "02:42:0a:00:01:03")
-    assert engine_network("n", []) == ContainerNetwork("n", "", "")
-    both = engine_network("n", ["10.0.1.3/24", "fd00:1::3/64"])
-    assert both == ContainerNetwork("n", "10.0.1.3", "02:42:0a:00:01:03", "fd00:1::3")
+    assert settings("10.0.1.3/24") == {"IPAMConfig": {"IPv4Address": "10.0.1.3"}, "MacAddress": "02:42:0a:00:01:03"}
+    assert settings() == {}
+    assert settings("10.0.1.3/24", "fd00:1::3/64") == {
+        "IPAMConfig": {"IPv4Address": "10.0.1.3", "IPv6Address": "fd00:1::3"},
+        "MacAddress": "02:42:0a:00:01:03",
+    }
 
 
 def test_files_are_mounted_read_only() -> None:
-    host = made(a_task(), files=[Mount(type="bind", source="/run/x/0", target="/run/secrets/a", read_only=True)])[
-        "HostConfig"
-    ]
+    file = Mount(type="bind", source="/run/x/0", target="/run/secrets/a", read_only=True)
+    host = made(a_task(ContainerSpec(image="x", mounts=[file])))["HostConfig"]
     assert host["Mounts"] == [{"Type": "bind", "Source": "/run/x/0", "Target": "/run/secrets/a", "ReadOnly": True}]
 
 

@@ -26,12 +26,10 @@ from swarm_agent.worker.observe import (
     ContainerView,
     HealthState,
     Life,
-    container_status,
     default_gateway,
     describe,
     endpoint_row,
     exit_text,
-    port_status,
     view_of,
 )
 from swarm_agent.worker.templates import context, expand_spec
@@ -77,18 +75,15 @@ def test_health(health: Any, state: HealthState) -> None:
 def test_a_port_bound_for_both_families_is_reported_once() -> None:
     ports = {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}, {"HostIp": "::", "HostPort": "8080"}], "9/udp": None}
     view = inspected({"Running": True}, ports)
-    assert port_status(view).ports == [
-        PortConfig(protocol="tcp", target_port=80, published_port=8080, publish_mode="host")
-    ]
-    assert port_status(None).ports == []
+    assert list(view.ports) == [PortConfig(protocol="tcp", target_port=80, published_port=8080, publish_mode="host")]
+    assert inspected({"Status": "exited"}, ports).ports == ()
 
 
 def test_a_container_status_has_a_pid_or_an_exit_code() -> None:
-    running = container_status(ContainerView("c", Life.RUNNING, pid=5, exit_code=9))
-    ended = container_status(ContainerView("c", Life.ENDED, pid=5, exit_code=9))
-    assert running is not None and (running.pid, running.exit_code) == (5, 0)
-    assert ended is not None and (ended.pid, ended.exit_code) == (0, 9)
-    assert container_status(None) is None
+    running = ContainerView("c", Life.RUNNING, pid=5, exit_code=9).status()
+    ended = ContainerView("c", Life.ENDED, pid=5, exit_code=9).status()
+    assert (running.pid, running.exit_code) == (5, 0)
+    assert (ended.pid, ended.exit_code) == (0, 9)
 
 
 def test_exit_messages_match_swarm() -> None:

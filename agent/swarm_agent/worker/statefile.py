@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Iterable
 from pathlib import Path
 
 import msgspec
@@ -35,47 +34,37 @@ def current_boot() -> str:
         return ""
 
 
-def snapshot(node_id: str, boot: str, tasks: Iterable[Task]) -> SavedTasks:
-    """Build the file's content, without registry credentials. The tasks carry their observed status."""
-    return SavedTasks(
-        node_id=node_id,
-        boot=boot,
-        tasks=[msgspec.structs.replace(task, registry_auth="") for task in tasks],
-    )
-
-
-def save(path: Path, state: SavedTasks) -> None:
-    """Replace the file (blocking)."""
-    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    fresh = path.with_suffix(".new")
-    descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(msgspec.json.encode(state))
-    fresh.replace(path)
-
-
 class StateFile:
-    """The state file of a running worker. A write runs in a thread and cannot be cancelled, so the next one waits."""
+    """The state file of one node's worker."""
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
+    def __init__(self, path: Path, node_id: str) -> None:
+        self.path = path
+        self.boot = current_boot()
+        self._node_id = node_id
         self._writing: asyncio.Future[None] | None = None
 
-    async def save(self, state: SavedTasks) -> None:
-        """Replace the file after any pending write has finished. One caller at a time. Raises OSError."""
-        if self._writing is not None:
+    def load(self) -> SavedTasks | None:
+        """Read the state that this node saved, or None if there is none (blocking)."""
+        try:
+            state = msgspec.json.decode(self.path.read_bytes(), type=SavedTasks)
+        except FileNotFoundError:
+            return None
+        except (OSError, msgspec.DecodeError) as error:
+            log.warning("cannot read %s; waiting for a manager: %s", self.path, error)
+            return None
+        return state if state.node_id == self._node_id else None
+
+    async def save(self, tasks: list[Task]) -> None:
+        """Replace the file. The tasks carry their observed status. One caller at a time. Raises OSError."""
+        if self._writing is not None:  # a write runs in a thread and cannot be cancelled
             await asyncio.wait([self._writing])
-        self._writing = asyncio.ensure_future(asyncio.to_thread(save, self._path, state))
+        self._writing = asyncio.ensure_future(asyncio.to_thread(self._write, tasks))
         await asyncio.shield(self._writing)
 
-
-def load(path: Path, node_id: str) -> SavedTasks | None:
-    """Read the state that this node saved, or None if there is none (blocking)."""
-    try:
-        state = msgspec.json.decode(path.read_bytes(), type=SavedTasks)
-    except FileNotFoundError:
-        return None
-    except (OSError, msgspec.DecodeError) as error:
-        log.warning("cannot read %s; waiting for a manager: %s", path, error)
-        return None
-    return state if state.node_id == node_id else None
+    def _write(self, tasks: list[Task]) -> None:
+        tasks = [msgspec.structs.replace(task, registry_auth="") for task in tasks]
+        self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        fresh = self.path.with_suffix(".new")
+        with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            file.write(msgspec.json.encode(SavedTasks(node_id=self._node_id, boot=self.boot, tasks=tasks)))
+        fresh.replace(self.path)

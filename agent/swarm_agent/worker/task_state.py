@@ -57,11 +57,12 @@ WAIT = Decision(Step.WAIT)
 UNHEALTHY = "dockerexec: unhealthy container"
 GONE = "container vanished: removed by someone else"
 
-# Observed state → next state and Swarm's message for it, for transitions that need no action.
-_REPORTS = {
-    TaskState.ASSIGNED: (TaskState.ACCEPTED, "accepted"),
-    TaskState.ACCEPTED: (TaskState.PREPARING, "preparing"),
-    TaskState.READY: (TaskState.STARTING, "starting"),
+# The decisions before the start, by observed state. The messages are Swarm's.
+_BEFORE_START = {
+    TaskState.ASSIGNED: Decision(Step.REPORT, TaskState.ACCEPTED, "accepted"),
+    TaskState.ACCEPTED: Decision(Step.REPORT, TaskState.PREPARING, "preparing"),
+    TaskState.PREPARING: Decision(Step.PREPARE, TaskState.READY, "prepared"),
+    TaskState.READY: Decision(Step.REPORT, TaskState.STARTING, "starting"),
 }
 
 
@@ -71,37 +72,31 @@ def decide(facts: TaskFacts) -> Decision:
     runs = view is not None and view.life is Life.RUNNING
     if facts.announced and not runs and (view is None or view.life is Life.ENDED or state.is_terminal):
         return Decision(Step.WITHDRAW)
-    if facts.desired.rank >= TaskState.SHUTDOWN.rank:
-        if runs:
+    if state.is_terminal or facts.desired.rank >= TaskState.SHUTDOWN.rank:
+        if runs:  # also after the task has ended, because Swarm never restarts a task
             return Decision(Step.STOP)
         return WAIT if state.is_terminal else Decision(Step.REPORT, TaskState.SHUTDOWN, "shutdown")
-    if state.is_terminal:
-        # Swarm never restarts a task, so stop a container that still runs after its task has ended.
-        return Decision(Step.STOP) if runs else WAIT
     if state.rank >= TaskState.STARTING.rank:
         return _alive(facts)
     if state.rank < TaskState.ASSIGNED.rank:
         state = TaskState.ASSIGNED
     if state.rank >= facts.desired.rank:
         return WAIT  # stay READY until the desired state becomes RUNNING
-    if state is TaskState.PREPARING:
-        return Decision(Step.PREPARE, TaskState.READY, "prepared")
-    after, message = _REPORTS[state]
-    return Decision(Step.REPORT, after, message)
+    return _BEFORE_START[state]
 
 
 def _alive(facts: TaskFacts) -> Decision:
     """The next step of a task that is STARTING or RUNNING and should keep running."""
     view = facts.container
     if view is None:
-        return _failure(facts, GONE)
+        return failed(facts.state, GONE)
     starts = view.life is Life.CREATED or (view.life is Life.RUNNING and view.health is HealthState.STARTING)
     if starts and facts.networked and not facts.announced:
         return Decision(Step.ANNOUNCE)
     if view.life is Life.CREATED:
         if facts.state is TaskState.STARTING:
             return Decision(Step.START)
-        return _failure(facts, "task: container was never started")
+        return failed(facts.state, "task: container was never started")
     if view.life is Life.ENDED:
         return _finish(facts, view)
     if view.health is HealthState.UNHEALTHY:
@@ -120,17 +115,11 @@ def _finish(facts: TaskFacts, view: ContainerView) -> Decision:
     cause = UNHEALTHY if facts.unhealthy else ""
     if view.exit_code == 0 and not cause and not view.error and not view.exit_cause:
         return Decision(Step.REPORT, TaskState.COMPLETE, "finished")
-    return _failure(facts, exit_text(view, cause))
-
-
-def _failure(facts: TaskFacts, error: str) -> Decision:
-    """The report of a failed container. Its message is that of the last state reached, as in Swarm."""
-    message = "started" if facts.state is TaskState.RUNNING else "starting"
-    return Decision(Step.REPORT, TaskState.FAILED, message, error)
+    return failed(facts.state, exit_text(view, cause))
 
 
 def failed(state: TaskState, error: str) -> Decision:
-    """The report for a permanent failure: REJECTED before STARTING, FAILED from then on."""
-    if state.rank < TaskState.STARTING.rank:
-        return Decision(Step.REPORT, TaskState.REJECTED, state.value, error)
-    return Decision(Step.REPORT, TaskState.FAILED, "starting", error)
+    """The report for a permanent failure: REJECTED before STARTING, FAILED from then on. Its message is that of the
+    last state reached, as in Swarm."""
+    final = TaskState.REJECTED if state.rank < TaskState.STARTING.rank else TaskState.FAILED
+    return Decision(Step.REPORT, final, "started" if state is TaskState.RUNNING else state.value, error)

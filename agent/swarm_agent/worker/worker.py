@@ -14,6 +14,7 @@ import logging
 import platform
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
@@ -26,13 +27,13 @@ from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
 
-from . import statefile
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
 from .engine import Container, Engine, Event
 from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
 from .runner import Runner, RunnerContext, TaskNetworks
+from .statefile import StateFile
 
 log = logging.getLogger(__name__)
 
@@ -50,41 +51,32 @@ LEAVE_SECONDS = 30.0  # how long `remove_all` waits for tasks to end
 LEAVE_ENGINE_SECONDS = 5.0  # how long it waits for an unavailable engine
 
 
+@dataclass(kw_only=True, eq=False)
 class Worker:
-    """Runs the tasks that are assigned to this node.
+    """Runs the tasks that are assigned to this node."""
 
-    `report` receives the tasks' new observed states, in one list per iteration of the event loop."""
+    engine: Engine
+    node_id: str
+    hostname: str
+    state_dir: Path
+    run_dir: Path
+    networks: TaskNetworks
+    images: ImageSharing
+    report: Callable[[list[TaskStatusUpdate]], None]  # gets new observed states, once per iteration of the event loop
+    resolvers: Callable[[Task], list[str]]  # the DNS servers of a task on cluster networks
+    inspected: Callable[[Task, Container], Awaitable[None]]  # called after each inspection of a task's container
 
-    def __init__(
-        self,
-        *,
-        engine: Engine,
-        node_id: str,
-        hostname: str,
-        state_dir: Path,
-        run_dir: Path,
-        networks: TaskNetworks,
-        report: Callable[[list[TaskStatusUpdate]], None],
-        resolvers: Callable[[Task], list[str]],
-        inspected: Callable[[Task, Container], Awaitable[None]],
-        images: ImageSharing,
-    ) -> None:
-        """`resolvers` returns the DNS servers of a task on cluster networks. `inspected` is called after each
-        inspection of a task's container."""
-        self._engine = engine
-        self._node_id = node_id
-        self._report = report
-        self._path = state_dir / STATE_FILE
-        self._file = statefile.StateFile(self._path)
+    def __post_init__(self) -> None:
+        self._file = StateFile(self.state_dir / STATE_FILE, self.node_id)
         self._host = RunnerContext(
-            engine=engine,
-            networks=networks,
-            files=FileStore(run_dir / "tasks"),
-            puller=Puller(engine, images, time.monotonic),
-            hostname=hostname,
-            node=Node(id=node_id),
-            resolvers=resolvers,
-            inspected=inspected,
+            engine=self.engine,
+            networks=self.networks,
+            files=FileStore(self.run_dir / "tasks"),
+            puller=Puller(self.engine, self.images, time.monotonic),
+            hostname=self.hostname,
+            node=Node(id=self.node_id),
+            resolvers=self.resolvers,
+            inspected=self.inspected,
             changed=self._changed,
             engine_lost=self._engine_lost,
         )
@@ -93,14 +85,13 @@ class Worker:
         self._strays: dict[str, str] = {}
         self._dirty: dict[str, Runner] = {}
         self._signalled: dict[str, float] = {}  # task id → when its container was last sent a signal to stop
-        self._described: NodeDescription | None = None
-        self._boot = statefile.current_boot()
+        own = Platform(architecture=platform.machine(), os=platform.system().lower())
+        self._described = NodeDescription(hostname=self.hostname, platform=own)  # until the engine answers
         # Whether the engine or the host may have stopped since the containers were last inspected.
         self._outage = False
-        self._follower: asyncio.Task[None] | None = None
+        self._loops: set[asyncio.Task[None]] = set()
         self._stream = asyncio.timeout(None)  # expiring it closes the engine's event stream
         self._reconnect = RECONNECT_FIRST
-        self._saver: asyncio.Task[None] | None = None
         self._save_wanted = asyncio.Event()
         self._first_inspection = asyncio.Event()
 
@@ -109,22 +100,22 @@ class Worker:
     async def start(self) -> None:
         """Resume the saved tasks and follow the engine's events. Returns when the containers have been inspected, or
         when the engine is unavailable or silent. In that case they are inspected as soon as it responds."""
-        saved = await asyncio.to_thread(statefile.load, self._path, self._node_id)
+        saved = await asyncio.to_thread(self._file.load)
         if saved is not None:
-            self._outage = saved.boot != self._boot
+            self._outage = saved.boot != self._file.boot
             for task in saved.tasks:
                 self._add(task)
-        self._saver = asyncio.create_task(self._save_loop(), name="worker state file")
-        self._follower = asyncio.create_task(self._follow(), name="engine events")
+        spawn(self._loops, self._save_loop(), "worker state file")
+        spawn(self._loops, self._follow(), "engine events")
         await is_set_within(self._first_inspection, START_SECONDS)
 
     async def stop(self) -> None:
         """Stop the worker. The containers keep running."""
-        await end(self._follower, self._saver, *self._host.background)
+        started = bool(self._loops)
+        await end(*self._loops, *self._host.background)
         await self._host.puller.close()
-        if self._saver is not None:
-            await self._file.save(self._state())
-        self._follower = self._saver = None
+        if started:
+            await self._save()
 
     async def remove_all(self) -> None:
         """Leave the cluster: stop all tasks, remove their containers and files, then stop the worker."""
@@ -141,7 +132,7 @@ class Worker:
         await self.stop()
         self._runners.clear()
         await asyncio.to_thread(self._host.files.remove_all)
-        await asyncio.to_thread(self._path.unlink, missing_ok=True)
+        await asyncio.to_thread(self._file.path.unlink, missing_ok=True)
 
     # --- input from managers ------------------------------------------------------------------------------------------
 
@@ -152,31 +143,23 @@ class Worker:
     def assign(self, assignments: Assignments) -> None:
         """Apply a manager's assignments. Returns immediately; the runners do the work in the background."""
         secrets, configs = self._host.secrets, self._host.configs
-        if assignments.complete:
-            secrets.clear()
-            configs.clear()
-        for gone in assignments.gone_secrets:
+        for gone in list(secrets) if assignments.complete else assignments.gone_secrets:
             secrets.pop(gone, None)
-        for gone in assignments.gone_configs:
+        for gone in list(configs) if assignments.complete else assignments.gone_configs:
             configs.pop(gone, None)
         secrets.update({secret.id: secret for secret in assignments.secrets})
         configs.update({config.id: config for config in assignments.configs})
         for task in assignments.tasks:
-            runner = self._runners.get(task.id)
-            if runner is None:
-                self._add(task)
-            else:
-                runner.assign(task)
+            runner = self._runners.get(task.id) or self._add(task)
+            runner.assign(task)
+            if assignments.complete and runner.status.state.rank > task.status.state.rank:
+                self._changed(runner)  # reported before, but never arrived
         gone_tasks = set(assignments.gone_tasks)
         if assignments.complete:
             if not self._host.complete:
                 spawn(self._host.background, self._discard_files(), "discard files of unknown tasks")
             self._host.complete = True
             gone_tasks |= self._runners.keys() - {task.id for task in assignments.tasks}
-            for task in assignments.tasks:
-                runner = self._runners[task.id]
-                if runner.status.state.rank > task.status.state.rank:
-                    self._changed(runner)  # reported before, but never arrived
             self._discard_strays()
         for task_id in gone_tasks:
             if task_id in self._runners:
@@ -189,35 +172,26 @@ class Worker:
     async def describe(self) -> NodeDescription:
         """The engine's description of this host, or the last known one while the engine is unavailable."""
         try:
-            self._described = describe(await self._engine.info(), await self._engine.plugins())
+            self._described = describe(await self.engine.info(), await self.engine.plugins())
         except EngineError as error:
             log.warning("cannot read the engine's description of this host: %s", error)
-        if self._described is None:
-            return NodeDescription(
-                hostname=self._host.hostname,
-                platform=Platform(architecture=platform.machine(), os=platform.system().lower()),
-            )
         return self._described
 
     # --- runners ------------------------------------------------------------------------------------------------------
 
-    def _add(self, task: Task) -> None:
+    def _add(self, task: Task) -> Runner:
         runner = self._runners[task.id] = Runner(self._host, task)
         spawn(self._host.background, self._run(runner), f"task {task.id}")
+        return runner
 
     async def _run(self, runner: Runner) -> None:
         task_id = runner.task.id
         await self._host.up.wait()
         while (container_id := self._strays.get(task_id)) is not None:
-            try:
-                await runner.inspect(container_id)
-                self._strays.pop(task_id, None)
-            except EngineGone:
-                self._engine_lost()
-                await self._host.up.wait()
-            except EngineError as error:
-                log.warning("cannot inspect container %s; retrying: %s", container_id[:12], error)
+            await self._inspect(runner, container_id)
+            if task_id in self._strays:  # the inspection failed
                 await asyncio.sleep(RECONNECT_LONGEST)
+                await self._host.up.wait()
         await runner.run()
         self._runners.pop(task_id, None)
         self._dirty.pop(task_id, None)
@@ -234,7 +208,7 @@ class Worker:
         self._dirty.clear()
         self._save_wanted.set()
         if updates:
-            self._report(updates)
+            self.report(updates)
 
     def statuses(self) -> list[TaskStatusUpdate]:
         """The last observed state of every task here."""
@@ -245,8 +219,7 @@ class Worker:
         for task_id, container_id in self._strays.items():
             if task_id not in self._runners:
                 log.info("removing container %s of the unknown task %s", container_id[:12], task_id)
-                self._add(Task(id=task_id, desired_state=TaskState.REMOVE))
-                self._runners[task_id].leave()
+                self._add(Task(id=task_id, desired_state=TaskState.REMOVE)).leave()
 
     async def _discard_files(self) -> None:
         """Remove files that a crash left behind. Runs once, after the first complete assignment."""
@@ -282,8 +255,8 @@ class Worker:
             self._reconnect = min(self._reconnect * 2, RECONNECT_LONGEST)
 
     async def _listen(self) -> None:
-        await self._engine.negotiate()
-        async for event in self._engine.events([TASK_LABEL], "start", "health_status", "kill", "die", "destroy"):
+        await self.engine.negotiate()
+        async for event in self.engine.events([TASK_LABEL], "start", "health_status", "kill", "die", "destroy"):
             if event is not None:
                 self._on_event(event)
                 continue
@@ -292,11 +265,11 @@ class Worker:
             self._reconnect = RECONNECT_FIRST
             self._host.up.set()
             self._first_inspection.set()
-            log.info("engine connected, API %d.%d", *self._engine.api_version)
+            log.info("engine connected, API %d.%d", *self.engine.api_version)
 
     async def _inspect_all(self) -> None:
         """Compare all containers of this node with the tasks."""
-        listed = await self._engine.list_containers([f"{NODE_ID_LABEL}={self._node_id}"])
+        listed = await self.engine.list_containers([f"{NODE_ID_LABEL}={self.node_id}"])
         containers = {(one.labels or {}).get(TASK_ID_LABEL, ""): one.id for one in listed}  # by task id
         gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
 
@@ -333,9 +306,10 @@ class Worker:
             exit_cause = STOPPED if event.action == "die" and since < ENGINE_STOP_WINDOW else ""
             spawn(self._host.background, self._inspect(runner, container, exit_cause), f"inspect {container[:12]}")
 
-    async def _inspect(self, runner: Runner, container_id: str, exit_cause: str) -> None:
+    async def _inspect(self, runner: Runner, container_id: str, exit_cause: str = "") -> None:
         try:
             await runner.inspect(container_id, exit_cause=exit_cause)
+            self._strays.pop(runner.task.id, None)  # the runner has adopted it
         except EngineGone:
             self._engine_lost()
         except EngineError as error:
@@ -343,10 +317,9 @@ class Worker:
 
     # --- the state file -----------------------------------------------------------------------------------------------
 
-    def _state(self) -> statefile.SavedTasks:
+    async def _save(self) -> None:
         runners = [runner for runner in self._runners.values() if not runner.leaving]
-        tasks = [msgspec.structs.replace(one.task, status=one.status) for one in runners]
-        return statefile.snapshot(self._node_id, self._boot, tasks)
+        await self._file.save([msgspec.structs.replace(one.task, status=one.status) for one in runners])
 
     async def _save_loop(self) -> None:
         while True:
@@ -354,6 +327,6 @@ class Worker:
             await asyncio.sleep(SAVE_DELAY)  # batch related changes; nothing waits for the file
             self._save_wanted.clear()
             try:
-                await self._file.save(self._state())
+                await self._save()
             except OSError as error:
-                log.error("cannot write %s: %s; retrying with the next change", self._path, error)
+                log.error("cannot write %s: %s; retrying with the next change", self._file.path, error)

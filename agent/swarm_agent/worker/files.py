@@ -7,7 +7,6 @@ task's files stay as long as its container exists, because the engine may start 
 from __future__ import annotations
 
 import base64
-import binascii
 import os
 import posixpath
 import shutil
@@ -95,16 +94,14 @@ def _payload(data: str, name: str) -> bytes:
     """Decode the content from base64. Clients send either the standard or the URL-safe alphabet."""
     try:
         return base64.b64decode(data.replace("-", "+").replace("_", "/") + "=" * (-len(data) % 4), validate=True)
-    except binascii.Error as error:
+    except ValueError as error:
         raise FilesError(f"{name}: its content is not base64: {error}") from None
 
 
 def _number(text: str, name: str) -> int:
-    if not text:
-        return 0
-    if not text.isdecimal():
+    if text and not text.isdecimal():
         raise FilesError(f"{name}: owner {text!r} is not a number")
-    return int(text)
+    return int(text or 0)
 
 
 # --- on the host (blocking; called in a thread) ----------------------------------------------------------------------

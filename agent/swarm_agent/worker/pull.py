@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineRefusal
@@ -38,14 +37,6 @@ def unreachable(error: EngineRefusal) -> bool:
     return any(sign in text for sign in _UNREACHABLE)
 
 
-@dataclass(slots=True)
-class _Fetch:
-    """A running fetch, shared by all tasks that wait for the image."""
-
-    work: asyncio.Task[str]
-    listeners: list[Callable[[str], None]]
-
-
 class Puller:
     """Fetches images through the engine's pull or from other hosts. `clock` returns monotonic seconds."""
 
@@ -53,7 +44,8 @@ class Puller:
         self._engine = engine
         self._images = images
         self._clock = clock
-        self._fetches: dict[tuple[str, str], _Fetch] = {}
+        # (reference, auth) → the running fetch, and the `report` of each task that waits for it
+        self._fetches: dict[tuple[str, str], tuple[asyncio.Task[str], list[Callable[[str], None]]]] = {}
         self._unreachable: dict[str, float] = {}  # registry host → time until which it is skipped
 
     async def fetch(self, reference: str, auth: str, report: Callable[[str], None]) -> str:
@@ -63,24 +55,25 @@ class Puller:
         texts. Raises EngineError.
         """
         key = (reference, auth)
-        fetch = self._fetches.get(key)
-        if fetch is None:
-            listeners: list[Callable[[str], None]] = []
-            work = asyncio.create_task(self._fetch(reference, auth, listeners), name=f"pull {reference}")
-            fetch = self._fetches[key] = _Fetch(work, listeners)
+        if key not in self._fetches:
+            work = asyncio.create_task(self._fetch(reference, auth), name=f"pull {reference}")
             work.add_done_callback(lambda done: self._done(key, done))
-        fetch.listeners.append(report)
+            self._fetches[key] = (work, [])
+        work, listeners = self._fetches[key]
+        listeners.append(report)
         try:
-            return await asyncio.shield(fetch.work)  # other tasks may wait for it too
+            return await asyncio.shield(work)  # other tasks may wait for it too
         finally:
-            fetch.listeners.remove(report)
+            listeners.remove(report)
 
     def _done(self, key: tuple[str, str], work: asyncio.Task[str]) -> None:
         del self._fetches[key]
         if not work.cancelled():
             work.exception()  # mark it as retrieved, even if no task waits any more
 
-    async def _fetch(self, reference: str, auth: str, listeners: list[Callable[[str], None]]) -> str:
+    async def _fetch(self, reference: str, auth: str) -> str:
+        _, listeners = self._fetches[reference, auth]
+
         def report(text: str) -> None:
             for listener in listeners:
                 listener(text)
@@ -88,11 +81,9 @@ class Puller:
         name = await self._images.present(reference)
         if name and is_digest(reference):
             return name
-        offer = ImageOffer()
-        if is_digest(reference):
-            offer = await self._images.offer(reference)
-            if offer.exact:  # built on the cluster: no registry has it
-                return await self._images.get(reference, offer, report)
+        offer = await self._images.offer(reference) if is_digest(reference) else ImageOffer()
+        if offer.exact:  # built on the cluster: no registry has it
+            return await self._images.get(reference, offer, report)
         failure = await self._pull(reference, auth, STALL_PRESENT if name or offer.ticket else STALL_ABSENT)
         if not failure:
             return reference
@@ -121,4 +112,4 @@ class Puller:
         return ""
 
     async def close(self) -> None:
-        await end(*(fetch.work for fetch in self._fetches.values()))
+        await end(*(work for work, _ in self._fetches.values()))

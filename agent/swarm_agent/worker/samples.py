@@ -12,6 +12,7 @@ import os
 import time
 from array import array
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,23 +26,6 @@ MAX_TASKS = 1000  # tasks beyond this number get no series
 ENGINE_FILES = Path("/var/lib/docker")
 CGROUPS = Path("/sys/fs/cgroup")
 _VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # their traffic is also counted on another interface
-
-
-class Ring:
-    """The last MAX_SAMPLES numbers, oldest first."""
-
-    __slots__ = ("_values",)
-
-    def __init__(self) -> None:
-        self._values = array("f")
-
-    def add(self, value: float) -> None:
-        self._values.append(value)
-        del self._values[:-MAX_SAMPLES]
-
-    def values(self) -> list[int]:
-        """The values, rounded to integers."""
-        return [round(value) for value in self._values[-MAX_SAMPLES:]]
 
 
 class Counters(NamedTuple):
@@ -84,8 +68,8 @@ def host_counters() -> Counters:
             numbers = rest.split()
             net_in, net_out = net_in + int(numbers[0]), net_out + int(numbers[8])
     idle = ticks[3] + ticks[4]
-    free = int(memory["MemTotal"]) - int(memory["MemAvailable"])
-    return Counters(sum(ticks) - idle, sum(ticks), free * 1024, used, net_in, net_out)
+    in_use = int(memory["MemTotal"]) - int(memory["MemAvailable"])
+    return Counters(sum(ticks) - idle, sum(ticks), in_use * 1024, used, net_in, net_out)
 
 
 def cgroup_files(text: str, root: Path = CGROUPS) -> tuple[Path, Path]:
@@ -116,15 +100,26 @@ def container_usage(folders: tuple[Path, Path]) -> Usage:
 # --- storing ---------------------------------------------------------------------------------------------------------
 
 
-class TaskSeries:
-    """One task's rings."""
+class Series:
+    """The last MAX_SAMPLES values of each figure, oldest first."""
 
-    __slots__ = ("before", "cpu", "folders", "memory")
+    def __init__(self, *figures: str) -> None:
+        self._values = {name: array("f") for name in figures}
 
-    def __init__(self, folders: tuple[Path, Path]) -> None:
-        self.folders = folders
-        self.before: Usage | None = None
-        self.cpu, self.memory = Ring(), Ring()
+    def add(self, **sample: float) -> None:
+        for name, value in sample.items():
+            self._values[name].append(value)
+            del self._values[name][:-MAX_SAMPLES]
+
+    def rounded(self) -> dict[str, list[int]]:
+        return {name: [round(value) for value in values[-MAX_SAMPLES:]] for name, values in self._values.items()}
+
+
+@dataclass(slots=True)
+class _SampledTask:
+    folders: tuple[Path, Path]
+    before: Usage
+    series: Series
 
 
 class Samples:
@@ -132,8 +127,8 @@ class Samples:
 
     def __init__(self, tasks: Callable[[], Iterable[TaskStatusUpdate]]) -> None:
         self._tasks = tasks
-        self._host = {name: Ring() for name in ("cpu", "memory", "disk", "net_in", "net_out")}
-        self._series: dict[str, TaskSeries] = {}
+        self._host = Series("cpu", "memory", "disk", "net_in", "net_out")
+        self._sampled: dict[str, _SampledTask] = {}
         self._before: Counters | None = None
         self._at = 0.0
 
@@ -150,37 +145,32 @@ class Samples:
         expected."""
         host, before, seconds = host_counters(), self._before, max(now - self._at, 0.001)
         if before is not None:
-            self._host["cpu"].add(100 * (host.busy - before.busy) / max(host.total - before.total, 1))
-            self._host["memory"].add(host.memory)
-            self._host["disk"].add(host.disk)
-            self._host["net_in"].add(max(host.net_in - before.net_in, 0) / seconds)
-            self._host["net_out"].add(max(host.net_out - before.net_out, 0) / seconds)
+            self._host.add(
+                cpu=100 * (host.busy - before.busy) / max(host.total - before.total, 1),
+                memory=host.memory,
+                disk=host.disk,
+                net_in=max(host.net_in - before.net_in, 0) / seconds,
+                net_out=max(host.net_out - before.net_out, 0) / seconds,
+            )
         self._before, self._at = host, now
         running = {one.task_id: one.status for one in tasks if one.status.state is TaskState.RUNNING}
-        for task_id in self._series.keys() - running.keys():
-            del self._series[task_id]
+        for task_id in self._sampled.keys() - running.keys():
+            del self._sampled[task_id]
         for task_id, status in running.items():
             with contextlib.suppress(OSError, ValueError, KeyError, IndexError):  # the task has just ended
-                series = self._series.get(task_id)
-                if series is None:
-                    if status.container_status is None or len(self._series) >= MAX_TASKS:
-                        continue
+                if task := self._sampled.get(task_id):
+                    usage = container_usage(task.folders)
+                    task.series.add(cpu=100 * max(usage.cpu - task.before.cpu, 0) / seconds, memory=usage.memory)
+                    task.before = usage
+                elif status.container_status is not None and len(self._sampled) < MAX_TASKS:
                     folders = cgroup_files(_read(f"/proc/{status.container_status.pid}/cgroup"))
-                    series = self._series[task_id] = TaskSeries(folders)
-                usage = container_usage(series.folders)
-                if series.before is not None:
-                    series.cpu.add(100 * max(usage.cpu - series.before.cpu, 0) / seconds)
-                    series.memory.add(usage.memory)
-                series.before = usage
+                    self._sampled[task_id] = _SampledTask(folders, container_usage(folders), Series("cpu", "memory"))
 
     def answer(self) -> Mapping[str, object]:
         """All series, in the web page's format. Each list has one value per step and ends at the current time."""
         return {
             "step": STEP,
             "end": times.now(),
-            "host": {name: ring.values() for name, ring in self._host.items()},
-            "tasks": {
-                id_: {"cpu": series.cpu.values(), "memory": series.memory.values()}
-                for id_, series in self._series.copy().items()
-            },
+            "host": self._host.rounded(),
+            "tasks": {task_id: task.series.rounded() for task_id, task in self._sampled.copy().items()},
         }

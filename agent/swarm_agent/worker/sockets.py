@@ -49,7 +49,11 @@ _INFO = 2  # INET_DIAG_INFO
 _ESTABLISHED, _SYN_RECEIVED, _CLOSE_WAIT, _LISTEN = 1, 3, 8, 10
 _OVER = (6, 7)  # TIME_WAIT, CLOSE
 _STATES = 0xFFF & ~sum(1 << state for state in _OVER)
-_MESSAGE = struct.Struct("=BBBB2s2s16s16sI8sIIIII")
+_MESSAGE = struct.Struct("=BB2x2s2x16s32xII8x")  # family, state, local port and address, unread and unsent bytes
+_LOOPBACK: dict[int, tuple[bytes, ...]] = {  # address prefixes
+    socket.AF_INET: (b"\x7f",),
+    socket.AF_INET6: (bytes(15) + b"\x01", bytes(10) + b"\xff\xff\x7f"),  # ::1 and ::ffff:127.0.0.0/104
+}
 _LAST_SENT, _LAST_RECEIVED = 44, 52  # offsets in tcp_info of these ages, in milliseconds
 _BYTES_RECEIVED = 128  # offset in tcp_info of the received byte count (8 bytes)
 
@@ -169,9 +173,8 @@ def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket
 
 def read(body: bytes) -> Socket:
     """Parse one kernel response: an inet_diag_msg with its attributes."""
-    family, state, _, _, port, _, source, _, _, _, _, unread, unsent, _, _ = _MESSAGE.unpack_from(body)
-    address = source[:4] if family == socket.AF_INET else source
-    port, loopback = int.from_bytes(port, "big"), _is_loopback(address)
+    family, state, port, address, unread, unsent = _MESSAGE.unpack_from(body)
+    port, loopback = int.from_bytes(port, "big"), address.startswith(_LOOPBACK[family])
     if state == _LISTEN:
         return Socket(state, port, loopback)  # its queues count connections, not bytes
     info = dict(attributes(body, _MESSAGE.size)).get(_INFO, b"")
@@ -180,11 +183,3 @@ def read(body: bytes) -> Socket:
         sent, received = (struct.unpack_from("=I", info, at)[0] / 1000 for at in (_LAST_SENT, _LAST_RECEIVED))
     new = len(info) >= _BYTES_RECEIVED + 8 and not any(info[_BYTES_RECEIVED : _BYTES_RECEIVED + 8])
     return Socket(state, port, loopback, unread, unsent, received, sent, new)
-
-
-def _is_loopback(address: bytes) -> bool:
-    if len(address) == 16:
-        if address[:12] == bytes(10) + b"\xff\xff":
-            return address[12] == 127
-        return address == bytes(15) + b"\x01"
-    return address[0] == 127

@@ -11,7 +11,7 @@ from swarm_agent.model.objects import ContainerStatus, TaskStatus
 from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker import samples
-from swarm_agent.worker.samples import MAX_SAMPLES, Ring, Samples, Usage, cgroup_files, container_usage
+from swarm_agent.worker.samples import MAX_SAMPLES, Samples, Series, Usage, cgroup_files, container_usage
 
 V1 = "9:name=systemd:/docker/abc\n4:memory:/docker/abc\n2:cpu,cpuacct:/docker/abc\n0::/\n"
 V2 = "0::/system.slice/docker-abc.scope\n"
@@ -50,11 +50,11 @@ def test_both_versions_of_cgroups(tmp_path: Path, text: str, folders: tuple[str,
     assert container_usage(found) == Usage(1.5, 4000)
 
 
-def test_a_ring_keeps_the_last_hour() -> None:
-    ring = Ring()
+def test_a_series_keeps_the_last_hour() -> None:
+    series = Series("cpu")
     for number in range(MAX_SAMPLES + 5):
-        ring.add(number)
-    assert ring.values() == list(range(5, MAX_SAMPLES + 5))
+        series.add(cpu=number)
+    assert series.rounded() == {"cpu": list(range(5, MAX_SAMPLES + 5))}
 
 
 def test_tasks_have_series_while_they_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,6 @@ class Common:
         for core in cores:
             me = core.context.me
             peer = Peer(me.id, me.host, me.port, me.incarnation, me.epoch, me.meta, now)
-            peer.index = len(self.peers)
             self.peers[me.id] = peer
             self.by_address[peer.address] = me.id
             digest.put(me.id, me.incarnation, me.epoch, 0)
@@ -74,14 +73,12 @@ class _Parts(dict[str, int]):
 class _Peers(dict[str, Peer]):
     """A node's own records, as an overlay on the shared ones."""
 
-    __slots__ = ("base", "last", "own", "own_index", "removed")
+    __slots__ = ("base", "own", "removed")
 
     def __init__(self, common: Common, own: str) -> None:
         super().__init__()
         self.base = common.peers
         self.own = own
-        self.own_index = common.peers[own].index
-        self.last = common.ids[-1]
         self.removed: set[str] = set()
 
     def __missing__(self, id: str) -> Peer:
@@ -89,7 +86,6 @@ class _Peers(dict[str, Peer]):
         if shared is None or id == self.own or id in self.removed:
             raise KeyError(id)
         peer = Peer(shared.id, shared.host, shared.port, shared.incarnation, shared.epoch, shared.meta, shared.since)
-        peer.index = self.own_index if id == self.last else shared.index
         self[id] = peer
         return peer
 
@@ -134,9 +130,7 @@ class SharedMembers(MemberList):
         self._mine = _Peers(common, own)
         self._peers = self._mine
         self._live = list(common.ids)
-        last = self._live.pop()
-        if last != own:
-            self._live[self._mine.own_index] = last
+        self._live.remove(own)
 
     def __iter__(self) -> Iterator[Peer]:
         return self._mine.read()

@@ -219,6 +219,7 @@ class World:
     def do(self, id: str, call: Callable[[GossipCore], Any]) -> Any:
         """Call the core of that node as its driver would."""
         node = self.nodes[id]
+        node.core.wake(self.now)
         result = call(node.core)
         self._after(node)
         return result
@@ -327,10 +328,9 @@ class World:
                 case MemberChanged(member, old):
                     node.events.append((self.now, member.id, old, member.state))
                     witness(self, node, member.id, old, member.state)
+                    self._apply_soon(node)
                 case RowsChanged():
-                    if node.auto_apply and not node.dirty:
-                        node.dirty = True
-                        self.at(0.005, self._apply, node, node.generation)
+                    self._apply_soon(node)
                 case AckChanged() | Notice():
                     pass
         deadline = core.next_deadline()
@@ -350,6 +350,11 @@ class World:
         if deadline is not None and deadline <= self.now + 1e-6:
             node.core.tick(self.now)
         self._after(node)
+
+    def _apply_soon(self, node: Node) -> None:
+        if node.auto_apply and not node.dirty:
+            node.dirty = True
+            self.at(0.005, self._apply, node, node.generation)
 
     def _apply(self, node: Node, generation: int) -> None:
         if node.generation == generation and node.up:

@@ -210,7 +210,7 @@ class GossipCore:
         """The peer's host accepted the connection. Its process may still be unresponsive."""
         self.wake(now)
         peer = self.context.members.get_live(request.peer)
-        if peer is not None:
+        if peer is not None and request.kind is StreamKind.PING:
             peer.last_accepted = self.context.timers.now
             self.membership.extend_suspicion(peer)
 
@@ -218,7 +218,7 @@ class GossipCore:
         """The peer's host refused the connection: its agent is not running. Call stream_failed() next."""
         self.wake(now)
         peer = self.context.members.get_live(request.peer)
-        if peer is not None:
+        if peer is not None and request.kind is StreamKind.PING:
             peer.last_refused = self.context.timers.now
             self.membership.extend_suspicion(peer)
 

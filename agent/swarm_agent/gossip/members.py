@@ -44,7 +44,6 @@ class Peer:
     last_refused: float = -1e9  # when its host last refused one
     last_corrected: float = -1e9  # when we last corrected it
     differs: tuple[int, float] | None = None  # our digest that differs from this member's, and since when
-    index: int = -1  # position in the list of live members, or -1
     flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0
 
@@ -111,9 +110,7 @@ class MemberList:
         self._peers: dict[str, Peer] = {}
         self._live: list[str] = []
         self._gone: dict[str, None] = {}  # not live: dead or left
-        self._order: list[str] = []
-        self._next = 0
-        self._due: set[str] = set()  # members not yet probed in this pass
+        self._due: list[str] = []  # live members not yet probed in this pass
 
     def __iter__(self) -> Iterator[Peer]:
         return iter(self._peers.values())
@@ -145,22 +142,27 @@ class MemberList:
         return next((peer for peer in self.live() if peer.address == address), None)
 
     def add(self, peer: Peer) -> None:
+        """Add a new member, or one that returns."""
         self._peers[peer.id] = peer
         if peer.live:
-            self._enlist(peer)
+            self._live.append(peer.id)
+            self._due.append(peer.id)
         else:
             self._gone[peer.id] = None
 
     def set_state(self, peer: Peer, state: State, now: float) -> State:
         """Returns the old state."""
-        old = peer.state
-        peer.state = state
+        old, peer.state = peer.state, state
         if old != state:
             peer.since = now
-        if state.live and peer.index < 0:
-            self._enlist(peer)
-        elif not state.live and peer.index >= 0:
-            self._delist(peer)
+        if state.live and not old.live:
+            del self._gone[peer.id]
+            self.add(peer)
+        elif old.live and not state.live:
+            self._gone[peer.id] = None
+            self._live.remove(peer.id)
+            if peer.id in self._due:
+                self._due.remove(peer.id)
         return old
 
     def remove(self, id: str) -> None:
@@ -175,35 +177,5 @@ class MemberList:
 
     def next_target(self) -> Peer | None:
         """The next member to probe. Each pass visits all live members in random order: none waits over two passes."""
-        for _ in range(len(self._order) + 1):
-            if self._next >= len(self._order):
-                self._order = list(self._live)
-                self._due = set(self._order)
-                self._next = 0
-            order, index = self._order, self._next
-            if not order:
-                return None
-            chosen = index + int(self._rng.random() * (len(order) - index))
-            order[index], order[chosen] = order[chosen], order[index]
-            self._next += 1
-            self._due.discard(order[index])
-            peer = self._peers.get(order[index])
-            if peer is not None and peer.index >= 0:
-                return peer
-        return None
-
-    def _enlist(self, peer: Peer) -> None:
-        self._gone.pop(peer.id, None)
-        peer.index = len(self._live)
-        self._live.append(peer.id)
-        if peer.id not in self._due:  # else it died and came back before its turn
-            self._due.add(peer.id)
-            self._order.append(peer.id)
-
-    def _delist(self, peer: Peer) -> None:
-        self._gone[peer.id] = None
-        index, peer.index = peer.index, -1
-        last = self._live.pop()
-        if last != peer.id:
-            self._live[index] = last
-            self._peers[last].index = index
+        self._due = self._due or list(self._live)
+        return self._peers[self._due.pop(self._rng.randrange(len(self._due)))] if self._due else None

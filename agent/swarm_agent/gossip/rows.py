@@ -119,10 +119,7 @@ class Rows:
     def member_changed(self, id: str) -> None:
         """Show or hide a member's rows after it joined, returned, died or left."""
         self.acks.members_changed()
-        log = self._logs.get(id)
         self._update_digest(id)
-        if log is not None and (log.entries or log.watermark):
-            self.context.effects.append(RowsChanged())
 
     def on_new_epoch(self, id: str, epoch: int) -> None:
         """Record that the member runs a new process with this epoch."""

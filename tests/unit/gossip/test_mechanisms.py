@@ -202,7 +202,7 @@ def test_the_live_list_follows_the_states_and_every_member_is_probed_once_per_pa
     assert {peer.id for peer in members.live()} == live
     assert members.live_count == len(live) + 1
     assert {peer.id for peer in members.gone()} == {peer.id for peer in members} - live
-    members._next = len(members._order)  # a new pass
+    members._due.clear()  # a new pass
     turn = [members.next_target() for _ in live]
     assert {peer.id for peer in turn if peer is not None} == live
 

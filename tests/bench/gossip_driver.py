@@ -22,7 +22,7 @@ sys.path[:0] = [str(Path(__file__).parents[2]), str(Path(__file__).parents[2] / 
 
 from swarm_agent.gossip import GossipNode  # noqa: E402
 from swarm_agent.gossip import messages as m  # noqa: E402
-from swarm_agent.gossip.seal import SESSION_SIZE, Keyring, PacketSealer  # noqa: E402
+from swarm_agent.gossip.seal import Keyring, PacketSealer  # noqa: E402
 
 HOST = "127.0.0.1"
 KEY = bytes(32)
@@ -35,7 +35,7 @@ def ask(port: int, packets: int, window: int, sealed: bool) -> None:
     sock.connect((HOST, port))
     sock.settimeout(0.5)
     if sealed:
-        sealer = PacketSealer(b"bench", Keyring([KEY]), os.urandom(SESSION_SIZE))
+        sealer = PacketSealer(Keyring(b"bench", [KEY]))
         header = m.begin(m.Header("asker", 1, 1, 0, 0))
         alive = m.encode(m.Alive("asker", 1, HOST, sock.getsockname()[1], 1, b""))
         sock.send(sealer.seal(m.pack(header, [alive])))

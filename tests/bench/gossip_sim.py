@@ -72,7 +72,7 @@ class MemberlistCore(GossipCore):
 
         def verdict(peer: Any, suspicion: Any) -> None:
             if peer.suspicion is suspicion:
-                membership._mark_gone(peer, peer.incarnation, State.DEAD, self.context.me.id)
+                membership._mark_gone(peer, peer.incarnation, self.context.me.id)
 
         def on_header(header: Any, address: Any) -> Any:
             peer = self.context.members.get(header.sender)

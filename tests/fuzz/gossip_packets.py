@@ -28,14 +28,18 @@ except ImportError:  # the regression tests run without atheris
 if atheris is not None:
     with atheris.instrument_imports(include=["swarm_agent.gossip"]):
         from swarm_agent.gossip import messages as m
+        from swarm_agent.gossip.config import GossipConfig
+        from swarm_agent.gossip.context import GossipContext
         from swarm_agent.gossip.core import GossipCore
-        from swarm_agent.gossip.seal import SESSION_SIZE, Keyring, PacketSealer, Refused, StreamSealer
-        from swarm_agent.gossip.types import OpenExchange, StreamKind
+        from swarm_agent.gossip.seal import Keyring, PacketSealer, Refused, StreamSealer
+        from swarm_agent.gossip.types import OpenExchange
 else:
     from swarm_agent.gossip import messages as m
+    from swarm_agent.gossip.config import GossipConfig
+    from swarm_agent.gossip.context import GossipContext
     from swarm_agent.gossip.core import GossipCore
-    from swarm_agent.gossip.seal import SESSION_SIZE, Keyring, PacketSealer, Refused, StreamSealer
-    from swarm_agent.gossip.types import OpenExchange, StreamKind
+    from swarm_agent.gossip.seal import Keyring, PacketSealer, Refused, StreamSealer
+    from swarm_agent.gossip.types import OpenExchange
 
 KEY = bytes(32)
 LABEL = b"fuzz"
@@ -46,15 +50,13 @@ MOST_MEMBERS = 70_000  # the most that one input may add; a Sync of 64 KiB canno
 
 def node() -> GossipCore:
     """A node with state to corrupt: alive, suspect and dead members, its own row and another node's row."""
-    core = GossipCore(
-        "me", "10.0.0.9", 7946, label=LABEL, ring=Keyring([KEY]), rng=random.Random(1), now=0.0, incarnation=100,
-        session=b"m" * SESSION_SIZE,
-    )  # fmt: skip
+    me = m.Alive("me", 100, "10.0.0.9", 7946, 100, b"")
+    core = GossipCore(GossipContext(me, Keyring(LABEL, [KEY]), GossipConfig(), random.Random(1), 0.0))
     core.start(0.0)
     for number in range(1, 5):
         core.membership.alive(m.Alive(f"n{number}", 5, f"10.0.0.{number}", 7946, 5, b"meta"))
-    core.membership.suspect("n2", 5, "n1")
-    core.membership.dead("n3", 5, "n1")
+    core.membership.accuse(m.Suspect("n2", 5, "n1"))
+    core.membership.accuse(m.Dead("n3", 5, "n1"))
     core.rows.publish("t", "own", b"v")
     core.rows.on_record(m.Record("n1", 5, 1, "t", "k", b"v"), "n1")
     core.take()
@@ -62,7 +64,7 @@ def node() -> GossipCore:
 
 
 def sealer() -> PacketSealer:
-    return PacketSealer(LABEL, Keyring([KEY]), b"s" * SESSION_SIZE)
+    return PacketSealer(Keyring(LABEL, [KEY]))
 
 
 def picture(core: GossipCore) -> object:
@@ -72,8 +74,8 @@ def picture(core: GossipCore) -> object:
 
 def stream_frames(data: bytes) -> None:
     """Feed two frames to the server: the input sealed with the key, then the raw input."""
-    client = StreamSealer(LABEL, Keyring([KEY]), True, b"c" * 16)
-    server = StreamSealer(LABEL, Keyring([KEY]), False, b"s" * 16)
+    client = StreamSealer(Keyring(LABEL, [KEY]), client=True)
+    server = StreamSealer(Keyring(LABEL, [KEY]), client=False)
     try:
         server.greet(data[:17])
     except Refused:
@@ -107,10 +109,10 @@ def judge(data: bytes) -> None:
     else:
         try:
             if way == 2:
-                core.serve(0.1, data)
+                core.serve(data)
             else:
-                request = OpenExchange(StreamKind.SYNC, PEER, "n1", b"")
-                core.stream_reply(0.1, request, data)
+                request = OpenExchange("sync", PEER, "n1", b"")
+                core.stream_reply(request, data)
         except m.Malformed:
             assert picture(core) == before, "a malformed message changed something"
     live_on(core)
@@ -121,7 +123,7 @@ def live_on(core: GossipCore) -> None:
     now = 0.1
     for _ in range(25):
         deadline = core.next_deadline()
-        if deadline is None or deadline > 3.0:
+        if deadline > 3.0:
             break
         now = max(now, deadline)
         core.tick(now)
@@ -129,7 +131,7 @@ def live_on(core: GossipCore) -> None:
             packet = getattr(effect, "data", b"")
             assert len(packet) <= core.context.config.packet_size, "a packet over its budget"
     config = core.context.config
-    assert max(core.context.queue.lengths()) <= config.queue_limit
+    assert max(core.context.queue.lengths().values()) <= config.queue_limit
     assert len(core.context.members) <= MOST_MEMBERS
     assert len(core.rows.logs()) <= len(core.context.members) + config.unknown_limit + 2
     assert core.members()[0].incarnation >= 100, "somebody lowered this node's incarnation"

@@ -14,7 +14,6 @@ import asyncio
 import base64
 import contextlib
 import json
-import os
 import random
 import socket
 import ssl
@@ -28,7 +27,7 @@ import aiohttp
 import msgspec
 
 from swarm_agent.gossip import messages as m
-from swarm_agent.gossip.seal import HELLO_SIZE, SESSION_SIZE, Keyring, PacketSealer, StreamSealer
+from swarm_agent.gossip.seal import HELLO_SIZE, Keyring, PacketSealer, StreamSealer
 from swarm_agent.images import exchange
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.model.images import ImageRequest, ImageTicket
@@ -194,7 +193,7 @@ class Member:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
             for number in range(count):
                 if number % 50 == 0:  # use a new session, because a session is bound to one sender
-                    sealer = PacketSealer(self._label, Keyring(self._keys), os.urandom(SESSION_SIZE))
+                    sealer = PacketSealer(Keyring(self._label, self._keys))
                     await asyncio.sleep(max(0.0, begun + number / PACKETS_A_SECOND - loop.time()))
                 packet = sealer.seal(self._liar.payload(m.PACKET_FRAME))
                 link.sendto(packet[:60_000], (self._liar.rng.choice(self._liar.hosts), GOSSIP))
@@ -206,7 +205,7 @@ class Member:
             try:
                 async with asyncio.timeout(3):
                     reader, writer = await asyncio.open_connection(self._liar.rng.choice(self._liar.hosts), GOSSIP)
-                    sealer = StreamSealer(self._label, Keyring(self._keys), True, os.urandom(HELLO_SIZE - 1))
+                    sealer = StreamSealer(Keyring(self._label, self._keys), client=True)
                     writer.write(sealer.hello)
                     sealer.greet(await reader.readexactly(HELLO_SIZE))
                     writer.write(sealer.seal(self._liar.payload(m.STREAM_FRAME)))

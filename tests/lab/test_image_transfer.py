@@ -12,6 +12,7 @@ import datetime
 import os
 import subprocess
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from pathlib import Path
 
@@ -81,7 +82,7 @@ class Cluster:
         for _ in member._cache.prepare(self.image):
             pass
         member._cache = disturb(member._cache)
-        streams = StreamServer(b"cluster1", Keyring([bytes(32)]), lambda message: b"", lambda reason: None)
+        streams = StreamServer(Keyring(b"cluster1", [bytes(32)]), lambda message: b"", Counter())
         streams.guests[GREETING] = member.serve
         server = await asyncio.start_server(streams.handle, address, self.port)
         self.port = server.sockets[0].getsockname()[1]

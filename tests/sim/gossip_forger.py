@@ -14,7 +14,7 @@ class Forger:
     def __init__(self, world: World, id: str = "forger") -> None:
         self.world = world
         self.id = id
-        self.sealer = PacketSealer(b"world", Keyring([KEY]), b"forgerforger")
+        self.sealer = PacketSealer(Keyring(b"world", [KEY]))
 
     def say(self, to: Node, *messages: m.Message, header: m.Header | None = None) -> None:
         start = m.begin(header or m.Header(self.id, 0, 0, 0, 0))

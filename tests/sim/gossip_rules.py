@@ -68,7 +68,7 @@ def check(world: World, node: Node) -> None:
     """Check the invariants after an event of this node."""
     context = node.core.context
     world.true_incarnation[node.id] = max(world.true_incarnation.get(node.id, 0), context.me.incarnation)
-    assert max(context.queue.lengths()) <= world.config.queue_limit
+    assert max(context.queue.lengths().values()) <= world.config.queue_limit
     assert 0 <= context.awareness.score < world.config.awareness_max
     touched = node.touched
     touched.events += 1
@@ -91,7 +91,7 @@ def check(world: World, node: Node) -> None:
 def _check_peer(world: World, node: Node, peer: Peer) -> None:
     assert peer.incarnation >= node.highest.get(peer.id, 0), f"{node.id} lowered the incarnation of {peer.id}"
     assert peer.incarnation <= world.true_incarnation[peer.id], f"{node.id} raised that of {peer.id}"
-    assert peer.info <= peer.incarnation
+    assert peer.info.incarnation <= peer.incarnation
     assert (peer.suspicion is not None) == (peer.state is State.SUSPECT)
     node.highest[peer.id] = peer.incarnation
 

@@ -26,10 +26,10 @@ class Common:
         self.by_address: dict[Address, str] = {}
         for core in cores:
             me = core.context.me
-            peer = Peer(me.id, me.host, me.port, me.incarnation, me.epoch, me.meta, now)
+            peer = Peer(me.info, me.incarnation, now)
             self.peers[me.id] = peer
             self.by_address[peer.address] = me.id
-            digest.put(me.id, me.incarnation, me.epoch, 0)
+            digest.put(me.info, 0)
         self.ids = list(self.peers)
         self.parts, self.value = digest._parts, digest.value
         self._image = self._state()
@@ -85,7 +85,7 @@ class _Peers(dict[str, Peer]):
         shared = self.base.get(id)
         if shared is None or id == self.own or id in self.removed:
             raise KeyError(id)
-        peer = Peer(shared.id, shared.host, shared.port, shared.incarnation, shared.epoch, shared.meta, shared.since)
+        peer = Peer(shared.info, shared.incarnation, shared.since)
         self[id] = peer
         return peer
 

@@ -13,19 +13,12 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from swarm_agent.gossip.config import GossipConfig
+from swarm_agent.gossip.context import GossipContext
 from swarm_agent.gossip.core import GossipCore
 from swarm_agent.gossip.members import Peer
-from swarm_agent.gossip.seal import SESSION_SIZE, Keyring, Refused, StreamSealer
-from swarm_agent.gossip.types import (
-    AckChanged,
-    Address,
-    MemberChanged,
-    Notice,
-    OpenExchange,
-    RowsChanged,
-    SendPacket,
-    State,
-)
+from swarm_agent.gossip.messages import Alive
+from swarm_agent.gossip.seal import Keyring, Refused, StreamSealer
+from swarm_agent.gossip.types import Address, Changed, MemberChanged, OpenExchange, SendPacket, State
 
 from .gossip_rules import Touched, check, check_complete, own_records, witness
 from .gossip_shared import Common
@@ -45,7 +38,7 @@ class Node:
         self.address = address
         self.core: GossipCore
         self.touched: Touched
-        self.ring = Keyring([KEY])
+        self.ring = Keyring(b"world", [KEY])
         self.epoch = 0
         self.up = False
         self.powered = False  # without its process, a host refuses connections; without power, it is silent
@@ -139,7 +132,6 @@ class World:
         self._sides: dict[str, int] = {}
         self.tamper: Callable[[Node, Node, bytes], bytes | None] | None = None
         self._net = random.Random(f"{seed}/net")
-        self._session = random.Random(f"{seed}/session")
         self._heap: list[tuple[float, int, Callable[..., None], tuple[Any, ...]]] = []
         self._order = 0
         self.events = 0
@@ -170,19 +162,10 @@ class World:
         node.powered = True
         node.up, node.paused, node.frozen, node.lag = True, False, False, 0.0
         node.inbox, node.highest, node.tick_at, node.dirty = [], {}, None, False
-        node.core = self.core_type(
-            id,
-            *node.address,
-            label=b"world",
-            ring=node.ring,
-            rng=random.Random(f"{self.seed}/{id}/{node.generation}"),
-            now=self.now,
-            incarnation=EPOCH_MS + int(self.now * 1000) if incarnation is None else incarnation,
-            session=self._session.randbytes(SESSION_SIZE),
-            meta=meta,
-            config=self.config,
-        )
-        node.epoch = node.core.context.me.epoch
+        epoch = EPOCH_MS + int(self.now * 1000) if incarnation is None else incarnation
+        info, rng = Alive(id, epoch, *node.address, epoch, meta), random.Random(f"{self.seed}/{id}/{node.generation}")
+        node.core = self.core_type(GossipContext(info, node.ring, self.config, rng, self.now))
+        node.epoch = node.core.context.me.info.epoch
         node.touched = Touched(node.core)
         node.core.start(self.now)
         self._after(node)
@@ -205,16 +188,16 @@ class World:
         nodes = [self.start(f"n{i}") for i in range(count)]
         self.common = Common([node.core for node in nodes], self.now)
         for node in nodes:
-            node.core.context.queue.cancel_group(node.id)
-            node.core.seeds = (nodes[0].address,)
+            node.core.context.queue.cancel_member(node.id)
+            node.core.sync.seeds = (nodes[0].address,)
             self.common.give(node.core)
             node.touched = Touched(node.core)
         return nodes
 
     def join(self, id: str, seed: str) -> None:
         node = self.nodes[id]
-        node.core.seeds = (self.nodes[seed].address,)
-        self.do(id, lambda core: core.join(self.now, self.nodes[seed].address))
+        node.core.sync.seeds = (self.nodes[seed].address,)
+        self.do(id, lambda core: core.sync.begin(self.nodes[seed].address))
 
     def do(self, id: str, call: Callable[[GossipCore], Any]) -> Any:
         """Call the core of that node as its driver would."""
@@ -250,7 +233,7 @@ class World:
 
     def leave(self, id: str) -> None:
         self.said_farewell.add(id)
-        self.do(id, lambda core: core.leave(self.now))
+        self.do(id, lambda core: core.membership.leave())
 
     def pause(self, id: str, seconds: float, frozen: bool = False) -> None:
         """Pause the process. Incoming packets wait in its socket. With `frozen`, its kernel pauses too."""
@@ -315,10 +298,10 @@ class World:
 
     def _after(self, node: Node) -> None:
         core = node.core
-        if core.context.me.epoch != node.epoch:  # restamped: the same history under a later epoch
+        if core.context.me.info.epoch != node.epoch:  # restamped: the same history under a later epoch
             told = self.history.get(node.id, {})
-            told.update({(core.context.me.epoch, n): row for (e, n), row in told.items() if e == node.epoch})
-            node.epoch = core.context.me.epoch
+            told.update({(core.context.me.info.epoch, n): row for (e, n), row in told.items() if e == node.epoch})
+            node.epoch = core.context.me.info.epoch
         for effect in core.take():
             match effect:
                 case SendPacket(to, data):
@@ -329,12 +312,10 @@ class World:
                     node.events.append((self.now, member.id, old, member.state))
                     witness(self, node, member.id, old, member.state)
                     self._apply_soon(node)
-                case RowsChanged():
+                case Changed.ROWS:
                     self._apply_soon(node)
-                case AckChanged() | Notice():
-                    pass
         deadline = core.next_deadline()
-        if deadline is not None and (node.tick_at is None or deadline < node.tick_at):
+        if node.tick_at is None or deadline < node.tick_at:
             node.tick_at = deadline
             self.at(max(0.0, deadline - self.now), self._tick, node, node.generation, deadline)
         if self.check:
@@ -347,7 +328,7 @@ class World:
         if node.paused:
             return  # _resume ticks
         deadline = node.core.next_deadline()
-        if deadline is not None and deadline <= self.now + 1e-6:
+        if deadline <= self.now + 1e-6:
             node.core.tick(self.now)
         self._after(node)
 
@@ -360,7 +341,7 @@ class World:
         if node.generation == generation and node.up:
             node.dirty = False
             if not node.paused:
-                node.core.rows.acks.mark(node.core.rows.snapshot())
+                node.core.acks.mark(node.core.rows.snapshot())
                 self._after(node)
 
     # -- datagrams
@@ -425,8 +406,8 @@ class World:
         if target is None or not target.up or target.frozen or not self._connected(source, target):
             self.at(CONNECT_TIMEOUT, self._stream_fails, source, source.generation, request)
             return
-        client = StreamSealer(b"world", source.ring, True, self._session.randbytes(16))
-        server = StreamSealer(b"world", target.ring, False, self._session.randbytes(16))
+        client = StreamSealer(source.ring, client=True)
+        server = StreamSealer(target.ring, client=False)
         client.greet(server.hello)
         server.greet(client.hello)
         sealed = client.seal(request.request)
@@ -442,7 +423,8 @@ class World:
         if source.paused:
             source.inbox.append((self._stream_connected, (stream,)))
             return
-        source.core.stream_connected(self.now, stream.request)
+        source.core.wake(self.now)
+        source.core.host_answered(stream.request, accepted=True)
         self._after(source)
 
     def _stream_refused(self, source: Node, generation: int, request: OpenExchange) -> None:
@@ -451,7 +433,8 @@ class World:
         if source.paused:
             source.inbox.append((self._stream_refused, (source, generation, request)))
             return
-        source.core.stream_refused(self.now, request)
+        source.core.wake(self.now)
+        source.core.host_answered(request, accepted=False)
         self._stream_fails(source, generation, request)
 
     def _stream_fails(self, source: Node, generation: int, request: OpenExchange) -> None:
@@ -459,7 +442,8 @@ class World:
             if source.paused:
                 source.inbox.append((self._stream_fails, (source, generation, request)))
                 return
-            source.core.stream_failed(self.now, request)
+            source.core.wake(self.now)
+            source.core.stream_failed(request)
             self._after(source)
 
     def _stream_serve(self, stream: _Stream, sealed: bytes) -> None:
@@ -475,7 +459,8 @@ class World:
         except Refused:
             self._stream_fails(source, stream.source_generation, stream.request)
             return
-        answer = target.core.serve(self.now, message)
+        target.core.wake(self.now)
+        answer = target.core.serve(message)
         self._after(target)
         if not answer:
             self._stream_fails(source, stream.source_generation, stream.request)
@@ -490,7 +475,8 @@ class World:
         if source.paused:
             source.inbox.append((self._stream_answer, (stream, sealed)))
             return
-        final = source.core.stream_reply(self.now, stream.request, read_frames(stream.client, sealed))
+        source.core.wake(self.now)
+        final = source.core.stream_reply(stream.request, read_frames(stream.client, sealed))
         self._after(source)
         if final:
             self.at(self._hop(), self._stream_final, stream, stream.client.seal(final))
@@ -502,7 +488,8 @@ class World:
         if target.paused:
             target.inbox.append((self._stream_final, (stream, sealed)))
             return
-        target.core.serve(self.now, read_frames(stream.server, sealed))
+        target.core.wake(self.now)
+        target.core.serve(read_frames(stream.server, sealed))
         self._after(target)
 
     # -- agreement

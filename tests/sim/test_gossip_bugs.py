@@ -25,7 +25,7 @@ def test_rows_are_kept_though_their_owner_is_not_known_yet() -> None:
     late = world.start("late")
     world.publish("late", "k", b"v")
     n1 = world.nodes["n1"]
-    record = m.Record("late", late.core.context.me.epoch, 1, "t", "k", b"v")
+    record = m.Record("late", late.core.context.me.info.epoch, 1, "t", "k", b"v")
     Forger(world, "n2").say(n1, record)
     assert ("late", "k") not in n1.rows()
     assert "not a known member" in explain_row(n1.core, "t", "k", "late")
@@ -72,7 +72,7 @@ def test_a_three_node_cluster_never_picks_too_few_peers() -> None:
     world.cluster(3)
     members = world.nodes["n0"].core.context.members
     assert all({p.id for p in members.pick(3)} == {"n1", "n2"} for _ in range(500))
-    assert all([p.id for p in members.pick(3, {"n1"})] == ["n2"] for _ in range(500))
+    assert all([p.id for p in members.pick(3, exclude="n1")] == ["n2"] for _ in range(500))
 
 
 def test_concurrent_repairs_do_not_interfere() -> None:
@@ -181,7 +181,7 @@ def test_a_lost_refutation_is_repeated() -> None:
     Forger(world).say(n1, m.Suspect("n2", n2.core.context.me.incarnation, "n0"))
 
     def lose_alive_of_n2(source: Node, target: Node, data: bytes) -> bytes | None:
-        _, _, payload = PacketSealer(b"world", Keyring([KEY]), b"reader.reade").open(data)
+        _, _, payload = PacketSealer(Keyring(b"world", [KEY])).open(data)
         said = m.unpack(payload)[1]
         return None if any(isinstance(x, m.Alive) and x.id == "n2" for x in said) and target is n1 else data
 
@@ -198,7 +198,7 @@ def test_relaying_a_suspicion_does_not_confirm_it() -> None:
     world = World(11)
     node = lone(world, *((f"p{i}", 1) for i in range(8)))
     node.core.context.leaving = True
-    world.do("n0", lambda core: core.membership.suspect("p0", 1, "p1"))
+    world.do("n0", lambda core: core.membership.accuse(m.Suspect("p0", 1, "p1")))
     peer = node.core.context.members.get("p0")
     assert peer is not None and peer.suspicion is not None
     deadline = peer.suspicion.deadline
@@ -206,7 +206,7 @@ def test_relaying_a_suspicion_does_not_confirm_it() -> None:
     for merger in ("p2", "p3", "p4"):
         world.do("n0", lambda core, by=merger: core.membership.merge(facts, by))
     assert peer.suspicion.deadline == deadline and node.state("p0") is State.SUSPECT
-    world.do("n0", lambda core: core.membership.suspect("p0", 1, "p2"))
+    world.do("n0", lambda core: core.membership.accuse(m.Suspect("p0", 1, "p2")))
     assert peer.suspicion.deadline < deadline
 
 
@@ -264,7 +264,7 @@ def test_a_member_declared_dead_is_notified_as_soon_as_it_sends_a_packet() -> No
     Forger(world).say(n1, m.Dead("n2", n2.core.context.me.incarnation, "n0"))
     world.run(0.01)
     assert n1.state("n2") is State.DEAD
-    n1.core.context.queue.cancel_group("n2")  # n1 does not gossip it either
+    n1.core.context.queue.cancel_member("n2")  # n1 does not gossip it either
     world.heal()
     assert world.run_until(lambda: n1.state("n2") is State.ALIVE, 2.0), (
         "n2's next probe of n1 is answered with its death"
@@ -277,7 +277,7 @@ def accused_until_asked(world: World) -> tuple[Node, Node]:
     n1, n2 = world.nodes["n1"], world.nodes["n2"]
 
     def lose_refutation(source: Node, target: Node, data: bytes) -> bytes | None:
-        _, _, payload = PacketSealer(b"world", Keyring([KEY]), b"reader.reade").open(data)
+        _, _, payload = PacketSealer(Keyring(b"world", [KEY])).open(data)
         refutes = any(isinstance(x, m.Alive) and x.id == "n2" for x in m.unpack(payload)[1])
         return None if refutes and target is n1 else data
 

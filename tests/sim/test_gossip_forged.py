@@ -24,7 +24,7 @@ def test_forged_rows_do_not_last(forged: str) -> None:
     world.cluster(3)
     world.publish("n2", "k", b"true")
     world.settle()
-    epoch = world.nodes["n2"].core.context.me.epoch
+    epoch = world.nodes["n2"].core.context.me.info.epoch
     Forger(world).say(world.nodes["n1"], FORGED[forged](epoch))
     world.run(60)
     for id in ("n0", "n1"):
@@ -41,7 +41,7 @@ def test_a_forged_header_is_forgotten() -> None:
     world.settle()
     me, forger = world.nodes["n2"].core.context.me, Forger(world, "n2")
     for sequence in (2**62, 1000):
-        forger.say(world.nodes["n1"], m.Who(), header=m.Header("n2", me.incarnation, me.epoch, sequence, 0))
+        forger.say(world.nodes["n1"], m.Who(), header=m.Header("n2", me.incarnation, me.info.epoch, sequence, 0))
     world.run(60)
     log = world.nodes["n1"].core.rows.log("n2")
     assert not log.behind and log.highest == world.nodes["n2"].core.rows.own.version

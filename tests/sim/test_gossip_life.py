@@ -136,11 +136,11 @@ def test_a_host_announces_the_length_of_its_pauses_and_gets_that_much_time() -> 
         world.run(13)
     assert len({round(at) for at, _, _ in world.deaths}) <= 1, "only the first stop looks like a death"
     world.settle(5)
-    assert {node.core.context.members.get("n2").stall for node in world.nodes.values() if node.id != "n2"} == {
-        world.nodes["n2"].core.context.me.stall
+    assert {node.core.context.members.get("n2").info.stall for node in world.nodes.values() if node.id != "n2"} == {
+        world.nodes["n2"].core.context.me.info.stall
     }
     world.run(310)
-    assert world.nodes["n2"].core.context.me.stall == 0, "it has run well for five minutes"
+    assert world.nodes["n2"].core.context.me.info.stall == 0, "it has run well for five minutes"
     start = world.now
     world.kill("n2")
     assert world.run_until(lambda: world.nodes["n0"].state("n2") is State.DEAD, 20)
@@ -176,7 +176,7 @@ def test_a_pause_of_minutes_does_not_extend_later_suspicions() -> None:
     world.pause("n1", 200.0)
     world.run(210)
     world.settle(5)
-    assert world.nodes["n1"].core.context.me.stall == 0
+    assert world.nodes["n1"].core.context.me.info.stall == 0
     world.run(301)  # flap damping is over too
     _, last = scenarios.kill_times(world, "n1")
     assert last < 4.0
@@ -267,7 +267,7 @@ def test_relays_bridge_a_broken_link() -> None:
     world.publish("n1", "k", b"v")
     assert world.run_until(lambda: ("n1", "k") in world.nodes["n2"].rows(), 3)
     sequence = world.nodes["n1"].core.rows.own.watermark
-    acks = world.nodes["n1"].core.rows.acks
-    world.do("n1", lambda core: core.rows.acks.wait(sequence))
+    acks = world.nodes["n1"].core.acks
+    world.do("n1", lambda core: core.acks.wait(sequence))
     assert world.run_until(lambda: not acks.missing(sequence), 5), "the acknowledgement takes the way around"
     acks.end_wait(sequence)

@@ -13,7 +13,7 @@ def test_a_publication_is_acknowledged_by_all(loss: float) -> None:
     world = World(f"ack/{loss}", loss=loss)
     nodes = world.cluster(3, settle=False)
     world.run(5)
-    acks = nodes[0].core.rows.acks
+    acks = nodes[0].core.acks
     for number in range(30):
         start = world.now
         sequence = world.publish("n0", "k", b"%d" % number)
@@ -31,7 +31,7 @@ def test_a_host_that_does_not_apply_a_row_is_reported_as_missing() -> None:
     nodes = world.cluster(3)
     nodes[2].auto_apply = False
     sequence = world.publish("n0", "k", b"v")
-    acks = nodes[0].core.rows.acks
+    acks = nodes[0].core.acks
     acks.wait(sequence)
     world.run(3)
     assert acks.missing(sequence) == {"n2"}
@@ -44,7 +44,7 @@ def test_a_burst_of_rows_arrives_in_under_a_second() -> None:
     nodes = world.cluster(3)
     for number in range(300):
         sequence = world.publish("n0", f"k{number}", bytes(1000))
-    acks = nodes[0].core.rows.acks
+    acks = nodes[0].core.acks
     start = world.now
     acks.wait(sequence)
     assert world.run_until(lambda: not acks.missing(sequence), 5)

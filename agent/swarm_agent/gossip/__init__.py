@@ -4,17 +4,6 @@ from .config import GossipConfig
 from .driver import GossipNode
 from .messages import Alive
 from .streams import Guest
-from .types import GossipError, Member, Row, RowTooLarge, RowVersion, State
+from .types import Member, State, TooLarge
 
-__all__ = [
-    "Alive",
-    "GossipConfig",
-    "GossipError",
-    "GossipNode",
-    "Guest",
-    "Member",
-    "Row",
-    "RowTooLarge",
-    "RowVersion",
-    "State",
-]
+__all__ = ["Alive", "GossipConfig", "GossipNode", "Guest", "Member", "State", "TooLarge"]

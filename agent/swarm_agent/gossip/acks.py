@@ -8,113 +8,92 @@ number of hosts. Broadcasting the acknowledgements would make it quadratic.
 
 from __future__ import annotations
 
+import itertools
+from dataclasses import dataclass, field
+
 from . import messages as m
 from .context import GossipContext
-from .types import AckChanged, Address, RowVersion
+from .members import Peer
+from .rows import Rows
+from .timers import Routine
+from .types import Address, Changed, RowVersion
 
 MAX_ASKED = 64  # members asked per round
 
 
+@dataclass(eq=False)
 class Acks:
-    def __init__(self, context: GossipContext) -> None:
-        self.context = context
-        self._own = context.own_rows
-        self._acked: dict[str, int] = {}  # member: the sequence of our rows that it applied, in our current epoch
-        self._applied: dict[str, RowVersion] = {}  # owner: what this host has applied
-        self._waits: list[int] = []
-        self._asking = False
+    """Keeps `Peer.acked` for our rows, and `RowLog.applied` for those of other members."""
+
+    context: GossipContext
+    rows: Rows
+    _waits: list[int] = field(default_factory=list)
+    _asking: bool = False
 
     def missing(self, sequence: int) -> set[str]:
         """Live members that have not applied this change of ours."""
-        return {peer.id for peer in self.context.members.live() if self._acked.get(peer.id, 0) < sequence}
+        wanted = (self.rows.own.epoch, sequence)
+        return {peer.id for peer in self.context.members.live() if sequence and peer.acked < wanted}
 
-    def acked(self, id: str) -> int:
+    def acked(self, peer: Peer) -> int:
         """The sequence up to which that member has applied all our changes."""
-        return self._acked.get(id, 0)
+        return peer.acked.sequence if peer.acked.epoch == self.rows.own.epoch else 0
 
     def wait(self, sequence: int) -> None:
         """Ask late members to acknowledge this sequence until end_wait() is called."""
         self._waits.append(sequence)
         if not self._asking:
-            self._asking = True
-            self.context.timers.after(self.context.config.ask_interval, self._ask, 1)
+            self.context.timers.run(self._ask())
 
     def end_wait(self, sequence: int) -> None:
         self._waits.remove(sequence)
 
-    def _ask(self, attempt: int) -> None:
-        context = self.context
-        if not self._waits:
-            self._asking = False
-            return
-        wanted = max(self._waits)
-        late = sorted(self.missing(wanted))
-        if len(late) > MAX_ASKED:
-            late = context.rng.sample(late, MAX_ASKED)
-        for id in late:
-            peer = context.members.get(id)
-            if peer is None:
-                continue
-            request = m.AskApplied(id, self._own.owner, self._own.epoch, wanted)
-            context.send_to(peer, request)
-            if attempt >= 3:
-                for relay in context.members.pick(1, {id}):
+    def _ask(self) -> Routine:
+        context, own = self.context, self.rows.own
+        self._asking = True
+        for attempt in itertools.count(1):
+            yield context.config.ask_interval
+            if not self._waits:
+                break
+            wanted = max(self._waits)
+            late = sorted(self.missing(wanted))
+            for id in context.rng.sample(late, MAX_ASKED) if len(late) > MAX_ASKED else late:
+                request = m.AskApplied(id, own.owner, own.epoch, wanted)
+                self._send(id, request)
+                for relay in context.members.pick(1, exclude=id) if attempt >= 3 else ():
                     context.send_to(relay, request)
-        context.timers.after(context.config.ask_interval, self._ask, attempt + 1)
+        self._asking = False
 
     def on_applied(self, ack: m.Applied, sender: str) -> None:
         """Record an acknowledgement, or forward it to the owner. One hop at most, so wrong addresses cause no loop."""
-        context = self.context
-        if ack.owner != self._own.owner:
-            owner = context.members.get_live(ack.owner)
-            if owner is not None and sender == ack.node:
-                context.send_to(owner, ack)
-            return
-        if ack.epoch != self._own.epoch or ack.seq > self._own.watermark or context.members.get(ack.node) is None:
-            return
-        if ack.seq > self._acked.get(ack.node, 0):
-            self._acked[ack.node] = ack.seq
-            context.effects.append(AckChanged())
-
-    def forget_peer(self, id: str) -> None:
-        """Forget a restarted member's acknowledgement: we no longer know what its host has applied."""
-        self._acked.pop(id, None)
-
-    def members_changed(self) -> None:
-        if self._waits:
-            self.context.effects.append(AckChanged())
-
-    def reset(self) -> None:
-        self._acked.clear()
-
-    def applied(self, owner: str) -> RowVersion | None:
-        return self._applied.get(owner)
+        own, peer = self.rows.own, self.context.members.get(ack.node)
+        if ack.owner != own.owner:
+            if sender == ack.node:
+                self._send(ack.owner, ack)
+        elif peer is not None and ack.epoch == own.epoch and self.acked(peer) < ack.seq <= own.watermark:
+            peer.acked = RowVersion(ack.epoch, ack.seq)
+            self.context.effects.append(Changed.ACKS)
 
     def mark(self, versions: dict[str, RowVersion]) -> None:
         """Record that this host applied these versions, and acknowledge the new ones to their owners."""
-        context = self.context
         for owner, version in versions.items():
-            old = self._applied.get(owner)
-            if version.sequence == 0 or (old is not None and old >= version):
-                continue
-            self._applied[owner] = version
-            peer = context.members.get_live(owner)
-            if peer is not None:
-                context.send_to(peer, m.Applied(context.me.id, owner, *version))
+            log = self.rows.log(owner)
+            if log is not None and version.sequence and version > log.applied:
+                log.applied = version
+                self._send(owner, m.Applied(self.context.me.id, owner, *version))
 
-    def on_ask(self, request: m.AskApplied, sender: str, address: Address) -> bool:
-        """Answer the request, or forward it (one hop at most). Return whether it was for this node."""
-        context = self.context
-        if request.target != context.me.id:
-            target = context.members.get_live(request.target)
-            if target is not None and sender == request.owner:
-                context.send_to(target, request)
-            return False
-        done = self._applied.get(request.owner)
-        if done is not None and done >= (request.epoch, request.seq):
-            context.send(address, m.Applied(context.me.id, request.owner, *done))
-        return True
+    def on_ask(self, request: m.AskApplied, sender: str, address: Address) -> None:
+        """Answer the request, or forward it (one hop at most)."""
+        if request.target != self.context.me.id:
+            if sender == request.owner:
+                self._send(request.target, request)
+            return
+        log = self.rows.log(request.owner)
+        if log is not None and log.applied >= (request.epoch, request.seq):
+            self.context.send(address, m.Applied(request.target, request.owner, *log.applied))
+        self.rows.note_version(request.owner, request.epoch, request.seq)
 
-    def forget_owner(self, id: str) -> None:
-        self._applied.pop(id, None)
-        self._acked.pop(id, None)
+    def _send(self, id: str, message: m.Message) -> None:
+        """Send the message if that member is live."""
+        if peer := self.context.members.get_live(id):
+            self.context.send_to(peer, message)

@@ -14,10 +14,12 @@ from __future__ import annotations
 
 import enum
 import math
-from collections.abc import Hashable
 from dataclasses import dataclass
 
 from .messages import PACKET_FRAME
+
+Subject = tuple[str, str | int | None]
+"""What a fact is about: a member, and then its accuser, a sequence number of its rows, or None for its state."""
 
 
 class Rank(enum.IntEnum):
@@ -35,8 +37,7 @@ def sends(members: int, margin: float, per_peer: int) -> int:
 
 @dataclass(slots=True, eq=False)
 class Broadcast:
-    subject: Hashable
-    group: str
+    subject: Subject
     data: bytes
     skip: frozenset[str]
     sent: int = 0
@@ -47,38 +48,38 @@ class Queue:
     """Holds at most `limit` facts of each rank."""
 
     def __init__(self, limit: int) -> None:
-        self._entries: tuple[dict[Hashable, Broadcast], ...] = ({}, {}, {})
+        self._entries: tuple[dict[Subject, Broadcast], ...] = ({}, {}, {})
         self._limit = limit
         self.dropped = 0
 
     def __len__(self) -> int:
-        return sum(self.lengths())
+        return sum(map(len, self._entries))
 
-    def lengths(self) -> tuple[int, int, int]:
-        membership, own, relayed = self._entries
-        return len(membership), len(own), len(relayed)
+    def lengths(self) -> dict[str, int]:
+        """The number of facts by the name of their rank."""
+        return {rank.name.lower(): len(self._entries[rank]) for rank in Rank}
 
-    def __contains__(self, subject: Hashable) -> bool:
+    def __contains__(self, subject: Subject) -> bool:
         return any(subject in entries for entries in self._entries)
 
-    def put(self, subject: Hashable, group: str, rank: Rank, data: bytes, skip: frozenset[str] = frozenset()) -> None:
+    def put(self, subject: Subject, rank: Rank, data: bytes, skip: frozenset[str] = frozenset()) -> None:
         """Queue a fact, replacing an older one of that subject. `skip`: members known to have it."""
         self.cancel(subject)
         entries = self._entries[rank]
         if len(entries) >= self._limit:
             del entries[max(entries.values(), key=lambda entry: entry.sent).subject]  # the oldest of the most sent
             self.dropped += 1
-        entries[subject] = Broadcast(subject, group, data, skip)
+        entries[subject] = Broadcast(subject, data, skip)
 
-    def cancel(self, subject: Hashable) -> bool:
+    def cancel(self, subject: Subject) -> bool:
         """Drop a fact. Returns whether it was queued."""
         return any(entries.pop(subject, None) is not None for entries in self._entries)
 
-    def cancel_group(self, group: str) -> None:
-        """Drop all membership facts of that group, e.g. all accusations against a member that refuted them."""
+    def cancel_member(self, id: str) -> None:
+        """Drop all membership facts about that member, e.g. the accusations that it has refuted."""
         entries = self._entries[Rank.MEMBERSHIP]
-        for entry in [entry for entry in entries.values() if entry.group == group]:
-            del entries[entry.subject]
+        for subject in [subject for subject in entries if subject[0] == id]:
+            del entries[subject]
 
     def fresh(self) -> bool:
         """Whether a newly queued fact has not been sent yet."""

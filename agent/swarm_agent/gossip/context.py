@@ -6,12 +6,16 @@ it and appends it to `effects` for the driver. The gossip tick runs only while t
 
 from __future__ import annotations
 
+import math
 import random
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec.structs import replace
 
 from . import messages as m
-from .broadcast import Queue, Rank, sends
+from .broadcast import Queue, Rank, Subject, sends
 from .config import GossipConfig
 from .members import Digest, MemberList, Peer
 from .seal import OVERHEAD, Keyring, PacketSealer
@@ -22,20 +26,14 @@ from .types import Address, Effect, OpenExchange, SendPacket, StreamKind
 
 
 class GossipContext:
-    """Shared state of one node. `me`: this node, as others know it. Its `epoch` names this process in row versions."""
+    """Shared state of one node. `info`: its first announcement.
 
-    def __init__(
-        self,
-        me: Peer,
-        config: GossipConfig,
-        rng: random.Random,
-        ring: Keyring,
-        label: bytes,
-        session: bytes,
-        now: float,
-    ) -> None:
-        self.me = me
-        self.own_rows = RowLog(me.id, me.epoch)
+    Its incarnation and epoch are wall-clock milliseconds, so that a restarted process is ahead of its predecessor.
+    """
+
+    def __init__(self, info: m.Alive, ring: Keyring, config: GossipConfig, rng: random.Random, now: float) -> None:
+        self.me = Peer(info, info.incarnation, now)
+        self.own_rows = RowLog(info.id, info.epoch)
         self.config = config
         self.rng = rng
         self.timers = Timers(now, config.stall)
@@ -43,16 +41,18 @@ class GossipContext:
         self.awareness = Awareness(config.awareness_max)
         self.queue = Queue(config.queue_limit)
         self.digest = Digest()
-        self.sealer = PacketSealer(label, ring, session)
+        self.sealer = PacketSealer(ring)
         self.counters: Counter[str] = Counter()
         self.effects: list[Effect] = []
         self.leaving = False
-        self._tick: Timer | None = None
+        self._tick = Timer(self._gossip)
+        self._tick_at = math.inf
         self._last_tick = now - 1.0
         self._last_regular = now - 1.0
         self._send_header = False
         self._seq = rng.getrandbits(32)
         self.latest = m.NEVER  # the highest incarnation or epoch that is accepted
+        self.update_own_digest()
 
     def next_seq(self) -> int:
         """The next request number. The start is random, so replies cannot be guessed and old ones do not match."""
@@ -60,10 +60,10 @@ class GossipContext:
         return self._seq
 
     def update_own_digest(self) -> None:
-        self.digest.put(self.me.id, self.me.incarnation, self.me.epoch, self.own_rows.watermark)
+        self.digest.put(self.me.info, self.own_rows.watermark)
 
     def header(self) -> bytes:
-        me = self.me
+        me = self.me.info
         return m.begin(m.Header(me.id, me.incarnation, me.epoch, self.own_rows.watermark, self.digest.value))
 
     def member(self, id: str) -> Peer | None:
@@ -96,16 +96,16 @@ class GossipContext:
         self.counters["bytes_sent"] += len(data)
         self.effects.append(SendPacket(to, data))
 
-    def open_stream(self, kind: StreamKind, to: Address, peer: str, messages: list[m.Message]) -> None:
-        self.counters[f"streams_{kind.value}"] += 1
-        self.effects.append(OpenExchange(kind, to, peer, self.stream_payload(messages)))
+    def open_stream(self, kind: StreamKind, to: Address, peer: str, *messages: m.Message, owner: str = "") -> None:
+        self.counters[f"streams_{kind}"] += 1
+        self.effects.append(OpenExchange(kind, to, peer, self.stream_payload(messages), owner))
 
-    def stream_payload(self, messages: list[m.Message]) -> bytes:
-        return m.pack(self.header(), [m.encode(message) for message in messages], m.STREAM_FRAME)
+    def stream_payload(self, messages: Sequence[m.Message]) -> bytes:
+        """The payload for these messages; b"" if there are none."""
+        body = [m.encode(message) for message in messages]
+        return m.pack(self.header(), body, m.STREAM_FRAME) if body else b""
 
-    def broadcast(
-        self, subject: Hashable, group: str, rank: Rank, message: m.Message, skip: frozenset[str] = frozenset()
-    ) -> bool:
+    def broadcast(self, subject: Subject, rank: Rank, message: m.Message, skip: frozenset[str] = frozenset()) -> bool:
         """Queue a fact for all members. Return False if it is too large for a packet or no member needs it."""
         data = m.encode(message)
         if len(data) + m.PACKET_FRAME > self.room():
@@ -114,34 +114,31 @@ class GossipContext:
         if others <= 0 or (len(skip) >= others and all(peer.id in skip for peer in self.members.live())):
             self.queue.cancel(subject)
             return False
-        self.queue.put(subject, group, rank, data, skip)
+        self.queue.put(subject, rank, data, skip)
         self.flush_soon()
         return True
 
     def flush_soon(self) -> None:
         """Schedule a tick after flush_delay, but at least 4 · flush_delay after the last tick."""
         earliest = self._last_tick + 4 * self.config.flush_delay
-        when = max(self.timers.now + self.config.flush_delay, earliest)
-        if self._tick is not None and self._tick.call is not None:
-            if self._tick.at <= when:
-                return
+        self._tick_by(max(self.timers.now + self.config.flush_delay, earliest))
+
+    def _tick_by(self, when: float) -> None:
+        if when < self._tick_at:
             self._tick.cancel()
-        self._tick = self.timers.at(when, self._gossip)
+            self._tick, self._tick_at = self.timers.at(when, self._gossip), when
 
     def spread(self, fact: m.Fact) -> None:
         """Queue a fact about a member."""
-        subject = ("suspect", fact.id, fact.by) if isinstance(fact, m.Suspect) else ("state", fact.id)
-        self.broadcast(subject, fact.id, Rank.MEMBERSHIP, fact)
+        self.broadcast((fact.id, fact.by if isinstance(fact, m.Suspect) else None), Rank.MEMBERSHIP, fact)
 
-    def announce(self) -> None:
-        """Broadcast this node's Alive."""
+    def announce(self, least: int = 0, **changes: Any) -> None:
+        """Change fields of this node's Alive, and broadcast it with a new incarnation above `least`."""
+        me = self.me
+        me.incarnation = max(me.incarnation, least) + 1
+        me.info = replace(me.info, incarnation=me.incarnation, **changes)
         self.update_own_digest()
-        self.spread(self.me.alive())
-
-    def bump_incarnation(self, least: int = 0) -> None:
-        """Broadcast this node's Alive with a new incarnation above `least`, after a change or to refute."""
-        self.me.incarnation = self.me.info = max(self.me.incarnation, least) + 1
-        self.announce()
+        self.spread(me.info)
 
     def send_header(self) -> None:
         """Send our header to some peers, even if no fact fits in a packet."""
@@ -149,7 +146,7 @@ class GossipContext:
         self.flush_soon()
 
     def _gossip(self) -> None:
-        self._tick = None
+        self._tick_at = math.inf
         now = self.timers.now
         # An early tick sends only new facts: retransmits that are spaced out in time survive a burst of loss.
         fresh_only = now < self._last_regular + self.config.gossip_interval - ROUNDING
@@ -167,4 +164,4 @@ class GossipContext:
         if self.queue.fresh():
             self.flush_soon()
         elif len(self.queue):
-            self._tick = self.timers.at(self._last_regular + self.config.gossip_interval, self._gossip)
+            self._tick_by(self._last_regular + self.config.gossip_interval)

@@ -4,7 +4,7 @@ The driver drains the UDP socket with add_reader and recvfrom, which is five tim
 also reads pending packets before any timer runs: a paused process must see the queued acks before it accuses a peer.
 TCP on the same port carries anti-entropy, large rows and fallback pings.
 
-    g = GossipNode("id", ("0.0.0.0", 7946), ("10.0.0.1", 7946), label=b"cluster id", keys=[key])
+    g = GossipNode("id", ("0.0.0.0", 7946), ("10.0.0.1", 7946), label="cluster id", keys=[key])
     await g.start()
     await g.join([("10.0.0.2", 7946)])
     version = g.publish("endpoints", "task id", b"...")
@@ -18,33 +18,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import os
 import random
 import socket
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from msgspec.structs import replace
 
 from swarm_agent.background import end, spawn
 
 from .config import GossipConfig
+from .context import GossipContext
 from .core import GossipCore
 from .messages import Alive, Malformed
-from .seal import SESSION_SIZE, Keyring, Refused
-from .streams import StreamServer, exchange
-from .types import (
-    AckChanged,
-    Address,
-    GossipError,
-    Member,
-    MemberChanged,
-    Notice,
-    OpenExchange,
-    Row,
-    RowsChanged,
-    RowVersion,
-    SendPacket,
-    StreamKind,
-)
+from .seal import Keyring, Refused
+from .streams import StreamServer, connect
+from .types import Address, Changed, Member, MemberChanged, OpenExchange, Row, RowVersion, SendPacket, TooLarge
 
 log = logging.getLogger("swarm.gossip")
 
@@ -65,7 +54,7 @@ class GossipNode:
         node_id: str,
         bind: Address,
         advertise: Address,
-        label: bytes | str,
+        label: str,
         keys: Sequence[bytes],
         *,
         meta: bytes = b"",
@@ -73,40 +62,28 @@ class GossipNode:
         admit: Callable[[Alive], bool] = lambda fact: True,
     ) -> None:
         self._bind = bind
-        self._label = label.encode() if isinstance(label, str) else label
-        self._ring = Keyring(keys)
-        self.core = GossipCore(
-            node_id,
-            *advertise,
-            label=self._label,
-            ring=self._ring,
-            rng=random.Random(),
-            now=time.monotonic(),
-            incarnation=int(time.time() * 1000),
-            session=os.urandom(SESSION_SIZE),
-            meta=meta,
-            config=config,
-            admit=admit,
-        )
+        self._ring = Keyring(label.encode(), keys)
+        epoch = int(time.time() * 1000)
+        info = Alive(node_id, epoch, *advertise, epoch, meta)
+        self._context = GossipContext(info, self._ring, config or GossipConfig(), random.Random(), time.monotonic())
+        self.core = GossipCore(self._context, admit)
+        self.streams = StreamServer(self._ring, self._serve, self._context.counters)
         self._socket: socket.socket | None = None  # None: not started, or stopped
         self._server: asyncio.Server | None = None
-        self.streams = StreamServer(self._label, self._ring, self._serve, self._count)
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = 0.0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._exchanges: set[asyncio.Task[None]] = set()
+        self._joins: dict[Address, bool | None] = {}  # whether each seed of the last join answered; None: not yet
         self._callbacks: list[Callable[[], None]] = []
         self._changed = False  # the callbacks are scheduled
-        self._acked = asyncio.Event()  # set, and replaced, with each acknowledgement
-        self._joins: dict[Address, asyncio.Future[bool]] = {}
-        self._ticked = asyncio.Event()
+        self._progress = asyncio.Event()  # wakes the callers of _wait_until
 
     async def start(self) -> None:
         """Bind UDP and TCP. Raises OSError that names the address when it is taken."""
         self._socket, listener = _bind(self._bind)
         # Serving starts in a separate step below. If that step is cancelled, stop() can still close the server.
         self._server = await asyncio.start_server(self.streams.handle, sock=listener, start_serving=False)
-        me = self.core.context.me
-        me.port = me.port or self._socket.getsockname()[1]
+        me = self._context.me
+        me.info = replace(me.info, port=me.info.port or self._socket.getsockname()[1])
         self._update_wall_clock()
         await self._server.start_serving()
         asyncio.get_running_loop().add_reader(self._socket, self._readable)
@@ -119,26 +96,20 @@ class GossipNode:
         The addresses are kept as seeds. A seed is retried while no live member has its address, so the cluster merges
         again after a partition or a full restart.
         """
-        loop = asyncio.get_running_loop()
-        self.core.seeds = tuple(address for address in dict.fromkeys(addresses) if address != self.address)
-        futures = [self._joins.setdefault(address, loop.create_future()) for address in self.core.seeds]
-        for address in self.core.seeds:
-            self.core.join(time.monotonic(), address)
-        self._pump()
-        if not futures:
-            return 0
-        done, _ = await asyncio.wait(futures, timeout=timeout)
-        return sum(future.result() for future in done)
+        seeds = [address for address in dict.fromkeys(addresses) if address != self.address]
+        self.set_seeds(seeds)
+        self._joins = dict.fromkeys(seeds)
+        with self._turn():
+            for address in seeds:
+                self.core.sync.begin(address)
+        await self._wait_until(lambda: None not in self._joins.values(), timeout)
+        return sum(answered is True for answered in self._joins.values())
 
     async def leave(self, timeout: float = 3.0) -> None:
         """Announce that this node leaves, so that peers do not declare it dead. Call stop() afterwards."""
-        self.core.leave(time.monotonic())
-        self._pump()
-        with contextlib.suppress(TimeoutError):  # others will find out by probing
-            async with asyncio.timeout(timeout):
-                while not self.core.left:
-                    self._ticked.clear()
-                    await self._ticked.wait()
+        with self._turn():
+            self.core.membership.leave()
+        await self._wait_until(lambda: self.core.left, timeout)  # after a timeout, others find out by probing
 
     async def stop(self) -> None:
         """Close everything at once. Without a prior leave(), peers declare this node dead."""
@@ -152,8 +123,8 @@ class GossipNode:
         if self._server is not None:
             self._server.close()
         await self.streams.close()
-        await end(*self._tasks)
-        self._acked.set()
+        await end(*self._exchanges)
+        self._progress.set()
 
     def set_keys(self, keys: Sequence[bytes]) -> None:
         """Replace the keyring. See `Keyring` for how to rotate keys without packet loss."""
@@ -161,35 +132,33 @@ class GossipNode:
 
     def set_seeds(self, addresses: Iterable[Address]) -> None:
         """Set the seeds (the managers' addresses). Each is retried while no live member has that address."""
-        self.core.seeds = tuple(addresses)
+        self.core.sync.seeds = tuple(addresses)
 
     def set_meta(self, meta: bytes) -> None:
         """Set this node's meta and announce it. The limit is GossipConfig.meta_limit bytes."""
-        limit = self.core.context.config.meta_limit
+        limit = self._context.config.meta_limit
         if len(meta) > limit:
-            raise GossipError(f"meta has {len(meta)} bytes, the limit is {limit}")
-        self.core.wake(time.monotonic())
-        self.core.membership.set_meta(meta)
-        self._pump()
+            raise TooLarge(f"meta has {len(meta)} bytes, the limit is {limit}")
+        with self._turn():
+            self._context.announce(meta=meta)
 
     @property
     def address(self) -> Address:
         """The address at which peers reach this node."""
-        return self.core.context.me.address
+        return self._context.me.address
 
     def members(self) -> list[Member]:
         return self.core.members()
 
     def member(self, id: str) -> Member | None:
         """One member by id, in constant time. None if it is unknown."""
-        return self.core.member(id)
+        peer = self._context.member(id)
+        return None if peer is None else self.core.public(peer)
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        """Create or replace a row of this node. Raises RowTooLarge."""
-        self.core.wake(time.monotonic())
-        version = self.core.rows.publish(table, key, value)
-        self._pump()
-        return version
+        """Create or replace a row of this node. Raises TooLarge."""
+        with self._turn():
+            return self.core.rows.publish(table, key, value)
 
     def withdraw(self, table: str, key: str) -> RowVersion:
         """Remove a row of this node. Does nothing if the row does not exist."""
@@ -201,10 +170,8 @@ class GossipNode:
         Peers keep the previous process's rows until then, so that endpoints do not disappear during a restart. Without
         this call, those rows expire after GossipConfig.takeover_grace.
         """
-        self.core.wake(time.monotonic())
-        version = self.core.rows.baseline()
-        self._pump()
-        return version
+        with self._turn():
+            return self.core.rows.baseline()
 
     def rows(self, table: str) -> list[Row]:
         """Rows of all live owners, by owner and key. Rows of dead ones are hidden until they return."""
@@ -220,25 +187,19 @@ class GossipNode:
 
     def mark_applied(self, token: dict[str, RowVersion]) -> None:
         """Notify the rows' owners that this host's kernel and DNS have applied that snapshot."""
-        self.core.wake(time.monotonic())
-        self.core.rows.acks.mark(token)
-        self._pump()
+        with self._turn():
+            self.core.acks.mark(token)
 
     async def wait_applied(self, version: RowVersion, timeout: float) -> set[str]:
         """Wait until all live members have applied this version of our rows. Return the ids of those that are late.
 
         Members that die or leave meanwhile do not count.
         """
-        self.core.wake(time.monotonic())
-        acks = self.core.rows.acks
-        acks.wait(version.sequence)
-        self._pump()
+        acks = self.core.acks
+        with self._turn():
+            acks.wait(version.sequence)
         try:
-            async with asyncio.timeout(timeout):
-                while acks.missing(version.sequence) and self._socket is not None:
-                    await self._acked.wait()
-        except TimeoutError:
-            pass
+            await self._wait_until(lambda: not acks.missing(version.sequence), timeout)
         finally:
             acks.end_wait(version.sequence)
         return acks.missing(version.sequence)
@@ -248,6 +209,23 @@ class GossipNode:
         return self.core.stats()
 
     # -- inner: loop and sockets
+
+    @contextlib.contextmanager
+    def _turn(self) -> Iterator[None]:
+        """Enclose one input to the core. Update the time before it, and carry out its effects after it."""
+        self.core.wake(time.monotonic())
+        try:
+            yield
+        finally:
+            self._pump()
+
+    async def _wait_until(self, done: Callable[[], bool], timeout: float) -> None:
+        """Wait until the condition holds, the node stops, or the time is over."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout):
+                while self._socket is not None and not done():
+                    self._progress.clear()
+                    await self._progress.wait()
 
     def _readable(self) -> None:
         self._drain()
@@ -262,7 +240,7 @@ class GossipNode:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError:
-                self._count("receive_errors")  # an ICMP error from an earlier send; the next read still works
+                self._context.counters["receive_errors"] += 1  # ICMP from an earlier send; the next read works
                 continue
             self.core.receive(time.monotonic(), address[:2], data)
 
@@ -271,7 +249,7 @@ class GossipNode:
         self._update_wall_clock()
         self._drain()
         self.core.tick(time.monotonic())
-        self._ticked.set()
+        self._progress.set()
         self._pump()
 
     def _update_wall_clock(self) -> None:
@@ -288,29 +266,23 @@ class GossipNode:
                     try:
                         self._socket.sendto(data, to)
                     except OSError:
-                        self._count("send_errors")  # no route or a full buffer: the same as packet loss
+                        self._context.counters["send_errors"] += 1  # no route or a full buffer: like packet loss
                 case OpenExchange():
-                    spawn(self._tasks, self._stream(effect), "gossip stream")
-                case RowsChanged() | MemberChanged() if not self._changed:
+                    spawn(self._exchanges, self._exchange(effect), "gossip stream")
+                case Changed.ACKS:
+                    self._progress.set()
+                case Changed.ROWS | MemberChanged() if not self._changed:
                     self._changed = True
                     loop.call_soon(self._notify)
-                case AckChanged():
-                    self._acked.set()
-                    self._acked = asyncio.Event()
-                case Notice(text):
-                    log.warning("gossip: %s", text)
         deadline = self.core.next_deadline()
-        if self._timer is not None:
-            if deadline == self._timer_at:
-                return
-            self._timer.cancel()
-            self._timer = None
-        if deadline is not None:
-            self._timer_at = deadline
-            self._timer = loop.call_later(max(0.0, deadline - time.monotonic()), self._on_timer)
+        if self._timer is None or self._timer.when() != deadline:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = loop.call_at(deadline, self._on_timer)  # the loop's clock is time.monotonic()
 
     def _notify(self) -> None:
         self._changed = False
+        self._progress.set()  # a member that was waited for may be gone
         for callback in self._callbacks:
             try:
                 callback()
@@ -319,51 +291,35 @@ class GossipNode:
 
     # -- inner: streams
 
-    async def _stream(self, request: OpenExchange) -> None:
-        core, is_ping = self.core, request.kind is StreamKind.PING
-        timeout = core.context.config.probe_interval * core.context.config.awareness_max if is_ping else STREAM_TIMEOUT
+    async def _exchange(self, request: OpenExchange) -> None:
+        core, config = self.core, self._context.config
+        timeout = config.probe_interval * config.awareness_max if request.kind == "ping" else STREAM_TIMEOUT
         answered = False
-
-        def on_connected() -> None:
-            if is_ping:
-                self._drain()
-                core.stream_connected(time.monotonic(), request)
-                self._pump()
-
-        def on_reply(payload: bytes) -> bytes:
-            nonlocal answered
-            self._drain()
-            final = core.stream_reply(time.monotonic(), request, payload)
-            answered = True
-            self._joined(request, True)
-            self._pump()
-            return final
-
         try:
-            await exchange(request.to, self._label, self._ring, request.request, on_connected, on_reply, timeout)
+            async with connect(request.to, self._ring, timeout) as stream:
+                with self._turn():
+                    core.host_answered(request, accepted=True)
+                reply = await stream.ask(request.request)
+                with self._turn():
+                    self._drain()
+                    final = core.stream_reply(request, reply)
+                answered = True
+                await stream.send(final)
         except (OSError, EOFError, TimeoutError, Refused, Malformed) as error:
-            log.debug("gossip: %s with %s:%d failed: %r", request.kind.value, *request.to, error)
-            if isinstance(error, ConnectionRefusedError) and is_ping:
-                self._drain()
-                core.stream_refused(time.monotonic(), request)
-            if not answered:
-                core.stream_failed(time.monotonic(), request)
-                self._joined(request, False)
-                self._pump()
-
-    def _joined(self, request: OpenExchange, ok: bool) -> None:
-        future = self._joins.pop(request.to, None) if request.kind is StreamKind.SYNC else None
-        if future is not None:
-            future.set_result(ok)
+            log.debug("gossip: %s with %s:%d failed: %r", request.kind, *request.to, error)
+            with self._turn():
+                if isinstance(error, ConnectionRefusedError):
+                    core.host_answered(request, accepted=False)
+                if not answered:
+                    core.stream_failed(request)
+        if request.kind == "sync" and request.to in self._joins:
+            self._joins[request.to] = self._joins[request.to] or answered
+            self._progress.set()
 
     def _serve(self, payload: bytes) -> bytes:
-        self._drain()
-        answer = self.core.serve(time.monotonic(), payload)
-        self._pump()
-        return answer
-
-    def _count(self, name: str) -> None:
-        self.core.context.counters[name] += 1
+        with self._turn():
+            self._drain()
+            return self.core.serve(payload)
 
 
 def _bind(address: Address) -> tuple[socket.socket, socket.socket]:

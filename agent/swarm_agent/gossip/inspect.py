@@ -54,14 +54,14 @@ def view(core: GossipCore) -> GossipView:
     context = core.context
     me = context.me
     newest = core.rows.own.watermark
-    state = core.members()[0].state.name.lower()
+    state = core.public(me).state.name.lower()
     this = msgspec.structs.replace(_member(core, me), state=state, since=0.0, heard=0.0, applied=newest, acked=newest)
     return GossipView(
         id=me.id,
         health=context.awareness.score,
-        stall=me.stall / 10,
+        stall=this.stall,
         version=newest,
-        queues=dict(zip(("membership", "own", "relayed"), context.queue.lengths(), strict=True)),
+        queues=context.queue.lengths(),
         counters=core.stats(),
         members=[this, *(_member(core, peer) for peer in sorted(context.members, key=lambda peer: peer.id))],
     )
@@ -71,11 +71,11 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
     context = core.context
     now = context.timers.now
     log = core.rows.log(peer.id) or RowLog(peer.id)
-    applied = core.rows.acks.applied(peer.id)
     suspicion = peer.suspicion
+    host, port = peer.address
     return MemberView(
         id=peer.id,
-        address=_join(peer.host, peer.port),
+        address=f"[{host}]:{port}" if ":" in host else f"{host}:{port}",
         state=peer.state.name.lower(),
         incarnation=peer.incarnation,
         since=round(now - peer.since, 1),
@@ -83,12 +83,12 @@ def _member(core: GossipCore, peer: Peer) -> MemberView:
         verdict_in=round(max(0.0, suspicion.deadline - now), 1) if suspicion is not None else None,
         accusers=sorted(suspicion.accusers) if suspicion is not None else [],
         flaps=round(peer.flapping(now, context.config.flap_memory), 1),
-        stall=peer.stall / 10,
-        rows=_count(log),
+        stall=peer.info.stall / 10,
+        rows=sum(entry.value is not None and key != BASELINE for key, entry in log.entries.items()),
         version=log.watermark,
         newest=log.newest,
-        applied=applied.sequence if applied is not None and applied.incarnation == log.epoch else 0,
-        acked=core.rows.acks.acked(peer.id),
+        applied=log.applied.sequence if log.applied.epoch == log.epoch else 0,
+        acked=core.acks.acked(peer),
     )
 
 
@@ -98,7 +98,7 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
     if id == context.me.id:
         health = f"health score {context.awareness.score}" + (" (well)" if not context.awareness.score else "")
         lines = [f"{id} is this node: {health}; it has refuted {context.counters['refutations']} accusations."]
-        if late := sorted(core.rows.acks.missing(core.rows.own.watermark)):
+        if late := sorted(core.acks.missing(core.rows.own.watermark)):
             lines.append(f"Not all of its rows are applied yet by {', '.join(late)}.")
         return lines
     peer = context.members.get(id)
@@ -119,7 +119,7 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
         lines.append("This node keeps pinging it. It rejoins when it responds.")
     elif peer.state is State.LEFT:
         lines.append("It announced that it left: its agent left the cluster or stopped permanently.")
-    if peer.stall:
+    if peer.info.stall:
         lines.append(f"It stopped for up to {member.stall:.1f} s lately, so it is given more time.")
     if member.flaps:
         lines.append(f"It was accused wrongly lately, so it is given {1 + member.flaps:.1f} times the usual time.")
@@ -140,11 +140,10 @@ def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
         if entry is None:
             continue
         sentence = explain_row(core, table, key, log.owner)
-        applied = core.rows.acks.applied(log.owner)
         if log is core.rows.own:
-            late = sorted(core.rows.acks.missing(entry.sequence))
+            late = sorted(core.acks.missing(entry.sequence))
             sentence += f" Not applied yet by {', '.join(late)}." if late else " All live hosts have applied it."
-        elif applied is None or applied < (entry.epoch, entry.sequence):
+        elif log.applied < (entry.epoch, entry.sequence):
             sentence += " This host's kernel has not applied it yet."
         found.append(sentence)
     return found
@@ -178,11 +177,3 @@ def keys_like(core: GossipCore, table: str, prefix: str) -> list[str]:
     """The table's keys with that prefix, visible or not."""
     keys = {key for log in core.rows.logs() for (name, key) in log.entries if name == table and key.startswith(prefix)}
     return sorted(keys)
-
-
-def _count(log: RowLog) -> int:
-    return sum(entry.value is not None and key != BASELINE for key, entry in log.entries.items())
-
-
-def _join(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

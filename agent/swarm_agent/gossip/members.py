@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import hashlib
 import random
-from collections.abc import Collection, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterator
+from dataclasses import dataclass
 
 from . import messages as m
 from .suspicion import Suspicion
-from .types import Address, Member, State
+from .types import NO_VERSION, Address, Member, RowVersion, State
 
 _MASK = (1 << 63) - 1
 
@@ -24,19 +24,13 @@ _MASK = (1 << 63) - 1
 class Peer:
     """One known member.
 
-    `incarnation`: the highest in any accepted fact; it never decreases. `info`: the incarnation of the stored address,
-    epoch and meta. It can be lower, because an accusation may raise `incarnation` without carrying them.
+    `info`: its last announcement, with its address, epoch and meta. `incarnation`: the highest in any accepted fact;
+    it never decreases. It can exceed that of `info`, because an accusation may arrive before the announcement.
     """
 
-    id: str
-    host: str
-    port: int
+    info: m.Alive
     incarnation: int
-    epoch: int
-    meta: bytes
     since: float
-    stall: int = 0  # the longest recent pause that it reports, in tenths of a second
-    info: int = field(init=False)
     state: State = State.ALIVE
     suspicion: Suspicion | None = None
     last_contact: float = -1e9  # when we last received a message directly from it
@@ -44,15 +38,17 @@ class Peer:
     last_refused: float = -1e9  # when its host last refused one
     last_corrected: float = -1e9  # when we last corrected it
     differs: tuple[int, float] | None = None  # our digest that differs from this member's, and since when
+    acked: RowVersion = NO_VERSION  # the version of our rows that its host has applied
     flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0
 
-    def __post_init__(self) -> None:
-        self.info = self.incarnation
+    @property
+    def id(self) -> str:
+        return self.info.id
 
     @property
     def address(self) -> Address:
-        return (self.host, self.port)
+        return (self.info.host, self.info.port)
 
     @property
     def live(self) -> bool:
@@ -62,24 +58,16 @@ class Peer:
         """The current flap score. It decays to zero over `memory` seconds."""
         return self.flaps * max(0.0, 1.0 - (now - self.flapped) / memory)
 
-    def flap(self, weight: float, now: float, most: float, memory: float) -> None:
-        self.flaps = min(most, self.flapping(now, memory) + weight)
-        self.flapped = now
-
-    def alive(self) -> m.Alive:
-        """The member's last announcement."""
-        return m.Alive(self.id, self.info, self.host, self.port, self.epoch, self.meta, self.stall)
-
     def fact(self) -> m.Fact:
         """The fact that describes the member's current state."""
         if self.state == State.SUSPECT:
             return m.Suspect(self.id, self.incarnation, "")
         if self.state == State.ALIVE:
-            return self.alive()
+            return self.info
         return m.Dead(self.id, self.incarnation, self.id if self.state == State.LEFT else "")
 
     def public(self) -> Member:
-        return Member(self.id, self.host, self.port, self.state, self.incarnation, self.meta)
+        return Member(self.id, *self.address, self.state, self.incarnation, self.info.meta)
 
 
 class Digest:
@@ -89,11 +77,11 @@ class Digest:
         self._parts: dict[str, int] = {}
         self.value = 0
 
-    def put(self, id: str, info: int, epoch: int, sequence: int) -> None:
-        raw = b"%d %d %d " % (info, epoch, sequence) + id.encode()
+    def put(self, info: m.Alive, sequence: int) -> None:
+        raw = b"%d %d %d " % (info.incarnation, info.epoch, sequence) + info.id.encode()
         part = int.from_bytes(hashlib.blake2b(raw, digest_size=8).digest(), "big")
-        self.value = (self.value - self._parts.get(id, 0) + part) & _MASK
-        self._parts[id] = part
+        self.value = (self.value - self._parts.get(info.id, 0) + part) & _MASK
+        self._parts[info.id] = part
 
     def drop(self, id: str) -> None:
         self.value = (self.value - self._parts.pop(id, 0)) & _MASK
@@ -170,9 +158,9 @@ class MemberList:
         del self._gone[id]
         self._peers.pop(id)
 
-    def pick(self, count: int, exclude: Collection[str] = ()) -> list[Peer]:
+    def pick(self, count: int, exclude: str = "") -> list[Peer]:
         """Pick `count` distinct live peers uniformly at random, or all if there are fewer."""
-        pool = [id for id in self._live if id not in exclude] if exclude else self._live
+        pool = [id for id in self._live if id != exclude] if exclude else self._live
         return [self._peers[id] for id in self._rng.sample(pool, min(count, len(pool)))]
 
     def next_target(self) -> Peer | None:

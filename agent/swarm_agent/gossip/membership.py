@@ -19,6 +19,10 @@ other implementations had:
 
 from __future__ import annotations
 
+import logging
+
+from msgspec.structs import replace
+
 from . import messages as m
 from .context import GossipContext
 from .members import Peer
@@ -27,7 +31,9 @@ from .rows import Rows
 from .suspicion import Suspicion, allowance, minimum
 from .sync import AntiEntropy
 from .timers import Timer
-from .types import Address, MemberChanged, Notice, State
+from .types import Address, MemberChanged, State
+
+log = logging.getLogger("swarm.gossip")
 
 CORRECTION_GAP = 0.1  # seconds between corrections of one peer
 
@@ -37,38 +43,34 @@ class MembershipRules:
 
     def __init__(self, context: GossipContext, rows: Rows, sync: AntiEntropy) -> None:
         self.context = context
-        self.prober = Prober(context, self.suspect)
+        self.prober = Prober(context, self.accuse)
         self._rows = rows
         self._sync = sync
         self._announced = -1e9
-        self._stall_over: Timer | None = None
+        self._stall_over = Timer(self._end_stall)
 
     def alive(self, fact: m.Alive) -> None:
+        """Apply a member's announcement."""
         context = self.context
+        peer = context.members.get(fact.id)
         if fact.id == context.me.id:
             self._alive_self(fact)
-            return
-        peer = context.members.get(fact.id)
-        if peer is None:
-            peer = self._new_peer(fact)
+        elif peer is None:
+            peer = Peer(fact, fact.incarnation, context.timers.now)
             context.members.add(peer)
             context.spread(fact)
-            self._rows.on_new_epoch(peer.id, peer.epoch)
+            self._rows.on_new_epoch(peer)
             self._changed(peer, None)
         elif fact.incarnation > peer.incarnation:
-            old = peer.state
-            if fact.epoch == peer.epoch:
+            if fact.epoch == peer.info.epoch:
                 self._note_flap(peer)
             moved = self._take_info(peer, fact)
-            peer.suspicion = None
-            context.queue.cancel_group(peer.id)
-            context.members.set_state(peer, State.ALIVE, context.timers.now)
-            context.spread(fact)
+            old = self._settle(peer, State.ALIVE, fact)
             if old != State.ALIVE or moved:
                 self._changed(peer, old)
             else:
-                self._rows.member_changed(peer.id)
-        elif fact.incarnation == peer.incarnation and (fact.incarnation, fact.epoch) > (peer.info, peer.epoch):
+                self._rows.update_digest(peer.id)
+        elif fact.incarnation == peer.incarnation and _is_newer(fact, peer.info):
             # An accusation with this incarnation arrived before the member's Alive, or a process whose clock is behind
             # reuses it. Accept the address, epoch and meta, but keep the state.
             self._take_info(peer, fact)
@@ -76,25 +78,38 @@ class MembershipRules:
             context.spread(fact)
             self._changed(peer, peer.state)
 
-    def suspect(self, id: str, incarnation: int, by: str, sender: str = "") -> None:
+    def accuse(self, fact: m.Suspect | m.Dead, sender: str = "", hearsay: bool = False) -> None:
+        """Apply an accusation, or a member's announcement that it leaves. `hearsay`: it came from anti-entropy."""
+        context = self.context
+        peer = context.members.get(fact.id)
+        leaves = isinstance(fact, m.Dead) and fact.by == fact.id
+        if fact.id == context.me.id:
+            self._accused(fact.incarnation)  # it may also be the leave announcement of our previous process
+        elif peer is None:
+            if not leaves:
+                self._sync.unknown(sender)
+        elif fact.incarnation < peer.incarnation:
+            return
+        elif leaves and peer.state != State.LEFT:
+            self._mark_gone(peer, fact.incarnation, fact.by)
+        elif not peer.live:
+            peer.incarnation = fact.incarnation
+        elif hearsay or isinstance(fact, m.Suspect):
+            self._suspect(peer, fact.incarnation, "" if hearsay else fact.by)
+        elif context.timers.now - peer.last_contact < context.config.contradiction:
+            context.counters["deaths_doubted"] += 1
+            self._suspect(peer, fact.incarnation, fact.by)
+        else:
+            self._mark_gone(peer, fact.incarnation, fact.by)
+
+    def _suspect(self, peer: Peer, incarnation: int, by: str) -> None:
+        """Start a suspicion, or confirm the one that runs for this incarnation."""
         context = self.context
         now = context.timers.now
-        if id == context.me.id:
-            self._accused(incarnation)
-            return
-        peer = context.members.get(id)
-        if peer is None:
-            self._sync.unknown(sender)
-            return
-        if incarnation < peer.incarnation:
-            return
-        if not peer.live:
-            peer.incarnation = incarnation
-            return
         if peer.suspicion is not None and incarnation == peer.incarnation:
             if peer.suspicion.confirm(by):
                 self._schedule(peer, peer.suspicion)
-                context.spread(m.Suspect(id, incarnation, by))
+                context.spread(m.Suspect(peer.id, incarnation, by))
             return
         peer.incarnation = incarnation
         size = context.members.live_count
@@ -107,33 +122,10 @@ class MembershipRules:
         old = context.members.set_state(peer, State.SUSPECT, now)
         context.counters["suspicions"] += 1
         self._schedule(peer, peer.suspicion)
-        context.spread(m.Suspect(id, incarnation, by))
+        context.spread(m.Suspect(peer.id, incarnation, by))
         if old != State.SUSPECT:
             self._changed(peer, old)
         self.prober.prefer(peer)
-
-    def dead(self, id: str, incarnation: int, by: str, sender: str = "", hearsay: bool = False) -> None:
-        """Apply a Dead fact. `hearsay`: it came from anti-entropy."""
-        context = self.context
-        if id == context.me.id:
-            self._accused(incarnation)  # it may also be the leave announcement of our previous process
-            return
-        peer = context.members.get(id)
-        if peer is None:
-            if by != id:
-                self._sync.unknown(sender)
-            return
-        if incarnation < peer.incarnation:
-            return
-        if by == id and peer.state != State.LEFT:
-            self._mark_gone(peer, incarnation, State.LEFT, by)
-        elif not peer.live:
-            peer.incarnation = incarnation
-        elif hearsay or context.timers.now - peer.last_contact < context.config.contradiction:
-            context.counters["deaths_doubted"] += not hearsay
-            self.suspect(id, incarnation, "" if hearsay else by, sender)
-        else:
-            self._mark_gone(peer, incarnation, State.DEAD, by)
 
     def merge(self, messages: list[m.Message], sender: str) -> None:
         """Apply the facts and rows that a peer sent over a stream."""
@@ -146,18 +138,15 @@ class MembershipRules:
                     self.alive(message)
                 else:
                     self._learn_dead(message, death)
-            elif isinstance(message, m.Suspect):
-                self.suspect(message.id, message.incarnation, "", sender)
-            elif isinstance(message, m.Dead):
-                self.dead(message.id, message.incarnation, message.by, sender, hearsay=True)
+            elif isinstance(message, m.Suspect | m.Dead):
+                self.accuse(message, sender, hearsay=True)
             elif isinstance(message, m.Delta):
                 self._rows.on_delta(message)
 
     def _learn_dead(self, fact: m.Alive, death: m.Dead) -> None:
         """Record a previously unknown member that is dead or has left. Do not broadcast it."""
-        peer = self._new_peer(fact)
-        peer.incarnation = death.incarnation
-        peer.state = State.LEFT if death.by == death.id else State.DEAD
+        state = State.LEFT if death.by == death.id else State.DEAD
+        peer = Peer(fact, death.incarnation, self.context.timers.now, state)
         self.context.members.add(peer)
         self.context.effects.append(MemberChanged(peer.public(), None))
 
@@ -165,18 +154,17 @@ class MembershipRules:
         me = self.context.me
         if self.context.leaving:
             return
-        if fact.epoch > me.epoch:  # a peer remembers a later process of ours
+        if fact.epoch > me.info.epoch:  # a peer remembers a later process of ours
             me.incarnation = max(me.incarnation, fact.incarnation)
             self._rows.restamp(fact.epoch + 1)
-        same = (fact.host, fact.port, fact.meta) == (me.host, me.port, me.meta)
+        same = (fact.host, fact.port, fact.meta) == (*me.address, me.info.meta)
         if fact.incarnation > me.incarnation or (fact.incarnation == me.incarnation and not same):
             if not same:
                 self.context.counters["identity_conflicts"] += 1
-                text = (
-                    f"{fact.host}:{fact.port} is known as node {me.id}, which is this node at {me.host}:{me.port}; "
-                    "if this message repeats, two hosts run with the same node id"
+                log.warning(
+                    f"gossip: {fact.host}:{fact.port} is known as node {me.id}, which is this node at "
+                    f"{me.info.host}:{me.info.port}; if this message repeats, two hosts run with the same node id"
                 )
-                self.context.effects.append(Notice(text))
             self._refute(fact.incarnation)
 
     def _accused(self, incarnation: int) -> None:
@@ -186,39 +174,33 @@ class MembershipRules:
             self._refute(incarnation)
         elif self.context.timers.now - self._announced > CORRECTION_GAP:
             self._announced = self.context.timers.now
-            self.context.spread(self.context.me.alive())
+            self.context.spread(self.context.me.info)
 
     def _refute(self, incarnation: int) -> None:
         context = self.context
         context.awareness.add(1)
         context.counters["refutations"] += 1
         self._announced = context.timers.now
-        context.bump_incarnation(incarnation)
-
-    def set_meta(self, meta: bytes) -> None:
-        self.context.me.meta = meta
-        self.context.bump_incarnation()
+        context.announce(incarnation)
 
     def stalled(self, seconds: float) -> None:
         """Announce a pause of this process, so that peers wait that long next time."""
         context, config = self.context, self.context.config
         if not config.stall_min <= seconds <= config.stall_max or context.leaving:
             return
-        if self._stall_over is not None:
-            self._stall_over.cancel()
-        self._stall_over = context.timers.after(config.stall_memory, self._set_stall, 0)
-        if seconds * 10 > context.me.stall * 1.1:
-            self._set_stall(round(seconds * 10))
+        self._stall_over.cancel()
+        self._stall_over = context.timers.after(config.stall_memory, self._end_stall)
+        if seconds * 10 > context.me.info.stall * 1.1:
+            context.announce(stall=round(seconds * 10))
 
-    def _set_stall(self, tenths: int) -> None:
+    def _end_stall(self) -> None:
         if not self.context.leaving:
-            self.context.me.stall = tenths
-            self.context.bump_incarnation()
+            self.context.announce(stall=0)
 
     def leave(self) -> None:
         context = self.context
         context.leaving = True
-        context.queue.cancel_group(context.me.id)
+        context.queue.cancel_member(context.me.id)
         context.spread(m.Dead(context.me.id, context.me.incarnation, context.me.id))
 
     def on_header(self, header: m.Header, address: Address | None) -> Peer | None:
@@ -234,10 +216,10 @@ class MembershipRules:
         if now - peer.last_corrected < CORRECTION_GAP or context.leaving:
             return peer
         reply: m.Message
-        if (header.incarnation, header.epoch) > (peer.info, peer.epoch) and header.incarnation >= peer.incarnation:
+        if _is_newer(header, peer.info) and header.incarnation >= peer.incarnation:
             reply = m.Who()
-        elif header.epoch < peer.epoch:
-            reply = peer.alive()
+        elif header.epoch < peer.info.epoch:
+            reply = peer.info
         elif header.incarnation < peer.incarnation or peer.state in (State.SUSPECT, State.DEAD):
             reply = peer.fact()
         else:
@@ -262,7 +244,7 @@ class MembershipRules:
     def _min_suspicion(self, peer: Peer) -> float:
         """Minimum suspicion of this member, in seconds, given its known pauses and restarts."""
         context = self.context
-        low = allowance(peer.stall / 10)
+        low = allowance(peer.info.stall / 10)
         recently = context.timers.now - context.awareness.scale(context.config.probe_interval)
         if peer.last_accepted >= recently:
             low = max(low, context.config.suspicion_unresponsive)
@@ -288,10 +270,10 @@ class MembershipRules:
         if peer.last_contact > suspicion.start:
             self._renew(peer, suspicion)
         elif suspicion.asked:
-            self._mark_gone(peer, peer.incarnation, State.DEAD, context.me.id)
+            self._mark_gone(peer, peer.incarnation, context.me.id)
         else:
             suspicion.asked = True
-            self.prober.ping_accused(peer, stream=True)
+            self.prober.last_check(peer)
             wait = max(suspicion.deadline - context.timers.now, context.awareness.scale(context.config.probe_timeout))
             suspicion.timer = context.timers.after(wait, self._on_timeout, peer, suspicion)
 
@@ -307,39 +289,42 @@ class MembershipRules:
 
     def _note_flap(self, peer: Peer) -> None:
         """Count a flap if the refuting process was declared dead, or nearly so."""
-        config = self.context.config
-        now = self.context.timers.now
-        if peer.state is State.DEAD:
-            peer.flap(1.0, now, config.flap_max, config.flap_memory)
-        elif peer.suspicion is not None and now - peer.suspicion.start > peer.suspicion.low / 2:
-            peer.flap(0.5, now, config.flap_max, config.flap_memory)
+        config, now = self.context.config, self.context.timers.now
+        nearly = peer.suspicion is not None and now - peer.suspicion.start > peer.suspicion.low / 2
+        if nearly or peer.state is State.DEAD:
+            peer.flaps = min(config.flap_max, peer.flapping(now, config.flap_memory) + (0.5 if nearly else 1.0))
+            peer.flapped = now
 
-    def _new_peer(self, fact: m.Alive) -> Peer:
-        now = self.context.timers.now
-        return Peer(fact.id, fact.host, fact.port, fact.incarnation, fact.epoch, fact.meta, now, fact.stall)
-
-    def _mark_gone(self, peer: Peer, incarnation: int, state: State, by: str) -> None:
-        context = self.context
-        peer.incarnation = incarnation
-        peer.suspicion = None
-        old = context.members.set_state(peer, state, context.timers.now)
-        context.queue.cancel_group(peer.id)
-        context.spread(m.Dead(peer.id, incarnation, by))
-        if state == State.DEAD:
-            context.counters["deaths"] += 1
-            context.send_to(peer, m.Dead(peer.id, incarnation, by))  # if it is alive, it can refute at once
+    def _mark_gone(self, peer: Peer, incarnation: int, by: str) -> None:
+        """Record that the member is dead, or that it left if `by` is the member itself."""
+        fact = m.Dead(peer.id, incarnation, by)
+        old = self._settle(peer, State.LEFT if by == peer.id else State.DEAD, fact)
+        if peer.state == State.DEAD:
+            self.context.counters["deaths"] += 1
+            self.context.send_to(peer, fact)  # if it is alive, it can refute at once
         self._changed(peer, old)
+
+    def _settle(self, peer: Peer, state: State, fact: m.Alive | m.Dead) -> State:
+        """Set a state that ends any suspicion, and spread its fact instead of older ones. Return the old state."""
+        context = self.context
+        peer.incarnation, peer.suspicion = fact.incarnation, None
+        old = context.members.set_state(peer, state, context.timers.now)
+        context.queue.cancel_member(peer.id)
+        context.spread(fact)
+        return old
 
     def _take_info(self, peer: Peer, fact: m.Alive) -> bool:
         """Store a member's announcement. Return whether its address, meta or epoch changed."""
-        before = (peer.host, peer.port, peer.meta, peer.epoch)
-        peer.host, peer.port, peer.meta, peer.stall = fact.host, fact.port, fact.meta, fact.stall
-        peer.info = peer.incarnation = fact.incarnation
-        if fact.epoch > peer.epoch:
-            peer.epoch = fact.epoch
-            self._rows.on_new_epoch(peer.id, peer.epoch)
-        return before != (peer.host, peer.port, peer.meta, peer.epoch)
+        old = peer.info
+        peer.info = replace(fact, epoch=max(fact.epoch, old.epoch))
+        if fact.epoch > old.epoch:
+            self._rows.on_new_epoch(peer)
+        return fact.epoch > old.epoch or (fact.host, fact.port, fact.meta) != (old.host, old.port, old.meta)
 
     def _changed(self, peer: Peer, old: State | None) -> None:
-        self._rows.member_changed(peer.id)
+        self._rows.update_digest(peer.id)
         self.context.effects.append(MemberChanged(peer.public(), old))
+
+
+def _is_newer(one: m.Alive | m.Header, other: m.Alive) -> bool:
+    return (one.incarnation, one.epoch) > (other.incarnation, other.epoch)

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from . import messages as m
 from .context import GossipContext
 from .members import Peer
-from .timers import Timer
-from .types import Address, State, StreamKind
+from .timers import Routine, Timer
+from .types import Address, State
 
 MAX_SKIPS = 8  # members skipped in one round
 
@@ -27,26 +27,19 @@ MAX_SKIPS = 8  # members skipped in one round
 class Round:
     """One probe of one member."""
 
-    target: Peer
     timer: Timer
-    relays: int = 0
     nacks: int = 0
 
 
 class Prober:
-    """`suspect(id, incarnation, by)` is called for a member that did not answer."""
+    """`accuse` is called for a member that did not answer."""
 
-    def __init__(self, context: GossipContext, suspect: Callable[[str, int, str], None]) -> None:
+    def __init__(self, context: GossipContext, accuse: Callable[[m.Suspect], None]) -> None:
         self.context = context
-        self._suspect = suspect
+        self._accuse = accuse
         self._rounds: dict[int, Round] = {}
         self._relays: dict[int, tuple[Address, int]] = {}  # relayed pings: (requester, its sequence number)
         self._urgent: list[str] = []
-        self._reconnect_at = context.timers.now + context.config.reconnect_interval
-
-    def start(self) -> None:
-        # Nodes started together should not probe in step.
-        self.context.timers.after(self.context.rng.random() * self.context.config.probe_interval, self._next)
 
     def prefer(self, peer: Peer) -> None:
         """Probe this suspect next, with a probability that makes about five members do so. They either confirm the
@@ -55,24 +48,29 @@ class Prober:
         if len(self._urgent) < 3 and peer.id not in self._urgent and self.context.rng.random() < chance:
             self._urgent.append(peer.id)
 
-    def _next(self) -> None:
-        context = self.context
-        if context.leaving:
-            return
-        target = None
-        while self._urgent and target is None:
-            target = context.members.get_live(self._urgent.pop(0))
-        target = target or self._next_due()
-        if target is not None:
-            self._begin(target)
-        if context.timers.now >= self._reconnect_at:  # a separate timer would wake an idle host
-            self._reconnect()
-        context.timers.after(context.awareness.scale(context.config.probe_interval), self._next)
+    def probe_members(self) -> Routine:
+        """Start one round in each interval. Also ping dead members, so that a partition heals however long it lasts."""
+        context, config = self.context, self.context.config
+        reconnect_at = context.timers.now + config.reconnect_interval
+        yield context.rng.random() * config.probe_interval  # nodes started together should not probe in step
+        while not context.leaving:
+            target = self._next_due()
+            if target is not None:
+                seq = context.next_seq()
+                self._rounds[seq] = Round(context.timers.run(self._probe(target, seq)))
+            if context.timers.now >= reconnect_at:  # a separate timer would wake an idle host
+                reconnect_at = context.timers.now + config.reconnect_interval
+                if dead := [peer for peer in context.members.gone() if peer.state == State.DEAD]:
+                    self._ping(context.rng.choice(dead), context.next_seq())
+            yield context.awareness.scale(config.probe_interval)
 
     def _next_due(self) -> Peer | None:
-        """The next member that has not sent us a packet recently. A node with a raised health score skips no member,
-        because it needs acks to lower the score."""
+        """A preferred suspect, or the next member that has not sent us a packet recently. A node with a raised health
+        score skips no member, because it needs acks to lower the score."""
         context = self.context
+        while self._urgent:
+            if suspect := context.members.get_live(self._urgent.pop(0)):
+                return suspect
         others = context.members.live_count - 1
         recent = context.config.skip_heard * min(2, others) * context.config.probe_interval
         if context.awareness.score:
@@ -83,78 +81,53 @@ class Prober:
                 return target
         return None
 
-    def _begin(self, target: Peer) -> None:
-        context = self.context
-        seq = context.next_seq()
+    def _probe(self, target: Peer, seq: int) -> Routine:
+        """One round. An ack cancels it."""
+        context, config = self.context, self.context.config
         context.counters["probes"] += 1
         self._ping(target, seq)
-        timer = context.timers.after(context.awareness.scale(context.config.probe_timeout), self._indirect, seq)
-        self._rounds[seq] = Round(target, timer)
+        yield context.awareness.scale(config.probe_timeout)
+
+        context.counters["probes_indirect"] += 1
+        relays = context.members.pick(config.indirect_checks, exclude=target.id)
+        for relay in relays:
+            context.send_to(relay, m.PingReq(seq, target.id, *target.address))
+        context.open_stream("ping", target.address, target.id, m.Ping(seq, target.id))
+        yield context.awareness.scale(config.probe_interval - config.probe_timeout)
+
+        context.counters["probes_failed"] += 1
+        nacks = self._rounds.pop(seq).nacks
+        context.awareness.add(max(0, len(relays) - nacks) if relays else 1)
+        if target.live:
+            self._accuse(m.Suspect(target.id, target.incarnation, context.me.id))
 
     def _ping(self, target: Peer, seq: int) -> None:
-        messages: list[m.Message] = [m.Ping(seq, target.id)]
-        if target.state != State.ALIVE:
-            messages.append(target.fact())  # the accused member receives the accusation with the ping
-        self.context.send_to(target, *messages)
+        """Ping a member by UDP. An accused member receives the accusation with the ping."""
+        accusation = () if target.state == State.ALIVE else (target.fact(),)
+        self.context.send_to(target, m.Ping(seq, target.id), *accusation)
 
-    def _indirect(self, seq: int) -> None:
-        context = self.context
-        config = context.config
-        round = self._rounds[seq]
-        target = round.target
-        context.counters["probes_indirect"] += 1
-        relays = context.members.pick(config.indirect_checks, {target.id})
-        round.relays = len(relays)
-        for relay in relays:
-            context.send_to(relay, m.PingReq(seq, target.id, target.host, target.port))
-        context.open_stream(StreamKind.PING, target.address, target.id, [m.Ping(seq, target.id)])
-        rest = context.awareness.scale(config.probe_interval - config.probe_timeout)
-        round.timer = context.timers.after(rest, self._end, seq)
-
-    def _end(self, seq: int) -> None:
-        context = self.context
-        round = self._rounds.pop(seq)
-        context.counters["probes_failed"] += 1
-        context.awareness.add(max(0, round.relays - round.nacks) if round.relays else 1)
-        if round.target.live:
-            self._suspect(round.target.id, round.target.incarnation, context.me.id)
-
-    def _reconnect(self) -> None:
-        """Ping one dead member, so that a partition heals from both sides however long it lasted."""
-        context = self.context
-        self._reconnect_at = context.timers.now + context.config.reconnect_interval
-        dead = [peer for peer in context.members.gone() if peer.state == State.DEAD]
-        if dead:
-            self.ping_accused(context.rng.choice(dead), stream=False)
-
-    def ping_accused(self, peer: Peer, *, stream: bool) -> None:
-        """Ping a suspect or dead member directly. The reply needs no round: any packet counts as a sign of life."""
-        context = self.context
-        seq = context.next_seq()
+    def last_check(self, peer: Peer) -> None:
+        """Ping a suspect by UDP and TCP. The reply needs no round: any packet counts as a sign of life."""
+        seq = self.context.next_seq()
         self._ping(peer, seq)
-        if stream:
-            context.open_stream(StreamKind.PING, peer.address, peer.id, [m.Ping(seq, peer.id)])
+        self.context.open_stream("ping", peer.address, peer.id, m.Ping(seq, peer.id))
 
     def ack(self, seq: int, stream: bool = False) -> None:
-        context = self.context
-        relay = self._relays.pop(seq, None)
-        if relay is not None:
-            context.send(relay[0], m.Ack(relay[1]))
-            return
-        round = self._rounds.pop(seq, None)
-        if round is None:
-            return
-        round.timer.cancel()
-        context.awareness.add(-1)
-        if stream:
-            context.counters["probes_tcp_only"] += 1
+        if seq in self._relays:
+            requester, their_seq = self._relays.pop(seq)
+            self.context.send(requester, m.Ack(their_seq))
+        elif seq in self._rounds:
+            self._rounds.pop(seq).timer.cancel()
+            self.context.awareness.add(-1)
+            if stream:
+                self.context.counters["probes_tcp_only"] += 1
 
     def nack(self, seq: int) -> None:
-        round = self._rounds.get(seq)
-        if round is not None and round.nacks < round.relays:
-            round.nacks += 1
+        if seq in self._rounds:
+            self._rounds[seq].nacks += 1
 
-    def relay(self, request: m.PingReq, requester: Address) -> None:
+    def relay(self, request: m.PingReq, requester: Address) -> Routine:
+        """Ping a member for the requester. Send a nack if it is silent. A late ack is still relayed for a while."""
         context = self.context
         if len(self._relays) >= context.config.relays_limit:
             context.counters["relays_refused"] += 1
@@ -162,11 +135,8 @@ class Prober:
         seq = context.next_seq()
         self._relays[seq] = requester, request.seq
         context.send((request.host, request.port), m.Ping(seq, request.target))
-        context.timers.after(context.config.probe_timeout * 0.8, self._send_nack, seq)
-
-    def _send_nack(self, seq: int) -> None:
-        """Send a nack to the requester. A late ack is still relayed for a while."""
+        yield context.config.probe_timeout * 0.8
         if seq in self._relays:
-            requester, their_seq = self._relays[seq]
-            self.context.send(requester, m.Nack(their_seq))
-            self.context.timers.after(self.context.config.probe_interval * 2, self._relays.pop, seq, None)
+            context.send(requester, m.Nack(request.seq))
+            yield context.config.probe_interval * 2
+            self._relays.pop(seq, None)

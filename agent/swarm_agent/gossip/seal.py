@@ -21,6 +21,7 @@ from one connection cannot be replayed in another.
 from __future__ import annotations
 
 import hmac
+import os
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -49,12 +50,15 @@ class Refused(Exception):
 
 
 class Keyring:
-    """Cluster keys; the first encrypts, all decrypt.
+    """The cluster's label and keys. The first key encrypts, all decrypt.
 
     To rotate without a lost packet: add the new key last everywhere, then move it to the front, then drop the old one.
     """
 
-    def __init__(self, keys: Sequence[bytes]) -> None:
+    def __init__(self, label: bytes, keys: Sequence[bytes]) -> None:
+        if len(label) > 255:
+            raise ValueError("the cluster label is longer than 255 bytes")
+        self.label = label
         self.replace(keys)
 
     def replace(self, keys: Sequence[bytes]) -> None:
@@ -72,16 +76,11 @@ def _derive(key: bytes, purpose: bytes, label: bytes, salt: bytes) -> AESGCM:
 
 
 class PacketSealer:
-    """Encrypts outgoing packets and decrypts incoming ones. `session`: 12 random bytes, new for each process."""
+    """Encrypts outgoing packets and decrypts incoming ones. Each sealer has its own random session."""
 
-    def __init__(self, label: bytes, ring: Keyring, session: bytes) -> None:
-        if len(session) != SESSION_SIZE:
-            raise ValueError(f"a session id has {SESSION_SIZE} bytes, not {len(session)}")
-        if len(label) > 255:
-            raise ValueError("the cluster label is longer than 255 bytes")
-        self._label = label
+    def __init__(self, ring: Keyring) -> None:
         self._ring = ring
-        self._session = session
+        self._session = os.urandom(SESSION_SIZE)
         self._sequence = 0
         self._own: tuple[bytes, AESGCM] | None = None
         self._others: OrderedDict[bytes, tuple[bytes, AESGCM]] = OrderedDict()
@@ -90,11 +89,11 @@ class PacketSealer:
     def seal(self, payload: bytes) -> bytes:
         key = self._ring.keys[0]
         if self._own is None or self._own[0] != key:
-            self._own = (key, _derive(key, b"packet", self._label, self._session))
+            self._own = (key, _derive(key, b"packet", self._ring.label, self._session))
         self._sequence += 1
         sequence = self._sequence.to_bytes(8, "big")
         header = bytes((SEAL_VERSION,)) + self._session + sequence
-        return header + self._own[1].encrypt(b"\0\0\0\0" + sequence, payload, header + self._label)
+        return header + self._own[1].encrypt(b"\0\0\0\0" + sequence, payload, header + self._ring.label)
 
     def open(self, datagram: bytes) -> tuple[bytes, int, bytes]:
         """Return session, sequence and payload. Raises Refused. An unauthenticated packet changes no state."""
@@ -104,7 +103,7 @@ class PacketSealer:
         session, sequence = header[1 : 1 + SESSION_SIZE], header[1 + SESSION_SIZE :]
         for key, cipher in self._ciphers(session):
             try:
-                payload = cipher.decrypt(b"\0\0\0\0" + sequence, datagram[HEADER_SIZE:], header + self._label)
+                payload = cipher.decrypt(b"\0\0\0\0" + sequence, datagram[HEADER_SIZE:], header + self._ring.label)
             except InvalidTag:
                 continue
             self._others[session] = (key, cipher)
@@ -122,7 +121,7 @@ class PacketSealer:
             yield known
         for key in keys:
             if known is None or key != known[0]:
-                yield key, _derive(key, b"packet", self._label, session)
+                yield key, _derive(key, b"packet", self._ring.label, session)
 
 
 @dataclass(slots=True)
@@ -171,11 +170,8 @@ class StreamSealer:
     The client seals with its first key. The server finds out which key that was, and answers with the same.
     """
 
-    def __init__(self, label: bytes, ring: Keyring, client: bool, nonce: bytes) -> None:
-        if len(nonce) != HELLO_SIZE - 1:
-            raise ValueError(f"a stream nonce has {HELLO_SIZE - 1} bytes, not {len(nonce)}")
-        self.hello = bytes((SEAL_VERSION,)) + nonce
-        self._label = label
+    def __init__(self, ring: Keyring, *, client: bool) -> None:
+        self.hello = bytes((SEAL_VERSION,)) + os.urandom(HELLO_SIZE - 1)
         self._ring = ring
         self._client = client
         self._salt = b""
@@ -191,7 +187,7 @@ class StreamSealer:
             raise Refused("foreign")
         self._salt = self.hello + hello if self._client else hello + self.hello
         if self._client:
-            self._cipher = _derive(self._ring.keys[0], b"stream", self._label, self._salt)
+            self._cipher = _derive(self._ring.keys[0], b"stream", self._ring.label, self._salt)
 
     def seal(self, message: bytes) -> bytes:
         """Frames (length, sealed bytes) that carry one message."""
@@ -201,15 +197,14 @@ class StreamSealer:
         for at in range(0, max(1, len(message)), FRAME_PLAIN):
             end = at + FRAME_PLAIN
             plain = bytes((end >= len(message),)) + message[at:end]  # the flag marks the last frame
-            sealed = self._cipher.encrypt(self._nonce(self._client, self._sent), plain, self._label)
+            sealed = self._cipher.encrypt(self._nonce(self._client, self._sent), plain, self._ring.label)
             self._sent += 1
             frames.append(len(sealed).to_bytes(4, "big") + sealed)
         return b"".join(frames)
 
     def open(self, frame: bytes) -> bytes | None:
         """The message that this frame completes, or None. Raises Refused."""
-        nonce = self._nonce(not self._client, self._received)
-        plain = self._open(nonce, frame)
+        plain = self._open(self._nonce(not self._client, self._received), frame)
         self._received += 1
         if not plain:
             raise Refused("foreign")
@@ -226,10 +221,10 @@ class StreamSealer:
 
     def _open(self, nonce: bytes, frame: bytes) -> bytes:
         """Decrypt a frame. The first frame that the server receives selects the key."""
-        derived = (_derive(key, b"stream", self._label, self._salt) for key in self._ring.keys)
+        derived = (_derive(key, b"stream", self._ring.label, self._salt) for key in self._ring.keys)
         for cipher in derived if self._cipher is None else [self._cipher]:
             try:
-                plain = cipher.decrypt(nonce, frame, self._label)
+                plain = cipher.decrypt(nonce, frame, self._ring.label)
             except InvalidTag:
                 continue
             self._cipher = cipher

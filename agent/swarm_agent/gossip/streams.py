@@ -13,8 +13,11 @@ preferably of the same source. They cannot lock members out: a member authentica
 from __future__ import annotations
 
 import asyncio
-import os
-from collections.abc import Awaitable, Callable
+import contextlib
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import cast
 
 from swarm_agent.background import end
 
@@ -25,74 +28,80 @@ from .types import Address
 CONNECT_TIMEOUT = 3.0
 IDLE_TIMEOUT = 10.0
 
-Guest = Callable[[asyncio.StreamWriter, Callable[[], None]], Awaitable[None]]
+Guest = Callable[[asyncio.StreamWriter, Callable[[], object]], Awaitable[None]]
 """Serves a connection of another protocol. It calls the callback once the peer has authenticated as a member."""
 PROOF_TIMEOUT = 5.0  # seconds allowed for the first authenticated message
 MAX_UNAUTHENTICATED, MAX_OF_SOURCE = 128, 16  # unauthenticated connections, in total and per address
 
 
-async def exchange(
-    to: Address,
-    label: bytes,
-    ring: Keyring,
-    request: bytes,
-    on_connected: Callable[[], None],
-    on_reply: Callable[[bytes], bytes],
-    timeout: float,
-) -> None:
-    """Send a request, pass the reply to on_reply, and send its result.
+@dataclass(frozen=True, slots=True)
+class SealedStream:
+    """One end of a connection. Its methods raise OSError, EOFError and Refused."""
 
-    Raises OSError, EOFError, TimeoutError, Refused, Malformed.
-    """
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    sealer: StreamSealer
+
+    async def ask(self, request: bytes) -> bytes:
+        """As the client, exchange hellos, send the first message and return the reply."""
+        self.writer.write(self.sealer.hello)
+        self.sealer.greet(await self.reader.readexactly(HELLO_SIZE))
+        await self.send(request)
+        return await self.receive()
+
+    async def send(self, message: bytes) -> None:
+        """Send the message, unless it is empty."""
+        if message:
+            self.writer.write(self.sealer.seal(message))
+            await self.writer.drain()
+
+    async def receive(self) -> bytes:
+        while True:
+            size = int.from_bytes(await self.reader.readexactly(4), "big")
+            if not 17 <= size <= FRAME_LIMIT:
+                raise Refused("foreign")
+            message = self.sealer.open(await self.reader.readexactly(size))
+            if message is not None:
+                return message
+
+
+@contextlib.asynccontextmanager
+async def connect(to: Address, ring: Keyring, timeout: float) -> AsyncIterator[SealedStream]:
+    """Open a connection for at most `timeout` seconds. Raises OSError, TimeoutError."""
     async with asyncio.timeout(min(CONNECT_TIMEOUT, timeout)):
         reader, writer = await asyncio.open_connection(*to)
-    on_connected()
-    try:
+    with contextlib.closing(writer):
         async with asyncio.timeout(timeout):
-            sealer = StreamSealer(label, ring, True, os.urandom(HELLO_SIZE - 1))
-            writer.write(sealer.hello)
-            sealer.greet(await reader.readexactly(HELLO_SIZE))
-            writer.write(sealer.seal(request))
-            await writer.drain()
-            final = on_reply(await _message(reader, sealer))
-            if final:
-                writer.write(sealer.seal(final))
-                await writer.drain()
-            writer.write_eof()
-    finally:
-        writer.close()
+            yield SealedStream(reader, writer, StreamSealer(ring, client=True))
 
 
+@dataclass(eq=False)
 class StreamServer:
-    """Serves peers' exchanges. `serve` returns the reply to a message. `count` increments an error counter by name."""
+    """Serves peers' exchanges. `serve` returns the reply to a message. Errors are counted in `counters`."""
 
-    def __init__(
-        self, label: bytes, ring: Keyring, serve: Callable[[bytes], bytes], count: Callable[[str], None]
-    ) -> None:
-        self._label = label
-        self._ring = ring
-        self._serve = serve
-        self._count = count
-        self.guests: dict[bytes, Guest] = {}  # by the first HELLO_SIZE bytes
-        self._open: set[asyncio.Task[None]] = set()
-        self._unauthenticated: dict[asyncio.Task[None], str] = {}  # source address of each, oldest first
+    ring: Keyring
+    serve: Callable[[bytes], bytes]
+    counters: Counter[str]
+    guests: dict[bytes, Guest] = field(default_factory=dict)  # by the first HELLO_SIZE bytes
+    _open: set[asyncio.Task[None]] = field(default_factory=set)
+    _unauthenticated: dict[asyncio.Task[None], str] = field(default_factory=dict)  # their sources, oldest first
 
     async def handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one connection. This is the callback for asyncio.start_server."""
-        task = asyncio.current_task()
-        assert task is not None
+        task = cast("asyncio.Task[None]", asyncio.current_task())
         source = str((writer.get_extra_info("peername") or ("",))[0])
         self._make_room(source)
         self._open.add(task)
         self._unauthenticated[task] = source
+        stream = SealedStream(reader, writer, StreamSealer(self.ring, client=False))
         try:
-            await self._serve_connection(reader, writer, lambda: self._authenticated(task))
+            await self._serve_connection(stream, lambda: self._unauthenticated.pop(task, None))
         except Refused as refused:
-            self._count(f"streams_refused_{refused}")
+            self.counters[f"streams_refused_{refused}"] += 1
         except Malformed:
-            self._count("streams_refused_malformed")
+            self.counters["streams_refused_malformed"] += 1
         except (OSError, EOFError, TimeoutError):
-            self._count("streams_broken")
+            self.counters["streams_broken"] += 1
         except asyncio.CancelledError:
             pass  # close(): asyncio's protocol would report a cancelled handler as a failure
         finally:
@@ -100,55 +109,36 @@ class StreamServer:
             self._unauthenticated.pop(task, None)
             writer.close()
 
-    def _authenticated(self, task: asyncio.Task[None]) -> None:
-        self._unauthenticated.pop(task, None)
-
     def _make_room(self, source: str) -> None:
         """Close the oldest unauthenticated connection if there are too many."""
         same = [task for task, other in self._unauthenticated.items() if other == source]
         candidates = same if len(same) >= MAX_OF_SOURCE else list(self._unauthenticated)
         if len(same) >= MAX_OF_SOURCE or len(candidates) >= MAX_UNAUTHENTICATED:
-            self._count("streams_too_many")
+            self.counters["streams_too_many"] += 1
             del self._unauthenticated[candidates[0]]
             candidates[0].cancel()
 
-    async def _serve_connection(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authenticated: Callable[[], None]
-    ) -> None:
-        sealer = StreamSealer(self._label, self._ring, False, os.urandom(HELLO_SIZE - 1))
+    async def _serve_connection(self, stream: SealedStream, authenticated: Callable[[], object]) -> None:
         timeout = PROOF_TIMEOUT
         async with asyncio.timeout(timeout):
-            hello = await reader.readexactly(HELLO_SIZE)
+            hello = await stream.reader.readexactly(HELLO_SIZE)
         if hello in self.guests:
-            await self.guests[hello](writer, authenticated)
+            await self.guests[hello](stream.writer, authenticated)
             return
-        sealer.greet(hello)
-        writer.write(sealer.hello)
+        stream.sealer.greet(hello)
+        stream.writer.write(stream.sealer.hello)
         while True:
-            async with asyncio.timeout(timeout):
-                try:
-                    message = await _message(reader, sealer)
-                except asyncio.IncompleteReadError as error:
-                    if not error.partial:
-                        return
-                    raise
+            try:
+                async with asyncio.timeout(timeout):
+                    message = await stream.receive()
+            except asyncio.IncompleteReadError as error:
+                if not error.partial:
+                    return
+                raise
             authenticated()
             timeout = IDLE_TIMEOUT
-            answer = self._serve(message)
-            if answer:
-                writer.write(sealer.seal(answer))
-                async with asyncio.timeout(IDLE_TIMEOUT):
-                    await writer.drain()
+            async with asyncio.timeout(timeout):
+                await stream.send(self.serve(message))
 
     async def close(self) -> None:
         await end(*self._open)
-
-
-async def _message(reader: asyncio.StreamReader, sealer: StreamSealer) -> bytes:
-    while True:
-        size = int.from_bytes(await reader.readexactly(4), "big")
-        if not 17 <= size <= FRAME_LIMIT:
-            raise Refused("foreign")
-        message = sealer.open(await reader.readexactly(size))
-        if message is not None:
-            return message

@@ -7,7 +7,7 @@
 An entry is (member, incarnation, incarnation of its address, state, version of its rows). So the exchange carries every
 kind of fact, a member before its rows. It runs over TCP:
 
-- on join,
+- on join, and with seeds that are not live members,
 - when a peer's digest has differed from ours for a while, and ours has not changed in that time,
 - each sync_interval as a backstop.
 
@@ -23,19 +23,17 @@ from . import messages as m
 from .context import GossipContext
 from .members import Peer
 from .rows import Rows
-from .types import Address, OpenExchange, State, StreamKind
+from .timers import Routine
+from .types import Address, OpenExchange, State
 
 
 class AntiEntropy:
     def __init__(self, context: GossipContext, rows: Rows) -> None:
         self.context = context
         self.rows = rows
+        self.seeds: tuple[Address, ...] = ()
         self._running = 0
         self._last = context.timers.now - context.config.sync_gap
-
-    def start(self) -> None:
-        config = self.context.config
-        self.context.timers.after(config.sync_interval * (0.5 + self.context.rng.random() / 2), self._periodic)
 
     def note_digest(self, peer: Peer, digest: int) -> None:
         """Compare a live peer's digest with ours. Start an exchange if the difference persists."""
@@ -61,19 +59,29 @@ class AntiEntropy:
     def _free(self) -> bool:
         return self._running == 0 and self.context.timers.now - self._last >= self.context.config.sync_gap
 
-    def _periodic(self) -> None:
+    def sync_periodically(self) -> Routine:
+        context, interval = self.context, self.context.config.sync_interval
+        yield interval * (0.5 + context.rng.random() / 2)
+        while not context.leaving:
+            for peer in context.members.pick(1):
+                self.begin(peer.address, peer.id)
+            yield interval * (1 + max(0, math.ceil(math.log2(context.members.live_count) - 5)))
+
+    def contact_seeds(self) -> Routine:
+        """Retry one seed at a time among those at whose address no member is live."""
         context = self.context
-        if context.leaving:
-            return
-        for peer in context.members.pick(1):
-            self.begin(peer.address, peer.id)
-        scale = 1 + max(0, math.ceil(math.log2(context.members.live_count) - 5))
-        context.timers.after(context.config.sync_interval * scale, self._periodic)
+        yield context.config.seed_interval
+        while not context.leaving:
+            absent = [seed for seed in self.seeds if seed != context.me.address and context.members.at(seed) is None]
+            if absent:
+                self.begin(context.rng.choice(absent))
+            yield context.config.seed_interval
 
     def begin(self, to: Address, peer: str = "") -> None:
+        """Start a full exchange with the node at that address."""
         self._running += 1
         self._last = self.context.timers.now
-        self.context.open_stream(StreamKind.SYNC, to, peer, [self.context.me.alive(), m.Sync(tuple(self._entries()))])
+        self.context.open_stream("sync", to, peer, self.context.me.info, m.Sync(tuple(self._entries())))
 
     def answer(self, sync: m.Sync) -> list[m.Message]:
         """The reply to a Sync: updates for the sender, then what we want from it."""
@@ -102,8 +110,8 @@ class AntiEntropy:
 
     def _entry(self, member: Peer) -> m.SyncEntry:
         log = self.rows.log(member.id)
-        epoch, sequence = log.version if log is not None else (member.epoch, 0)
-        return m.SyncEntry(member.id, member.incarnation, member.info, int(member.state), epoch, sequence)
+        epoch, sequence = log.version if log is not None else (member.info.epoch, 0)
+        return m.SyncEntry(member.id, member.incarnation, member.info.incarnation, int(member.state), epoch, sequence)
 
     def _entries(self) -> list[m.SyncEntry]:
         return [self._entry(member) for member in (self.context.me, *self.context.members)][: m.MAX_ENTRIES]
@@ -143,8 +151,8 @@ class AntiEntropy:
         if entry is None and member.state == State.LEFT:
             return []
         facts: list[m.Message] = []
-        if entry is None or entry.info < member.info:
-            facts.append(member.alive())
+        if entry is None or entry.info < member.info.incarnation:
+            facts.append(member.info)
         known = (entry.incarnation, entry.state) if entry is not None else (-1, 0)
         if member.state != State.ALIVE and (member.incarnation, int(member.state)) > known:
             facts.append(member.fact())

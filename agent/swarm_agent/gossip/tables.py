@@ -22,10 +22,10 @@ Pitfalls:
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .messages import Delta, DeltaRow, Record
-from .types import Row, RowVersion
+from .types import NO_VERSION, Row, RowVersion
 
 Key = tuple[str, str]
 
@@ -40,19 +40,21 @@ class RowEntry:
     epoch: int
     sequence: int
     value: bytes | None
+    replaces: tuple[int, ...] = ()  # only the owner keeps them
 
 
+@dataclass(slots=True, eq=False)
 class RowLog:
-    """Rows of one owner. `highest`: highest version known to exist."""
+    """Rows of one owner."""
 
-    def __init__(self, owner: str, epoch: int = 0) -> None:
-        self.owner = owner
-        self.epoch = epoch
-        self.watermark = 0
-        self.ahead: set[int] = set()
-        self.entries: dict[Key, RowEntry] = {}
-        self.floor = 0
-        self.highest = RowVersion(epoch, 0)
+    owner: str
+    epoch: int = 0
+    watermark: int = 0
+    floor: int = 0
+    ahead: set[int] = field(default_factory=set)
+    entries: dict[Key, RowEntry] = field(default_factory=dict)
+    highest: RowVersion = NO_VERSION  # the highest version known to exist
+    applied: RowVersion = NO_VERSION  # the version that this host's kernel and DNS have applied
 
     @property
     def version(self) -> RowVersion:
@@ -78,30 +80,25 @@ class RowLog:
             if name == table and entry.value is not None:
                 yield Row(self.owner, key, entry.value, RowVersion(entry.epoch, entry.sequence))
 
-    def write(self, table: str, key: str, value: bytes | None) -> tuple[Record, int]:
-        """Write a change. Return its record and the sequence of the row's previous change (0 if none)."""
-        old = self.entries.get((table, key))
+    def write(self, table: str, key: str, value: bytes | None, replaces: tuple[int, ...] = ()) -> Record:
+        """Write a change and return its record."""
         self.watermark += 1
-        self.entries[table, key] = RowEntry(self.epoch, self.watermark, value)
-        self.highest = self.version
-        return Record(self.owner, self.epoch, self.watermark, table, key, value), old.sequence if old else 0
+        self.entries[table, key] = RowEntry(self.epoch, self.watermark, value, replaces)
+        return Record(self.owner, self.epoch, self.watermark, table, key, value, replaces)
 
     def restamp(self, epoch: int) -> None:
         """Move our history to a higher epoch, because a peer remembers a process of ours with a later timestamp."""
         self.epoch = epoch
         for entry in self.entries.values():
             entry.epoch = epoch
-        self.highest = self.version
 
     def switch(self, epoch: int) -> bool:
         """Switch to a new process of the owner. Return True if rows of the previous one are now stale."""
         if epoch <= self.epoch:
             return False
         self.epoch = epoch
-        self.watermark = 0
+        self.watermark = self.floor = 0
         self.ahead.clear()
-        self.floor = 0
-        self.highest = max(self.highest, RowVersion(epoch, 0))
         return bool(self.entries)
 
     def invalidate(self) -> None:
@@ -198,9 +195,7 @@ class RowLog:
         self.watermark = watermark
         while self.watermark + 1 in self.ahead:
             self.watermark += 1
-            self.ahead.discard(self.watermark)
-        if self.ahead:
-            self.ahead = {n for n in self.ahead if n > self.watermark}
+        self.ahead = {n for n in self.ahead if n > self.watermark}
         base = self.entries.get(BASELINE)
         if base is not None and base.epoch == self.epoch and base.sequence <= self.watermark:
             self.drop_stale()

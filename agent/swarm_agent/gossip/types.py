@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import enum
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import msgspec
 
 Address = tuple[str, int]
+StreamKind = Literal["ping", "pull", "sync"]
 
 
 class State(enum.IntEnum):
@@ -35,10 +36,13 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class RowVersion(NamedTuple):
-    """A change's position in its owner's history: the process's first incarnation, then a sequence from 1."""
+    """A change's position in its owner's history: the first incarnation of the process, then a sequence from 1."""
 
-    incarnation: int
+    epoch: int
     sequence: int
+
+
+NO_VERSION = RowVersion(0, 0)
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -48,12 +52,6 @@ class Row(msgspec.Struct, frozen=True):
     key: str
     value: bytes
     version: RowVersion
-
-
-class StreamKind(enum.Enum):
-    PING = "ping"
-    PULL = "pull"
-    SYNC = "sync"
 
 
 class SendPacket(msgspec.Struct, frozen=True):
@@ -70,6 +68,7 @@ class OpenExchange(msgspec.Struct, frozen=True):
     to: Address
     peer: str  # "" when only the address is known
     request: bytes
+    owner: str = ""  # for a pull: whose rows it requests
 
 
 class MemberChanged(msgspec.Struct, frozen=True):
@@ -79,26 +78,13 @@ class MemberChanged(msgspec.Struct, frozen=True):
     old: State | None
 
 
-class RowsChanged(msgspec.Struct, frozen=True):
-    """A visible row was added, changed or removed."""
+class Changed(enum.Enum):
+    ROWS = "a visible row was added, changed or removed"
+    ACKS = "a member acknowledged more of our rows"
 
 
-class AckChanged(msgspec.Struct, frozen=True):
-    """A member acknowledged more of our rows, or the membership changed during a wait for acknowledgements."""
+Effect = SendPacket | OpenExchange | MemberChanged | Changed
 
 
-class Notice(msgspec.Struct, frozen=True):
-    """A warning for the log."""
-
-    text: str
-
-
-Effect = SendPacket | OpenExchange | MemberChanged | RowsChanged | AckChanged | Notice
-
-
-class GossipError(Exception):
-    """Base class of the errors that this package raises to its callers."""
-
-
-class RowTooLarge(GossipError):
-    """A row, or the total of this node's rows, exceeds the size limit."""
+class TooLarge(Exception):
+    """A row, the total of this node's rows, or its meta exceeds the size limit."""

@@ -207,7 +207,7 @@ class ImageSharing:
 
     # --- for other hosts ---------------------------------------------------------------------------------------------
 
-    async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], None]) -> None:
+    async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], object]) -> None:
         """Serve images on a connection whose greeting has been read."""
         connection = socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno()))
         writer.transport.abort()  # closes only the event loop's descriptor; the duplicate stays open
@@ -223,6 +223,6 @@ class ImageSharing:
             raise
 
 
-def _threadsafe(callback: Callable[..., None]) -> Callable[..., Any]:
+def _threadsafe(callback: Callable[..., object]) -> Callable[..., Any]:
     """Wrap a callback so that a thread can call it. It runs in this event loop."""
     return partial(asyncio.get_running_loop().call_soon_threadsafe, callback)

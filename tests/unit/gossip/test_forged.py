@@ -5,20 +5,20 @@ from __future__ import annotations
 import random
 
 from swarm_agent.gossip import messages as m
+from swarm_agent.gossip.config import GossipConfig
+from swarm_agent.gossip.context import GossipContext
 from swarm_agent.gossip.core import CLOCKS_DIFFER, GossipCore
 from swarm_agent.gossip.seal import Keyring, PacketSealer
 from swarm_agent.gossip.types import State
 
 NOW = 1_800_000_000_000  # milliseconds since 1970, when all nodes start
-RING = Keyring([bytes(32)])
+RING = Keyring(b"lab", [bytes(32)])
 SENDER = ("10.0.0.9", 7946)
 
 
 def core(id: str = "n1", **more: object) -> GossipCore:
-    made = GossipCore(
-        id, "10.0.0.1", 7946, label=b"lab", ring=RING, rng=random.Random(1), now=0.0, incarnation=NOW,
-        session=id.encode().ljust(12), **more,
-    )  # type: ignore[arg-type]  # fmt: skip
+    me = m.Alive(id, NOW, "10.0.0.1", 7946, NOW, b"")
+    made = GossipCore(GossipContext(me, RING, GossipConfig(), random.Random(1), 0.0), **more)  # type: ignore[arg-type]
     made.set_wall_clock(NOW)
     made.start(0.0)
     return made
@@ -28,7 +28,7 @@ class Liar:
     """Sends arbitrary messages in the name of n9."""
 
     def __init__(self) -> None:
-        self._sealer = PacketSealer(b"lab", RING, b"s" * 12)
+        self._sealer = PacketSealer(RING)
 
     def tell(self, victim: GossipCore, *messages: m.Message, now: float = 1.0) -> None:
         header = m.begin(m.Header("n9", NOW, NOW, 0, 0))
@@ -52,10 +52,10 @@ def test_an_accusation_from_the_future_is_ignored_and_others_can_be_refuted() ->
     assert victim.context.me.incarnation == latest + 1
     # Other nodes reject this incarnation as too new. They accept it 1 ms later.
     other, witness = core("n3"), Liar()
-    witness.tell(other, victim.context.me.alive())
+    witness.tell(other, victim.context.me.info)
     assert other.context.members.get("n1") is None
     other.set_wall_clock(NOW + 1)
-    witness.tell(other, victim.context.me.alive())
+    witness.tell(other, victim.context.me.info)
     assert other.context.members.get("n1") is not None
 
 
@@ -72,6 +72,6 @@ def test_only_admitted_members_are_accepted_from_packets_and_streams() -> None:
     victim, liar = core(admit=lambda fact: fact.id == "n2"), Liar()
     liar.tell(victim, honest(), *(honest(f"invented{number}") for number in range(20)))
     said = m.pack(m.begin(m.Header("n9", NOW, NOW, 0, 0)), [m.encode(honest("another"))], m.STREAM_FRAME)
-    victim.serve(2.0, said)
+    victim.serve(said)
     assert [peer.id for peer in victim.context.members] == ["n2"]
     assert victim.context.counters["members_refused"] == 21

@@ -35,15 +35,16 @@ def test_mutated_messages_stay_within_limits(seed: int) -> None:
 
 def test_empty_frames_do_not_accumulate() -> None:
     """Regression: a key holder could send any number of empty frames, and the receiver stored them all."""
-    client = StreamSealer(b"lab", Keyring([bytes(32)]), True, b"c" * 16)
-    server = StreamSealer(b"lab", Keyring([bytes(32)]), False, b"s" * 16)
+    client = StreamSealer(Keyring(b"lab", [bytes(32)]), client=True)
+    server = StreamSealer(Keyring(b"lab", [bytes(32)]), client=False)
     client.greet(server.hello)
     server.greet(client.hello)
     cipher = client._cipher
     assert cipher is not None
     with pytest.raises(Refused):
         server.open(cipher.encrypt(client._nonce(True, 0), b"", b"lab"))
-    server = StreamSealer(b"lab", Keyring([bytes(32)]), False, b"s" * 16)
+    hello, server = server.hello, StreamSealer(Keyring(b"lab", [bytes(32)]), client=False)
+    server.hello = hello  # the client's key depends on it
     server.greet(client.hello)
     for number in range(3):
         assert server.open(cipher.encrypt(client._nonce(True, number), b"\0", b"lab")) is None

@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from swarm_agent.gossip.broadcast import Queue, Rank, sends
 from swarm_agent.gossip.config import GossipConfig
 from swarm_agent.gossip.members import Digest, MemberList, Peer
+from swarm_agent.gossip.messages import Alive
 from swarm_agent.gossip.suspicion import Awareness, Suspicion, allowance, minimum, timeout
-from swarm_agent.gossip.timers import Timers
+from swarm_agent.gossip.timers import Routine, Timers
 from swarm_agent.gossip.types import State
 
 
@@ -71,7 +72,26 @@ def test_timers_fire_in_order_and_not_when_cancelled() -> None:
     timers.wake(10.25)
     timers.fire()
     assert fired == ["a", "b"]
-    assert timers.next() is None
+    assert timers.next() == math.inf
+
+
+def test_a_routine_starts_at_once_and_runs_until_it_ends_or_is_cancelled() -> None:
+    timers = Timers(0.0, stall=5.0)
+    steps: list[str] = []
+
+    def routine(name: str) -> Routine:
+        for step in range(3):
+            steps.append(f"{name}{step}")
+            yield 1.0
+
+    timers.run(routine("a"))
+    cancelled = timers.run(routine("b"))
+    for clock in (1.0, 2.0, 3.0):
+        timers.wake(clock)
+        timers.fire()
+        cancelled.cancel()
+    assert steps == ["a0", "b0", "a1", "b1", "a2"]
+    assert timers.next() == math.inf
 
 
 def test_a_pause_does_not_count_for_any_deadline() -> None:
@@ -113,35 +133,35 @@ def test_sends_per_fact(members: int, count: int) -> None:
 
 def test_send_order_is_membership_then_own_rows_then_relayed_rows() -> None:
     queue = Queue(100)
-    queue.put("relayed", "", Rank.RELAYED, b"r" * 10)
-    queue.put("own", "", Rank.OWN, b"o" * 10)
-    queue.put("dead", "x", Rank.MEMBERSHIP, b"m" * 10)
+    queue.put("relayed", Rank.RELAYED, b"r" * 10)
+    queue.put("own", Rank.OWN, b"o" * 10)
+    queue.put("dead", Rank.MEMBERSHIP, b"m" * 10)
     assert queue.fill("p", 24, 5) == [b"m" * 10, b"o" * 10]
     assert queue.fill("p", 1000, 5)[2] == b"r" * 10
 
 
 def test_the_least_sent_fact_goes_first_and_is_dropped_at_its_send_limit() -> None:
     queue = Queue(100)
-    queue.put("a", "", Rank.OWN, b"a")
+    queue.put("a", Rank.OWN, b"a")
     assert queue.fill("p", 3, 3) == [b"a"]
-    queue.put("b", "", Rank.OWN, b"b")
+    queue.put("b", Rank.OWN, b"b")
     assert [queue.fill("p", 3, 3)[0] for _ in range(5)] == [b"b", b"b", b"a", b"b", b"a"]
     assert len(queue) == 0
 
 
-def test_a_newer_fact_replaces_the_older_of_its_subject_and_a_group_can_be_dropped() -> None:
+def test_a_newer_fact_replaces_the_older_of_its_subject_and_those_of_a_member_can_be_dropped() -> None:
     queue = Queue(100)
-    queue.put(("suspect", "x", "a"), "x", Rank.MEMBERSHIP, b"1")
-    queue.put(("suspect", "x", "b"), "x", Rank.MEMBERSHIP, b"2")
-    queue.put(("suspect", "x", "a"), "x", Rank.MEMBERSHIP, b"3")
+    queue.put(("x", "a"), Rank.MEMBERSHIP, b"1")
+    queue.put(("x", "b"), Rank.MEMBERSHIP, b"2")
+    queue.put(("x", "a"), Rank.MEMBERSHIP, b"3")
     assert sorted(queue.fill("p", 100, 9)) == [b"2", b"3"]
-    queue.cancel_group("x")
+    queue.cancel_member("x")
     assert len(queue) == 0
 
 
 def test_a_fact_without_a_possible_recipient_expires() -> None:
     queue = Queue(100)
-    queue.put("row", "", Rank.RELAYED, b"x", frozenset({"p"}))
+    queue.put("row", Rank.RELAYED, b"x", frozenset({"p"}))
     for _ in range(30):
         assert queue.fill("p", 100, 6) == []
         queue.end_round(6)
@@ -150,10 +170,10 @@ def test_a_fact_without_a_possible_recipient_expires() -> None:
 
 def test_a_full_queue_drops_what_was_sent_most() -> None:
     queue = Queue(2)
-    queue.put("old", "", Rank.OWN, b"1")
+    queue.put("old", Rank.OWN, b"1")
     queue.fill("p", 100, 9)
-    queue.put("new", "", Rank.OWN, b"2")
-    queue.put("newest", "", Rank.OWN, b"3")
+    queue.put("new", Rank.OWN, b"2")
+    queue.put("newest", Rank.OWN, b"3")
     assert "old" not in queue and "new" in queue and queue.dropped == 1
 
 
@@ -163,29 +183,33 @@ def test_a_packet_stays_within_budget_and_only_its_content_counts_as_sent(
 ) -> None:
     queue = Queue(100)
     for number, (rank, size) in enumerate(items):
-        queue.put(number, "", rank, bytes([rank]) * size)
+        queue.put(number, rank, bytes([rank]) * size)
     picked = queue.fill("p", budget, 5)
     assert sum(len(data) + 2 for data in picked) <= budget
     charged = sum(entry.sent for entries in queue._entries for entry in entries.values())
     assert charged == len(picked)
 
 
+def alive(number: int, incarnation: int = 1) -> Alive:
+    return Alive(f"p{number}", incarnation, "10.0.0.1", 1000 + number, 1, b"")
+
+
 def peers(count: int, rng: random.Random) -> MemberList:
     members = MemberList(rng)
     for number in range(count):
-        members.add(Peer(f"p{number}", "10.0.0.1", 1000 + number, 1, 1, b"", 0.0))
+        members.add(Peer(alive(number), 1, 0.0))
     return members
 
 
-@given(st.integers(0, 90), st.integers(0, 8), st.sets(st.integers(0, 99), max_size=12), st.integers())
+@given(st.integers(0, 90), st.integers(0, 8), st.integers(0, 99), st.integers())
 def test_picks_are_distinct_not_excluded_and_as_many_as_possible(
-    count: int, wanted: int, excluded: set[int], seed: int
+    count: int, wanted: int, excluded: int, seed: int
 ) -> None:
     members = peers(count, random.Random(seed))
-    exclude = {f"p{n}" for n in excluded}
+    exclude = f"p{excluded}"
     picked = [peer.id for peer in members.pick(wanted, exclude)]
-    assert len(set(picked)) == len(picked) == min(wanted, len({f"p{n}" for n in range(count)} - exclude))
-    assert not exclude & set(picked)
+    assert len(set(picked)) == len(picked) == min(wanted, len({f"p{n}" for n in range(count)} - {exclude}))
+    assert exclude not in picked
 
 
 @given(st.lists(st.tuples(st.integers(0, 9), st.sampled_from(list(State))), max_size=60), st.integers(0, 1000))
@@ -212,12 +236,12 @@ def test_the_digest_does_not_depend_on_the_order_of_updates(steps: list[tuple[in
     digest, known = Digest(), {}
     for number, value, keep in steps:
         if keep:
-            digest.put(f"p{number}", value, 1, 1)
+            digest.put(alive(number, value), 1)
             known[number] = value
         else:
             digest.drop(f"p{number}")
             known.pop(number, None)
     fresh = Digest()
     for number in sorted(known, reverse=True):
-        fresh.put(f"p{number}", known[number], 1, 1)
+        fresh.put(alive(number, known[number]), 1)
     assert digest.value == fresh.value

@@ -10,6 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarm_agent.gossip import messages as m
+from swarm_agent.gossip.config import GossipConfig
+from swarm_agent.gossip.context import GossipContext
 from swarm_agent.gossip.core import GossipCore
 from swarm_agent.gossip.seal import OVERHEAD, WINDOW, Keyring, PacketSealer, Refused, ReplayGuard, StreamSealer
 
@@ -29,8 +31,8 @@ MESSAGES: list[m.Message] = [
 ]
 
 
-def sealer(label: bytes = b"lab", keys: list[bytes] | None = None, session: bytes = b"s" * 12) -> PacketSealer:
-    return PacketSealer(label, Keyring(keys or [KEY]), session)
+def sealer(label: bytes = b"lab", keys: list[bytes] | None = None) -> PacketSealer:
+    return PacketSealer(Keyring(label, keys or [KEY]))
 
 
 @pytest.mark.parametrize("frame", [m.PACKET_FRAME, m.STREAM_FRAME])
@@ -61,8 +63,8 @@ def test_too_many_messages_invalidate_the_packet() -> None:
 def test_sealed_packets_open_with_any_key_of_the_ring_and_the_overhead_is_known() -> None:
     packet = sealer(keys=[KEY2]).seal(b"hello")
     assert len(packet) == len(b"hello") + OVERHEAD
-    receiver = sealer(keys=[KEY, KEY2], session=b"r" * 12)
-    assert receiver.open(packet) == (b"s" * 12, 1, b"hello")
+    receiver = sealer(keys=[KEY, KEY2])
+    assert receiver.open(packet) == (packet[1:13], 1, b"hello")
     assert receiver.secondary == 1
     with pytest.raises(Refused, match="undecryptable"):
         sealer(keys=[KEY, KEY3]).open(packet)
@@ -74,8 +76,8 @@ def test_packets_of_another_cluster_with_the_same_key_are_refused() -> None:
 
 
 def test_a_key_removed_from_the_ring_no_longer_opens_packets() -> None:
-    ring = Keyring([KEY, KEY2])
-    receiver = PacketSealer(b"lab", ring, b"r" * 12)
+    ring = Keyring(b"lab", [KEY, KEY2])
+    receiver = PacketSealer(ring)
     sender = sealer(keys=[KEY2])
     receiver.open(sender.seal(b"one"))
     ring.replace([KEY])
@@ -88,14 +90,14 @@ def test_a_packet_with_any_changed_byte_is_refused(place: int, flip: int) -> Non
     packet = bytearray(sealer().seal(b"x" * 60))
     packet[place] ^= flip
     with pytest.raises(Refused):
-        sealer(session=b"r" * 12).open(bytes(packet))
+        sealer().open(bytes(packet))
 
 
 def test_a_wrong_key_size_or_an_empty_ring_gives_a_clear_error() -> None:
     with pytest.raises(ValueError, match="16 bytes, it must have 32"):
-        Keyring([bytes(16)])
+        Keyring(b"lab", [bytes(16)])
     with pytest.raises(ValueError, match="empty"):
-        Keyring([])
+        Keyring(b"lab", [])
 
 
 @given(st.lists(st.integers(1, 3 * WINDOW), max_size=200))
@@ -125,8 +127,8 @@ def test_a_session_belongs_to_its_sender_and_impostors_cannot_evict_it() -> None
 
 
 def streams(client_keys: list[bytes], server_keys: list[bytes]) -> tuple[StreamSealer, StreamSealer]:
-    client = StreamSealer(b"lab", Keyring(client_keys), True, b"c" * 16)
-    server = StreamSealer(b"lab", Keyring(server_keys), False, b"s" * 16)
+    client = StreamSealer(Keyring(b"lab", client_keys), client=True)
+    server = StreamSealer(Keyring(b"lab", server_keys), client=False)
     client.greet(server.hello)
     server.greet(client.hello)
     return client, server
@@ -163,10 +165,8 @@ def test_frames_cannot_be_replayed_or_reflected() -> None:
 
 
 def node() -> GossipCore:
-    core = GossipCore(
-        "me", "10.0.0.9", 7946, label=b"lab", ring=Keyring([KEY]), rng=random.Random(1), now=0.0, incarnation=100,
-        session=b"m" * 12,
-    )  # fmt: skip
+    me = m.Alive("me", 100, "10.0.0.9", 7946, 100, b"")
+    core = GossipCore(GossipContext(me, Keyring(b"lab", [KEY]), GossipConfig(), random.Random(1), 0.0))
     core.start(0.0)
     core.membership.alive(m.Alive("n1", 5, "10.0.0.1", 7946, 5, b""))
     core.take()
@@ -253,9 +253,9 @@ def test_no_sequence_of_valid_messages_breaks_a_node(story: list[tuple[list[m.Me
     for said, pause in story:
         packed = m.pack(m.begin(HEADER), [m.encode(x) for x in said])
         core.receive(now, ("10.0.0.1", 7946), peer.seal(packed))
-        core.serve(now, m.pack(m.begin(HEADER), [m.encode(x) for x in said], m.STREAM_FRAME))
+        core.serve(m.pack(m.begin(HEADER), [m.encode(x) for x in said], m.STREAM_FRAME))
         now += pause
-        while (deadline := core.next_deadline()) is not None and deadline <= now:
+        while (deadline := core.next_deadline()) <= now:
             core.tick(deadline)
         for effect in core.take():
             data = getattr(effect, "data", b"")

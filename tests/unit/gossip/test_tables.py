@@ -18,7 +18,7 @@ def values(log: RowLog) -> dict[str, bytes]:
 
 def owner(*changes: tuple[str, bytes | None]) -> tuple[RowLog, list[m.Record]]:
     log = RowLog("o", 5)
-    return log, [log.write("t", key, value)[0] for key, value in changes]
+    return log, [log.write("t", key, value) for key, value in changes]
 
 
 def replica(epoch: int = 5) -> RowLog:
@@ -96,8 +96,8 @@ def test_rows_of_the_earlier_process_stay_until_the_baseline() -> None:
     for record in records:
         log.merge_record(record)
     again = RowLog("o", 9)
-    kept = again.write("t", "kept", b"2")[0]
-    base = again.write(*BASELINE, b"")[0]
+    kept = again.write("t", "kept", b"2")
+    base = again.write(*BASELINE, b"")
     assert log.switch(9)
     log.merge_record(base)
     assert values(log) == {"kept": b"1", "gone": b"1"}, "the baseline counts once nothing before it is missing"
@@ -131,7 +131,7 @@ def test_any_delivery_order_converges_and_keeps_the_watermark_correct(
     replicas = [replica() for _ in range(3)]
     pending: list[tuple[int, m.Record]] = []
     for key, value in story:
-        record, _ = source.write("t", key, value)
+        record = source.write("t", key, value)
         history.append({**history[-1], key: (record.seq, value)})
         pending += [(n, record) for n in range(3) if rng.random() > loss]
         source.trim(keep)

@@ -208,7 +208,7 @@ def test_a_removed_host_does_not_block_key_rotation() -> None:
     world.cluster(3)
     old, new = [bytes(32)], [bytes([7]) * 32]
     for id, keys in (("n0", new), ("n1", new), ("n2", old)):
-        world.do(id, lambda core, keys=keys: core.membership.set_meta(encode_meta("10.0.0.1", keys)))
+        world.do(id, lambda core, keys=keys: core.context.announce(meta=encode_meta("10.0.0.1", keys)))
     world.settle()
 
     class Parts:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import os
 import socket
 import time
 from collections.abc import Awaitable, Callable
@@ -209,18 +208,19 @@ class ImageSharing:
 
     async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], object]) -> None:
         """Serve images on a connection whose greeting has been read."""
-        connection = socket.socket(fileno=os.dup(writer.get_extra_info("socket").fileno()))
-        writer.transport.abort()  # closes only the event loop's descriptor; the duplicate stays open
         context = tls.server_context(self.certificate())
-        work = partial(exchange.serve, connection, context, self.key(), self._cache, _threadsafe(proven))
-        try:
-            await asyncio.wrap_future(in_thread(work))
-        except OSError as error:
-            log.debug("a host disconnected during an image transfer: %s", error)
-        except asyncio.CancelledError:
-            with contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)  # this ends the thread
-            raise
+        with writer.get_extra_info("socket").dup() as connection:
+            writer.transport.abort()  # closes only the event loop's descriptor
+            # The thread gets its own duplicate, because TLS takes over the socket that it wraps.
+            work = partial(exchange.serve, connection.dup(), context, self.key(), self._cache, _threadsafe(proven))
+            try:
+                await asyncio.wrap_future(in_thread(work))
+            except OSError as error:
+                log.debug("a host disconnected during an image transfer: %s", error)
+            except asyncio.CancelledError:
+                with contextlib.suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)  # this ends the thread
+                raise
 
 
 def _threadsafe(callback: Callable[..., object]) -> Callable[..., Any]:

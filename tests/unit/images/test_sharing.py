@@ -1,0 +1,170 @@
+"""Transfers between hosts on loopback, with real TLS. The engines are fakes. tests/lab has cases with real ones."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import datetime
+import json
+import os
+import time
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from swarm_agent.engine import EngineRefusal
+from swarm_agent.gossip.seal import Keyring
+from swarm_agent.gossip.streams import StreamServer
+from swarm_agent.images import sharing
+from swarm_agent.images.archive import EngineArchive
+from swarm_agent.images.contents import Contents, Layer, digest_of
+from swarm_agent.images.exchange import GREETING, WELCOME
+from swarm_agent.images.layers import CHUNK, LayerFile, file_name
+from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket
+from swarm_agent.pki import authority
+from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
+
+BLOBS = [b"base", os.urandom(3 * CHUNK)]
+LAYERS = [Layer(digest_of(blob), len(blob)) for blob in BLOBS]
+CONFIGURATION = json.dumps({"rootfs": {"diff_ids": [layer.digest for layer in LAYERS]}}).encode()
+IMAGE = digest_of(CONFIGURATION)
+REFERENCE = f"app:1@{IMAGE}"
+
+
+class Cluster:
+    """Stands in for the leader and for the engines. `loaded`: the archives that the target's engine has received."""
+
+    socket = "engine.sock"
+
+    def __init__(self, folder: Path, stack: contextlib.AsyncExitStack) -> None:
+        self.folder, self.stack = folder, stack
+        self.now = datetime.datetime.now(datetime.UTC)
+        self.root, self.key = authority.Authority.create(self.now), new_key()
+        self.sources: list[ImageSource] = []
+        self.told: list[ImageRequest] = []
+        self.loaded: list[bytes] = []
+        self.port = 0
+        self.needs_all_layers = False
+
+    async def member(self, name: str) -> ImageSharing:
+        key, identity = authority.new_key(), authority.Identity(name, "worker", "cluster")
+        cert = self.root.issue(authority.new_signing_request(key), identity, self.now, datetime.timedelta(days=1))
+        own = NodeCertificate(self.root.cert, cert, key)
+        member = ImageSharing(
+            self.folder / name, self, self.post, lambda: own, lambda: public_key(self.key), self.port, keep=0
+        )
+        await member.start()
+        self.stack.push_async_callback(member.stop)
+        return member
+
+    async def source(self, change: Callable[[bytes], bytes] = bytes) -> StreamServer:
+        """Add a host that has the image. `change` damages its copy of the top layer."""
+        name, address = f"host{len(self.sources) + 1}", f"127.0.0.{len(self.sources) + 1}"
+        member = await self.member(name)
+        entry, blobs = member._cache.expect(IMAGE), [BLOBS[0], change(BLOBS[1])]
+        files = [LayerFile(entry.folder, layer, len(blob)) for layer, blob in zip(LAYERS, blobs, strict=True)]
+        for file, blob in zip(files, blobs, strict=True):
+            (entry.folder / file_name(file.layer.digest)).write_bytes(blob)
+            file.fail()  # no more bytes will come
+        entry.fill(Contents([CONFIGURATION], LAYERS), files)
+        streams = StreamServer(Keyring(b"cluster", [bytes(32)]), lambda message: b"", Counter())
+        streams.guests[GREETING] = member.serve
+        server = await asyncio.start_server(streams.handle, address, self.port)
+        self.stack.callback(server.close)
+        self.stack.push_async_callback(streams.close)
+        self.port = server.sockets[0].getsockname()[1]
+        self.sources.append(ImageSource(name, name, address))
+        return streams
+
+    def offer(self) -> ImageOffer:
+        ticket = sign_ticket(self.key, ImageTicket("target", IMAGE, int(time.time()) + 600))
+        return ImageOffer(ticket=ticket, exact=True, sources=self.sources)
+
+    async def post(self, path: str, body: bytes, timeout: float) -> bytes:
+        self.told.append(msgspec.json.decode(body, type=ImageRequest))
+        return msgspec.json.encode(self.offer())
+
+    async def get(self, kind: type, path: str) -> Any:
+        if not self.loaded:
+            raise EngineRefusal(404, "no such image")
+        return kind(id=IMAGE)
+
+    def load(self, parts: Sequence[bytes | LayerFile]) -> None:
+        archive = b"".join(part if isinstance(part, bytes) else b"".join(part.read()) for part in parts)
+        if self.needs_all_layers and BLOBS[0] not in archive:
+            raise EngineRefusal(500, "a layer is missing")
+        self.loaded.append(archive)
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
+    async with contextlib.AsyncExitStack() as stack:
+        cluster = Cluster(tmp_path, stack)
+        monkeypatch.setattr(sharing, "PAUSE", 0)
+        monkeypatch.setattr(EngineArchive, "present", lambda self, diff_ids: 1)
+        monkeypatch.setattr(EngineArchive, "load", lambda self, parts: cluster.load(parts))
+        yield cluster
+
+
+async def fetch(cluster: Cluster) -> list[str]:
+    """Get the image, check what the engine has loaded, and return the progress messages."""
+    target, progress = await cluster.member("target"), []
+    assert await target.get(REFERENCE, cluster.offer(), progress.append) == "app:1"
+    (archive,) = cluster.loaded
+    assert BLOBS[1] in archive and (BLOBS[0] in archive) == cluster.needs_all_layers
+    assert cluster.told[-1].done and not cluster.told[-1].error
+    assert not target._cache._entries[IMAGE].arriving
+    return progress
+
+
+async def test_only_the_missing_layer_is_loaded(cluster: Cluster) -> None:
+    await cluster.source()
+    progress = await fetch(cluster)
+    assert progress[0].endswith("of 3 MB from host1") and progress[-1] == "unpacking 3 MB"
+
+
+@pytest.mark.parametrize("damage", [lambda blob: blob[: CHUNK + 5], lambda blob: blob[::-1]], ids=["cut", "wrong"])
+async def test_another_source_takes_over(cluster: Cluster, damage: Callable[[bytes], bytes]) -> None:
+    await cluster.source(damage)
+    await cluster.source()
+    await fetch(cluster)
+
+
+async def test_all_layers_are_fetched_if_the_engine_needs_them(cluster: Cluster) -> None:
+    cluster.needs_all_layers = True
+    await cluster.source()
+    await fetch(cluster)
+
+
+async def test_a_failure_names_each_source_and_leaves_nothing_behind(cluster: Cluster) -> None:
+    await cluster.source()
+    thief = await cluster.member("thief")
+    with pytest.raises(EngineRefusal, match=r"^host1: the leader did not let node thief have this image$"):
+        await thief.get(REFERENCE, cluster.offer(), lambda text: None)
+    assert cluster.told[-1].done and cluster.told[-1].error
+    assert not list((cluster.folder / "thief" / "layers").iterdir())
+
+
+async def test_an_offer_without_a_ticket_gives_its_reason(cluster: Cluster) -> None:
+    target = await cluster.member("target")
+    with pytest.raises(EngineRefusal, match=r"^nobody built it$"):
+        await target.get(REFERENCE, ImageOffer(reason="nobody built it"), lambda text: None)
+
+
+async def test_a_connection_that_the_server_drops_is_closed_during_the_tls_handshake(cluster: Cluster) -> None:
+    """Otherwise the limit on unauthenticated connections does not limit threads and descriptors."""
+    streams = await cluster.source()
+    reader, writer = await asyncio.open_connection("127.0.0.1", cluster.port)
+    with contextlib.closing(writer):
+        writer.write(GREETING)
+        assert await reader.readexactly(1) == WELCOME
+        await asyncio.sleep(0.2)  # the thread starts the handshake
+        await streams.close()
+        async with asyncio.timeout(5):
+            await reader.read()

@@ -15,8 +15,7 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
-from swarm_agent.images.lookup import ImageInfo, find
-from swarm_agent.images.references import digest_in, image_reference
+from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.manager.control.lookup import find as find_object
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import BadRequest, NotFound

@@ -12,6 +12,7 @@ import http.client
 import posixpath
 import tarfile
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any
 
@@ -30,11 +31,11 @@ TIMEOUT = 600.0
 _BLOCK = tarfile.BLOCKSIZE
 
 
+@dataclass(frozen=True)
 class EngineArchive:
     """The engine at this socket. All methods raise EngineRefusal and OSError."""
 
-    def __init__(self, socket: Path) -> None:
-        self._socket = socket
+    socket: Path
 
     def layers(self, image: str, folder: Path) -> tuple[Contents, Sequence[LayerFile | StoredLayer]]:
         """The image's contents and layers. Reads a classic image store directly; otherwise saves the layers as files in
@@ -83,7 +84,7 @@ class EngineArchive:
     def _request(
         self, method: str, path: str, archive: Sequence[bytes | LayerFile] = ()
     ) -> Iterator[http.client.HTTPResponse]:
-        connection = UnixConnection(self._socket, TIMEOUT)
+        connection = UnixConnection(self.socket, TIMEOUT)
         try:
             connection.putrequest(method, path)
             if archive:

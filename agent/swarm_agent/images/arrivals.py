@@ -15,7 +15,7 @@ import msgspec
 from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.pki.files import write_private
 
-from .lookup import ImageInfo, find
+from .references import ImageInfo, find
 
 log = logging.getLogger(__name__)
 

@@ -6,8 +6,8 @@ cache.
 
 from __future__ import annotations
 
-import itertools
 import shutil
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -21,7 +21,7 @@ from swarm_agent.model.images import LayerRequest
 from .archive import EngineArchive
 from .contents import Contents
 from .exchange import SourceError
-from .layers import LayerFile, StoredLayer, file_name
+from .layers import LayerFile, StoredLayer
 
 TTL = 120.0
 """Seconds for which layers stay on the disk after their last use."""
@@ -33,13 +33,12 @@ UPLOADS = 4
 class CachedImage:
     """The layer files of an image, or only those that this host lacked. `ready`: `contents` or `error` is set."""
 
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(mode=0o700)
-        self.folder = folder
+    def __init__(self, parent: Path, *, arriving: bool) -> None:
+        self.folder = Path(tempfile.mkdtemp(dir=parent))
         self.contents = Contents([], [])
         self.files: dict[str, LayerFile | StoredLayer] = {}
         self.error = ""
-        self.arriving = False  # this host's engine still needs the files
+        self.arriving = arriving  # this host's engine still needs the files
         self.used = time.monotonic()
         self.ready = threading.Event()
 
@@ -57,7 +56,8 @@ class CachedImage:
         """Remove the files and wake all waiting readers with an error."""
         self.error = self.error or error
         for file in self.files.values():
-            file.fail()
+            if isinstance(file, LayerFile):
+                file.fail()
         self.ready.set()
         shutil.rmtree(self.folder, ignore_errors=True)
 
@@ -69,7 +69,6 @@ class LayerCache:
         self._folder = folder
         self._engine = engine
         self._entries: dict[str, CachedImage] = {}  # by image
-        self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._saving = threading.Lock()  # one image at a time, so that others can use the disk
         self._uploads = threading.BoundedSemaphore(UPLOADS)
@@ -84,15 +83,10 @@ class LayerCache:
         """Free disk space in bytes."""
         return shutil.disk_usage(self._folder).free
 
-    def _new(self, image: str) -> CachedImage:
-        entry = self._entries[image] = CachedImage(self._folder / f"{file_name(image)}-{next(self._numbers)}")
-        return entry
-
     def expect(self, image: str) -> CachedImage:
         """Add an entry for an incoming image. Requests for it wait until the entry is filled or dropped."""
         self.drop(image)
-        entry = self._new(image)
-        entry.arriving = True
+        entry = self._entries[image] = CachedImage(self._folder, arriving=True)
         return entry
 
     def drop(self, image: str) -> None:
@@ -113,7 +107,7 @@ class LayerCache:
         with self._lock:
             entry = self._entries.get(image)
             if entry is None:
-                entry = self._new(image)
+                entry = self._entries[image] = CachedImage(self._folder, arriving=False)
                 threading.Thread(target=self._save, args=(image, entry), daemon=True).start()
         while not entry.ready.wait(1):
             yield

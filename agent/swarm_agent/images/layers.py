@@ -14,6 +14,7 @@ overlay2/CACHE-ID/diff/                       the files
 from __future__ import annotations
 
 import gzip
+import hashlib
 import os
 import socket
 import threading
@@ -45,11 +46,16 @@ class LayerFile:
         self.layer = layer
         self.received = received
         self._path = folder / file_name(layer.digest)
+        self._path.touch()
+        self._digest = hashlib.sha256()  # of the appended bytes
         self._failed = False
         self._grown = threading.Condition()
 
     def append(self, data: memoryview) -> None:
-        """Add the next bytes. Raises OSError."""
+        """Add the next bytes. Raises OSError. Raises ValueError instead of completing a layer with a wrong digest."""
+        self._digest.update(data)
+        if self.received + len(data) == self.layer.size and self._digest.hexdigest() != file_name(self.layer.digest):
+            raise ValueError(f"layer {self.layer.digest} does not match its digest")
         with self._path.open("ab" if self.received else "wb") as file:
             file.write(data)
         with self._grown:
@@ -75,21 +81,15 @@ class LayerFile:
 
     def _arriving(self, offset: int) -> Iterator[tuple[IO[bytes], int, int]]:
         """Yield (file, offset, count) for each chunk as it becomes available."""
-        if offset == self.layer.size:
-            return
-        self._wait_beyond(offset)
         with self._path.open("rb", buffering=0) as file:
             while offset < self.layer.size:
-                self._wait_beyond(offset)
+                with self._grown:
+                    while self.received <= offset:
+                        if self._failed or not self._grown.wait(READ_TIMEOUT):
+                            raise OSError(f"layer {self.layer.digest} did not arrive in full")
                 count = min(CHUNK, self.received - offset)
                 yield file, offset, count
                 offset += count
-
-    def _wait_beyond(self, offset: int) -> None:
-        with self._grown:
-            self._grown.wait_for(lambda: self._failed or self.received > offset, READ_TIMEOUT)
-            if self.received <= offset:
-                raise OSError(f"layer {self.layer.digest} did not arrive in full")
 
 
 class _Entry(msgspec.Struct, frozen=True):
@@ -101,20 +101,17 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 class StoredLayer:
-    """A layer in the engine's store, with the interface of LayerFile. It is always complete."""
+    """A layer in the engine's store, which is read like a LayerFile. It is always complete."""
 
     def __init__(self, record: Path, files: Path, digest: str) -> None:
         """Raises OSError and ValueError when the record cannot be read."""
         self._record = record
         self._files = os.path.realpath(files)
         try:
-            self.received = sum(size for _, size in self._parts())
+            size = sum(size for _, size in self._parts())
         except (EOFError, zlib.error) as error:
             raise ValueError(f"{record} is damaged: {error}") from error
-        self.layer = Layer(digest, self.received)
-
-    def fail(self) -> None:
-        """Do nothing, because readers never wait for a stored layer."""
+        self.layer = Layer(digest, size)
 
     def read(self, offset: int = 0) -> Iterator[bytes]:
         """The bytes from `offset` on. Raises OSError."""

@@ -6,12 +6,13 @@ with another source.
 
 from __future__ import annotations
 
-import hashlib
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import closing
-from typing import Any, TypeVar
+from dataclasses import dataclass
+from typing import TypeVar
 
 import msgspec
 
@@ -28,6 +29,8 @@ T = TypeVar("T")
 DISK_FACTOR = 3
 """Disk space needed, as a multiple of the image's size: the download, the engine's copy, and the unpacked layers."""
 
+REPORT = 2.0  # seconds between reports of progress
+
 
 class ImageUnavailable(EngineRefusal):
     """This host cannot get the image. The message says why."""
@@ -36,93 +39,87 @@ class ImageUnavailable(EngineRefusal):
         super().__init__(404, reason)
 
 
+@dataclass(eq=False)
 class Receiver:
-    """The download of one image. `tag` is the image's name in the engine."""
+    """The download of one image. `tag` is the image's name in the engine. `report` receives progress texts."""
 
-    def __init__(self, image: str, tag: str, engine: EngineArchive, cache: LayerCache) -> None:
-        self._image = image
-        self._tag = tag
-        self._engine = engine
-        self._cache = cache
-        self._present = 0  # layers that the engine has
-        self._may_omit = True
+    image: str
+    tag: str
+    engine: EngineArchive
+    cache: LayerCache
+    report: Callable[[str], None]
+    _omitted: int = 0  # layers that the engine has
+    _may_omit: bool = True
+
+    def __post_init__(self) -> None:
         self._restart()
 
     def _restart(self) -> None:
         self._files: list[LayerFile] | None = None
-        self._digests: dict[str, Any] = {}
         self._loaded: Future[None] = Future()
-        self._entry = self._cache.expect(self._image)
-
-    @property
-    def size(self) -> int:
-        """Total bytes to download; 0 until that is known."""
-        return sum(file.layer.size for file in self._files or ())
+        self._entry = self.cache.expect(self.image)
 
     @property
     def received(self) -> int:
         return sum(file.received for file in self._files or ())
 
-    def download(self, client: LayerClient, progress: Callable[[], None]) -> None:
-        """Download all missing data from this source. Raises OSError, SourceError, ImageUnavailable, EngineError."""
+    def download(self, client: LayerClient, hostname: str) -> None:
+        """Download all missing data from this source, and wait until the engine has loaded the image.
+
+        Raises OSError and SourceError if another attempt may succeed, else EngineError.
+        """
         with closing(client):
             if self._files is None:
                 self._files = self._begin(client.contents())
-            for file in self._files:
-                self._fill(file, client, progress)
-
-    def load(self) -> None:
-        """Wait until the engine has loaded the image. Raises EngineError, OSError, and SourceError if it must be
-        downloaded again with all its layers."""
-        try:
-            self._loaded.result()
-        except EngineRefusal as error:
-            if not self._present:
-                raise
-            self._may_omit = False
-            self._restart()
-            raise SourceError(f"the engine needs all layers: {error}") from error
+            size, reported = format_size(sum(file.layer.size for file in self._files)), 0.0
+            for file in [file for file in self._files if file.received < file.layer.size]:
+                for chunk in client.layer(file.layer.digest, file.received, file.layer.size):
+                    self._append(file, chunk)
+                    if time.monotonic() - reported >= REPORT:
+                        reported = time.monotonic()
+                        self.report(f"{format_size(self.received)} of {size} from {hostname}")
+        self.report(f"unpacking {size}")
+        self._wait_loaded()
         self._entry.arrived()
-
-    def abort(self) -> None:
-        """Abort the load and discard the downloaded data."""
-        self._cache.drop(self._image)
 
     def _begin(self, data: bytes) -> list[LayerFile]:
         try:
             contents = msgspec.json.decode(data, type=Contents)
-            check(self._image, contents)
+            check(self.image, contents)
         except (ValueError, RecursionError) as error:  # msgspec's errors, too
             raise SourceError(f"it sent an invalid image: {error}") from error
-        self._present = self._engine.present(contents.diff_ids) if self._may_omit else 0
-        wanted = list(dict.fromkeys(contents.layers[self._present :]))
-        needed, free = sum(layer.size for layer in wanted) * DISK_FACTOR, self._cache.free()
+        self._omitted = self.engine.present(contents.diff_ids) if self._may_omit else 0
+        wanted = list(dict.fromkeys(contents.layers[self._omitted :]))
+        needed, free = sum(layer.size for layer in wanted) * DISK_FACTOR, self.cache.free()
         if needed > free:
             raise ImageUnavailable(
                 f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free"
             )
-        files = [LayerFile(self._entry.folder, layer) for layer in wanted]
-        self._entry.fill(contents, files)
-        by_digest = {file.layer.digest: file for file in files}
-        parts = pack(contents, self._tag, wanted)
-        archive = [part if isinstance(part, bytes) else by_digest[part.digest] for part in parts]
-        self._loaded = in_thread(lambda: self._engine.load(archive))
-        return files
+        files = {layer: LayerFile(self._entry.folder, layer) for layer in wanted}
+        self._entry.fill(contents, files.values())
+        archive = [part if isinstance(part, bytes) else files[part] for part in pack(contents, self.tag, wanted)]
+        self._loaded = in_thread(lambda: self.engine.load(archive))
+        return list(files.values())
 
-    def _fill(self, file: LayerFile, client: LayerClient, progress: Callable[[], None]) -> None:
-        layer = file.layer
-        if file.received == layer.size:
-            return
-        digest = self._digests.setdefault(layer.digest, hashlib.sha256())
-        for chunk in client.layer(layer.digest, file.received, layer.size):
-            if self._loaded.done():
-                self.load()  # the engine refused the archive: no need to get the rest
-            digest.update(chunk)
-            if file.received + len(chunk) == layer.size and f"sha256:{digest.hexdigest()}" != layer.digest:
-                self._restart()  # an earlier source may have sent the bad bytes, so discard everything
-                raise SourceError(f"layer {layer.digest} does not match its digest")
+    def _append(self, file: LayerFile, chunk: memoryview) -> None:
+        if self._loaded.done():
+            self._wait_loaded()  # the engine refused the archive: no need to get the rest
+        try:
             file.append(chunk)
-            progress()
+        except ValueError as error:
+            self._restart()  # an earlier source may have sent the bad bytes, so discard everything
+            raise SourceError(str(error)) from error
+
+    def _wait_loaded(self) -> None:
+        """Wait for the engine. Raises SourceError if the image must be downloaded again with all its layers."""
+        try:
+            self._loaded.result()
+        except EngineRefusal as error:
+            if not self._omitted:
+                raise
+            self._may_omit = False
+            self._restart()
+            raise SourceError(f"the engine needs all layers: {error}") from error
 
 
 def in_thread(work: Callable[[], T]) -> Future[T]:

@@ -1,6 +1,26 @@
-"""The parts of an image reference: [REGISTRY/]NAME[:TAG][@DIGEST]. Pure."""
+"""Image references, [REGISTRY/]NAME[:TAG][@DIGEST], and the images of the engine that they resolve to.
+
+A service's image is pinned when it is declared: "app:1@sha256:…". The digest is that of a registry, or the id of an
+image that was built on the cluster. Engines find the first by the whole reference, and the second by the digest alone.
+"""
 
 from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.engine import EngineHttp, EngineRefusal
+
+
+class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
+    """GET /images/NAME/json. `size` is bytes."""
+
+    id: str
+    repo_tags: list[str] | None = None
+    repo_digests: list[str] | None = None
+    size: int = 0
+    created: str | int = ""  # a timestamp; in image lists, seconds since the epoch
+    architecture: str = ""
+    os: str = ""
 
 
 def image_reference(image: str) -> str:
@@ -37,3 +57,25 @@ def full_name(reference: str) -> str:
     if reference.startswith(f"{host}/"):
         return reference
     return f"{host}/{reference}" if "/" in reference else f"{host}/library/{reference}"
+
+
+async def find(engine: EngineHttp, reference: str) -> ImageInfo | None:
+    """The image that the reference resolves to, or None. Raises EngineError."""
+    for name in filter(None, (digest_in(reference), reference)):
+        try:
+            return await engine.get(ImageInfo, f"/images/{name}/json")
+        except EngineRefusal as error:
+            if error.status not in (400, 404):
+                raise
+    return None
+
+
+def name_for(info: ImageInfo, reference: str) -> str:
+    """A name that identifies exactly this image and, if possible, makes `docker ps` show the declared name."""
+    name, _, digest = reference.partition("@")
+    of_registry = digest != info.id and any(one.endswith(digest) for one in info.repo_digests or ())
+    if not digest or of_registry:
+        return reference
+    tags = info.repo_tags or []
+    repository = name.rpartition(":")[0] or name
+    return next((tag for tag in (name, *tags) if tag in tags and tag.startswith(f"{repository}:")), info.id)

@@ -29,8 +29,8 @@ from . import exchange
 from .archive import EngineArchive
 from .arrivals import Arrival, Arrivals
 from .cache import LayerCache
-from .lookup import find, name_for
-from .receiving import ImageUnavailable, Receiver, format_size, in_thread
+from .receiving import ImageUnavailable, Receiver, in_thread
+from .references import find, name_for
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +44,6 @@ MAX_STALLED_ROUNDS = 3
 PAUSE = 1.0  # seconds between rounds
 CLEANUP_INTERVAL = 60.0  # seconds between cleanups of unused cached layers
 CLEANUPS_PER_PRUNE = 60  # cleanups between two prunes of unused images
-REPORT = 2.0  # seconds between reports of progress
 LEADER_TIMEOUT = 2.5  # seconds to wait for a leader before falling back to the registry
 SHORT_ID = 12
 
@@ -126,60 +125,48 @@ class ImageSharing:
             return name
 
     async def _get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
+        if offer.ticket is None:
+            raise ImageUnavailable(offer.reason or "no host has it")
+        image = offer.ticket.image
+        receiver = Receiver(image, await self._tag(image, reference), self._archive, self._cache, report)
+        try:
+            await self._try_sources(receiver, reference, offer)
+            info = await find(self.engine, receiver.tag)
+            if info is None:
+                raise ImageUnavailable("the image is missing from the engine after it was loaded")
+        except BaseException:
+            self._cache.drop(image)  # other hosts may wait for it here
+            raise
+        self._arrivals.add(info.id, Arrival(receiver.tag, reference, time.time()))
+        return receiver.tag
+
+    async def _try_sources(self, receiver: Receiver, reference: str, offer: ImageOffer) -> None:
+        """Download from one source after the other until the image is loaded. Ask for new sources after each round."""
         failures: dict[str, str] = {}  # node id → why
         names: dict[str, str] = {}
-        receiver: Receiver | None = None
         stalled = 0
-        try:
-            while offer.ticket is not None and stalled < MAX_STALLED_ROUNDS:
-                if receiver is None:
-                    tag = await self._tag(offer.ticket.image, reference)
-                    receiver = Receiver(offer.ticket.image, tag, self._archive, self._cache)
-                before = receiver.received
-                for source in offer.sources:
-                    names[source.node_id] = source.hostname
-                    try:
-                        download = in_thread(partial(self._download, receiver, source, offer.ticket, report))
-                        await asyncio.wrap_future(download)
-                    except (OSError, exchange.SourceError) as failure:
-                        log.info("image %s from %s: %s", reference, source.hostname, failure)
-                        failures[source.node_id] = str(failure) or type(failure).__name__
-                    else:
-                        log.info("got image %s from %s", reference, source.hostname)
-                        return await self._arrived(tag, reference)
-                stalled = 0 if receiver.received > before else stalled + 1
-                await asyncio.sleep(PAUSE)
-                offer = await self._ask(ImageRequest(reference=reference, failures=failures, everywhere=True))
-            reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]
-            raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
-        except BaseException:
-            if receiver is not None:
-                receiver.abort()  # other hosts may wait for it here
-            raise
+        while offer.ticket is not None and stalled < MAX_STALLED_ROUNDS:
+            before = receiver.received
+            for source in offer.sources:
+                names[source.node_id] = source.hostname
+                try:
+                    await asyncio.wrap_future(in_thread(partial(self._download, receiver, source, offer.ticket)))
+                except (OSError, exchange.SourceError) as failure:
+                    log.info("image %s from %s: %s", reference, source.hostname, failure)
+                    failures[source.node_id] = str(failure) or type(failure).__name__
+                else:
+                    log.info("got image %s from %s", reference, source.hostname)
+                    return
+            stalled = 0 if receiver.received > before else stalled + 1
+            await asyncio.sleep(PAUSE)
+            offer = await self._ask(ImageRequest(reference=reference, failures=failures, everywhere=True))
+        reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]
+        raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
 
-    def _download(
-        self, receiver: Receiver, source: ImageSource, ticket: ImageTicket, report: Callable[[str], None]
-    ) -> None:
-        """Download the missing layers from one source and wait until the engine has loaded them. Runs in a thread."""
-        last = 0.0
-
-        def progress() -> None:
-            nonlocal last
-            if time.monotonic() - last >= REPORT:
-                last = time.monotonic()
-                report(f"{format_size(receiver.received)} of {format_size(receiver.size)} from {source.hostname}")
-
+    def _download(self, receiver: Receiver, source: ImageSource, ticket: ImageTicket) -> None:
+        """Runs in a thread."""
         context = tls.client_context(self.certificate())
-        receiver.download(exchange.LayerClient((source.address, self.port), context, ticket), progress)
-        report(f"unpacking {format_size(receiver.size)}")
-        receiver.load()
-
-    async def _arrived(self, tag: str, reference: str) -> str:
-        info = await find(self.engine, tag)
-        if info is None:
-            raise ImageUnavailable("the image is missing from the engine after it was loaded")
-        self._arrivals.add(info.id, Arrival(tag, reference, time.time()))
-        return tag
+        receiver.download(exchange.LayerClient((source.address, self.port), context, ticket), source.hostname)
 
     async def _tag(self, image: str, reference: str) -> str:
         """The tag for an incoming image: the declared one, or a longer one if a user's image has that name."""

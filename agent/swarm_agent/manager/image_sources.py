@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from swarm_agent.images.lookup import ImageInfo
+from swarm_agent.images.references import ImageInfo
 
 OFFERED = 5
 """Maximum number of sources in one answer."""

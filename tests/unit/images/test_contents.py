@@ -7,7 +7,7 @@ import json
 import pytest
 
 from swarm_agent.images.contents import Contents, Layer, check, digest_of, proof
-from swarm_agent.images.lookup import ImageInfo, name_for
+from swarm_agent.images.references import ImageInfo, name_for
 
 LAYERS = [b"lowest", b"highest"]
 DIFF_IDS = [digest_of(layer) for layer in LAYERS]

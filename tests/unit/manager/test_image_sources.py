@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.images.lookup import ImageInfo
+from swarm_agent.images.references import ImageInfo
 from swarm_agent.manager.image_sources import ImageSources, agreed
 
 HOSTS = [f"host{number}" for number in range(12)]

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from swarm_agent.engine import EngineHttp, EngineRefusal
-from swarm_agent.images.lookup import find, name_for
+from swarm_agent.images.references import find, name_for
 from swarm_agent.model.images import ImageOffer
 from swarm_agent.model.objects import Task
 from swarm_agent.worker.engine import Container

@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from aiohttp import web
 
-from swarm_agent.images.lookup import ImageInfo, find
-from swarm_agent.images.references import digest_in, image_reference
+from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest, ImageSource, ImageTicket

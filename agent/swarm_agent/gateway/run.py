@@ -38,8 +38,7 @@ async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> 
     sign_in = LocalSignIn(User(name, Role.VIEW if view else Role.OPERATE), invite)
     say("Open this address. It works once; then the next one is printed. Ctrl-C ends the page.")
     invite(sign_in.invitation)
-    upstream = Upstream(socket)
-    await _serve(Gateway(upstream, sign_in, local=True), upstream, listener, None)
+    await _serve(Gateway(Upstream(socket), sign_in), listener, None)
 
 
 async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, *, say: Say) -> None:
@@ -61,7 +60,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
     sign_in = ClusterTokens(lambda: upstream.call("GET", "/swarm-agent/v1/page-tokens", ITSELF))
     renewing = asyncio.create_task(_follow_renewals(context, cert, key), name="certificate")
     try:
-        await _serve(Gateway(upstream, sign_in, local=False), upstream, listener, context)
+        await _serve(Gateway(upstream, sign_in), listener, context)
     finally:
         renewing.cancel()
 
@@ -73,9 +72,7 @@ async def _follow_renewals(context: ssl.SSLContext, cert: Path, key: Path) -> No
             context.load_cert_chain(cert, key)
 
 
-async def _serve(
-    gateway: Gateway, upstream: Upstream, listener: sockets.socket, context: ssl.SSLContext | None
-) -> None:
+async def _serve(gateway: Gateway, listener: sockets.socket, context: ssl.SSLContext | None) -> None:
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
@@ -88,4 +85,4 @@ async def _serve(
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(3):
                 await runner.cleanup()
-        await upstream.close()
+        await gateway.upstream.close()

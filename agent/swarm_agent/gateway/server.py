@@ -64,21 +64,21 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Gateway:
-    """Serves the page. `local`: only this host can reach it, so it accepts only loopback names and needs no TLS."""
+    """Serves the page. With a local sign-in, only this host can reach it: it takes only loopback names, without TLS."""
 
-    def __init__(self, upstream: Upstream, sign_in: LocalSignIn | ClusterTokens, *, local: bool) -> None:
-        self._upstream = upstream
+    def __init__(self, upstream: Upstream, sign_in: LocalSignIn | ClusterTokens) -> None:
+        self.upstream = upstream
         self._sign_in = sign_in
-        self._local = local
+        self._local = isinstance(sign_in, LocalSignIn)
         self.app = web.Application(client_max_size=MAX_BODY, middlewares=[self._guard])
         self.app.on_response_prepare.append(self._add_headers)
         self.app.router.add_get("/", self._index)
-        self.app.router.add_get("/session", self._session)
+        self.app.router.add_get("/session", self._signed_in(self._session))
         self.app.router.add_post("/sign-in", self._post_sign_in)
         self.app.router.add_post("/sign-out", self._post_sign_out)
-        self.app.router.add_route("*", "/api/{path:.*}", self._api)
-        self.app.router.add_get("/terminal/{task}", self._terminal)
-        self.app.router.add_get("/{name:.+}", self._file)
+        self.app.router.add_route("*", "/api/{path:.*}", self._signed_in(self._api))
+        self.app.router.add_get("/terminal/{task}", self._signed_in(self._terminal))
+        self.app.router.add_get("/{name:.+}", serve_file)
 
     # --- middleware for all requests ---------------------------------------------------------------------------------
 
@@ -124,7 +124,7 @@ class Gateway:
             return response
         user = await self._user(request)
         if user is None:
-            return serve_file(request, "index.html")
+            return await serve_file(request)
         headers = {"Content-Type": "text/html; charset=utf-8", "Cache-Control": "no-store"}
         return await send(request, web.StreamResponse(headers=headers), self._first_screen(user), compress=True)
 
@@ -135,7 +135,7 @@ class Gateway:
         yield page
         with contextlib.suppress(TimeoutError):  # the page then fetches the state itself
             async with asyncio.timeout(STATE_TIMEOUT):
-                status, state = await self._upstream.call("GET", STATE, user)
+                status, state = await self.upstream.call("GET", STATE, user)
             if status == 200:
                 session = json.dumps(asdict(user)).encode()
                 data = b'{"session":%s,"state":%s}' % (session, state)
@@ -143,10 +143,7 @@ class Gateway:
                 yield b'<script type="application/json" id="first">%s</script>' % data.replace(b"<", rb"\u003c")
         yield end + rest
 
-    async def _session(self, request: web.Request) -> web.Response:
-        user = await self._user(request)
-        if user is None:
-            return refusal(401, "sign in first")
+    async def _session(self, request: web.Request, user: User) -> web.Response:
         return web.json_response(asdict(user), headers={"Cache-Control": "no-store"})
 
     async def _post_sign_in(self, request: web.Request) -> web.Response:
@@ -165,54 +162,50 @@ class Gateway:
         response.del_cookie(self._cookie(request), path="/", secure=not self._local, httponly=True, samesite="Strict")
         return response
 
-    @contextlib.asynccontextmanager
-    async def _while_signed_in(self, request: web.Request) -> AsyncIterator[None]:
+    def _signed_in(self, handler: Callable[[web.Request, User], Awaitable[web.StreamResponse]]) -> Handler:
+        """Restrict a handler to signed-in users."""
+
+        async def handle(request: web.Request) -> web.StreamResponse:
+            user = await self._user(request)
+            if user is None:
+                return refusal(401, "sign in first")
+            watching = asyncio.create_task(self._watch_token(request), name="signed-in")
+            try:
+                return await handler(request, user)
+            finally:
+                watching.cancel()
+
+        return handle
+
+    async def _watch_token(self, request: web.Request) -> None:
         """Close a streaming response's connection when the user's token expires or is revoked."""
-
-        async def watch() -> None:
-            while True:
-                await asyncio.sleep(RECHECK_INTERVAL)
-                if await self._user(request) is None and request.transport is not None:
-                    request.transport.close()
-
-        watching = asyncio.create_task(watch(), name="signed-in")
-        try:
-            yield
-        finally:
-            watching.cancel()
+        while True:
+            await asyncio.sleep(RECHECK_INTERVAL)
+            if await self._user(request) is None and request.transport is not None:
+                request.transport.close()
 
     # --- the cluster -------------------------------------------------------------------------------------------------
 
-    async def _api(self, request: web.Request) -> web.StreamResponse:
-        user = await self._user(request)
-        if user is None:
-            return refusal(401, "sign in first")
+    async def _api(self, request: web.Request, user: User) -> web.StreamResponse:
         path = request.rel_url.raw_path.removeprefix("/api")
         if not is_allowed(user.role, request.method, path):
             if user.role is Role.VIEW and is_allowed(Role.OPERATE, request.method, path):
                 return refusal(403, "this token is read-only; changes need the role operate")
             return refusal(403, "the page does not pass on this request")
-        async with self._while_signed_in(request):
-            return await self._upstream.forward(request, path, user)
+        return await self.upstream.forward(request, path, user)
 
-    async def _terminal(self, request: web.Request) -> web.StreamResponse:
-        user = await self._user(request)
-        if user is None:
-            return refusal(401, "sign in first")
+    async def _terminal(self, request: web.Request, user: User) -> web.StreamResponse:
         if user.role is not Role.OPERATE:
             return refusal(403, "a shell needs the role operate")
         task = request.match_info["task"]
         if not _TASK.fullmatch(task):
             return refusal(404, "there is no such task")
-        async with self._while_signed_in(request):
-            return await terminal.serve(request, self._upstream, task, user)
-
-    async def _file(self, request: web.Request) -> web.StreamResponse:
-        return serve_file(request, request.match_info["name"])
+        return await terminal.serve(request, self.upstream, task, user)
 
 
-def serve_file(request: web.Request, name: str) -> web.Response:
-    """Serve the named file, or 404. Browsers cache it and revalidate it on every use."""
+async def serve_file(request: web.Request) -> web.Response:
+    """Serve the requested file, or 404. Browsers cache it and revalidate it on every use."""
+    name = request.match_info.get("name", "index.html")
     path = next((file for file in STATIC.iterdir() if file.name == name and file.suffix in _TYPES), None)
     if path is None:
         raise web.HTTPNotFound(text="there is no such page\n")

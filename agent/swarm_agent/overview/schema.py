@@ -164,11 +164,9 @@ class Slot(Shape, frozen=True):
     tasks: list[TaskStory]
 
 
-class UpdateProgress(Shape, frozen=True):
+class UpdateProgress(UpdateState, frozen=True):
     """How far an update is. `waits_for`: what the next step needs, or empty."""
 
-    state: str
-    message: str
     done: int
     total: int
     waits_for: str

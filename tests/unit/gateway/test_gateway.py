@@ -86,7 +86,7 @@ class Browser:
 async def browser(swarm: Door) -> AsyncIterator[Browser]:
     sign_in = LocalSignIn(User("anna", Role.VIEW), lambda token: None)
     upstream = Upstream(swarm.path)
-    gateway = Gateway(upstream, sign_in, local=True)
+    gateway = Gateway(upstream, sign_in)
     async with TestServer(gateway.app) as server:
         browser = Browser(server, sign_in)
         yield browser

@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import random
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from . import messages as m
 from .suspicion import Suspicion
@@ -31,6 +31,7 @@ class Peer:
     info: m.Alive
     incarnation: int
     since: float
+    id: str = field(init=False)
     state: State = State.ALIVE
     suspicion: Suspicion | None = None
     last_contact: float = -1e9  # when we last received a message directly from it
@@ -42,9 +43,8 @@ class Peer:
     flaps: float = 0.0  # recent false accusations, as of `flapped`
     flapped: float = 0.0
 
-    @property
-    def id(self) -> str:
-        return self.info.id
+    def __post_init__(self) -> None:
+        self.id = self.info.id
 
     @property
     def address(self) -> Address:

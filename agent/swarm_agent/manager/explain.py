@@ -15,13 +15,14 @@ from swarm_agent.model.extensions import CRON, schedule
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
-from swarm_agent.store.view import Reader, creations
+from swarm_agent.store.view import Reader
 
 from .orchestrator.defaults import restart_policy
 from .orchestrator.restart import should_restart
 from .orchestrator.tasks import Cause, SlotKey, age_order, is_waiting, iteration_of, restart_ns, slot_of
 from .predicates import has_ended, is_drained, is_live, is_paused, is_running, mode_of, node_is_lost, was_assigned
-from .scheduler.core import SchedulerCore
+from .scheduler.filters import Demand
+from .scheduler.node_set import NodeSet
 from .scheduler.objections import objections
 
 MAX_HISTORY = 20
@@ -90,12 +91,15 @@ def _is_given_up(service: Service | None, task: Task, history: Sequence[Task]) -
 
 
 def _verdicts(facts: ClusterFacts, task: Task) -> list[NodeVerdict]:
-    scheduler = SchedulerCore()
-    scheduler.apply(creations([*facts.nodes.values(), *facts.tasks]), now=0)
+    if task.node_id and task.node_id not in facts.nodes:
+        gone = "the node is not in the cluster any more"
+        return [NodeVerdict(node_id=task.node_id, hostname=task.node_id, objections=[gone])]
+    nodes, demand = NodeSet(), Demand(task, {})
+    nodes.load([*facts.nodes.values(), *facts.tasks], now=0)
     found = [
-        NodeVerdict(node_id=info.id, hostname=facts.host(info.id), objections=objections(task, info))
-        for info in scheduler.nodes.nodes.values()
-        if info.id == task.node_id or (info.node is not None and not task.node_id)
+        NodeVerdict(node_id=info.id, hostname=facts.host(info.id), objections=objections(demand, info))
+        for info in nodes.nodes.values()
+        if task.node_id in ("", info.id)
     ]
     return sorted(found, key=lambda node: (len(node.objections), node.hostname))
 

@@ -73,6 +73,10 @@ class World:
     def drop(self, obj: Any) -> None:
         self.core.apply([Change(type(obj), self.objects.pop(obj.id), None)], self.now)
 
+    def refuse(self, decision: Any, *, stored: Any) -> None:
+        """Undo a decision, as the loop does when the store refuses it."""
+        self.core.apply([Change(type(decision), decision, stored)], self.now)
+
     def plan(self, limit: int = 5) -> list[Any]:
         decisions: list[Any] = []
         while some := self.step(limit):

@@ -144,7 +144,7 @@ def test_refused_decisions_release_their_addresses() -> None:
     world.plan()
     world.put(only)
     refused = list(world.core.plan(10, NOW))
-    world.core.settle(refused, lambda kind, id_: None)
+    world.refuse(*refused, stored=None)
     other = task(web)
     world.put(other)
     world.plan()
@@ -156,7 +156,7 @@ def test_after_a_refused_allocation_a_network_uses_its_new_subnet() -> None:
     world = World(Cluster(id="c"), net)
     refused = list(world.core.plan(10, NOW))
     world.put(network("taker", "10.0.0.0/24"))
-    world.core.settle(refused, lambda kind, id_: net)
+    world.refuse(*refused, stored=net)
     placed = task(web)
     world.put(web, placed)
     world.plan()
@@ -173,7 +173,7 @@ def test_an_address_is_not_free_until_its_release_is_stored() -> None:
     world.put(without, two)
     (decision,) = world.core.plan(10, NOW)
     assert decision.endpoint.virtual_ips == []
-    world.core.settle([decision], lambda kind, id_: without)
+    world.refuse(decision, stored=without)
     assert [each.id for each in world.step(1)] == ["svc-one"]
     world.plan()
     assert world.vips(two) == ["10.5.0.2/30"]
@@ -263,9 +263,8 @@ def test_random_changes_and_new_leaders_never_duplicate_or_leak_an_address(seed:
     world.now += 2 * LINGER
     world.plan()
     for network_id in ("ing", "net-a", "net-b"):
-        pool = world.core._reservations.pool(network_id)
-        assert pool is not None
-        held = {number for number in range(pool.first, pool.last + 1) if pool.is_held(number)}
+        pool = world.core._reservations.pools[network_id]
+        held = {number for number in range(pool.first, pool.last + 1) if number in pool.held}
         expected = {
             number for node in ("n0", "n1", "n2") for net, number in addresses(world.objects[node]) if net == network_id
         }

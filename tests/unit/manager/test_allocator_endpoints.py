@@ -107,11 +107,10 @@ def test_removing_a_service_frees_its_ports_at_once_but_its_vip_only_after_its_t
     (vip,) = world.vips(web)
     world.drop(world.get(web))
     assert PortTable(world.core._services.values()).choose("tcp", ()) == 30000
-    pool = world.core._reservations.pool("ing")
-    assert pool is not None
-    assert pool.is_held(int(ipaddress.IPv4Interface(vip).ip))
+    pool = world.core._reservations.pools["ing"]
+    assert pool.held[int(ipaddress.IPv4Interface(vip).ip)]
     world.end(running)
-    assert not pool.is_held(int(ipaddress.IPv4Interface(vip).ip))
+    assert not pool.held[int(ipaddress.IPv4Interface(vip).ip)]
 
 
 def test_the_later_of_two_services_on_one_port_waits_with_an_error() -> None:

@@ -16,7 +16,7 @@ from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.store import Store
-from swarm_agent.store.view import creations
+from swarm_agent.store.view import Change, creations
 from tests.memory_store import memory_store
 from tests.unit.manager.scheduler_world import NOW, World, node, placed, replace, reserving, task
 
@@ -74,11 +74,18 @@ def test_refused_decisions_are_undone_and_made_again() -> None:
     core.apply(creations([node("a"), first, second]), NOW)
     decisions = core.plan(10, NOW)
     (assigned,) = [each for each in decisions if each.node_id]
-    removed = {assigned.id: None}
-    others = {first.id: first, second.id: second}
-    core.settle(decisions, lambda _, task_id: removed.get(task_id, others[task_id]) if task_id not in removed else None)
+    stored = {first.id: first, second.id: second, assigned.id: None}
+    core.apply([Change(Task, each, stored[each.id]) for each in decisions], NOW)
     (again,) = [each for each in core.plan(10, NOW) if each.node_id]
     assert again.id != assigned.id
+
+
+def test_a_refused_reason_for_waiting_is_reported_again() -> None:
+    waiting = task()
+    world = World(waiting)
+    (refused,) = world.core.plan(10, NOW)
+    world.core.apply([Change(Task, refused, waiting)], NOW)
+    assert [each.status.err for each in world.plan()] == ["no suitable node"]
 
 
 # --- the loop on the store -------------------------------------------------------------------------------------------

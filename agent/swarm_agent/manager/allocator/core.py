@@ -12,7 +12,8 @@ error. Waiting objects are retried when a resource is freed. reservations.py tra
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
+from operator import attrgetter
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
@@ -47,7 +48,14 @@ PENDING = "pending task scheduling"
 LINGER = 30 * SECOND
 """How long a node keeps its address on a network without tasks (nanoseconds)."""
 
-_KINDS = (Network, Service, Task, Node)
+_INPUTS: dict[type[Any], Callable[[Any], object]] = {
+    Network: attrgetter("ipam_options", "driver_state"),
+    Service: attrgetter("spec", "endpoint"),
+    Task: attrgetter("status"),
+    Node: attrgetter("attachments"),
+}
+"""An object is planned again when these fields change."""
+
 T = TypeVar("T")
 
 
@@ -55,18 +63,21 @@ class AllocatorCore:
     """The allocator's state and decisions. Times are nanoseconds since the epoch."""
 
     def __init__(self) -> None:
-        self._cluster = Cluster()
-        self._reservations = Reservations()
         self._networks: dict[str, Network] = {}
         self._services: dict[str, Service] = {}
         self._nodes: dict[str, Node] = {}
-        self._new: dict[str, Task] = {}
-        """Tasks to be allocated."""
-        self._needed = NodeNetworks()
-        self._dirty: dict[type[Any], dict[str, None]] = {kind: {} for kind in _KINDS}
-        self._waiting: dict[type[Any], dict[str, None]] = {kind: {} for kind in _KINDS}
-        self._shortages: dict[str, str] = {}
-        """Why a service has no endpoint yet, or a network no subnet or VNI, by their ids."""
+        self._objects: dict[type[Any], dict[str, Any]] = {
+            Network: self._networks,
+            Service: self._services,
+            Task: {},  # only those to be allocated
+            Node: self._nodes,
+        }
+        """The stored or planned version of each object."""
+        self._dirty: dict[type[Any], dict[str, None]] = {kind: {} for kind in self._objects}
+        self._waiting: dict[type[Any], dict[str, str]] = {kind: {} for kind in self._objects}
+        """Objects that cannot be allocated, each with the reason."""
+        self._needed = NodeNetworks(changed=self._dirty[Node])
+        self._reservations = Reservations(self._needed)
         self._freed = False
         self._unused: dict[str, dict[str, int]] = {}
         """When each node's network became unused: node id → network id → time."""
@@ -76,96 +87,51 @@ class AllocatorCore:
     # --- input -------------------------------------------------------------------------------------------------------
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
-        for change in changes:
-            if change.new is not None:
-                self._put(change.new)
+        for kind, old, new in changes:
+            if kind is Cluster:
+                self._set_pools(old or Cluster(), new or old)
+            elif new is None:
+                self._drop(old)
             else:
-                self._drop(change.kind, change.id)
+                self._freed |= self._reservations.put(new)
+                self._track(new)
 
-    def settle(self, refused: Iterable[Any], get: Callable[[type[Any], str], Any]) -> None:
-        for decision in refused:
-            stored = get(type(decision), decision.id)
-            if stored is None:
-                self._drop(type(decision), decision.id)
-            else:
-                self._put(stored)
-                self._dirty[type(decision)][decision.id] = None
-
-    def _put(self, obj: Any) -> None:
-        """Record the stored version of an object."""
-        if isinstance(obj, Cluster):
-            old, self._cluster = self._cluster, obj
-            if (old.default_addr_pool, old.subnet_size) != (obj.default_addr_pool, obj.subnet_size):
-                pools = obj.default_addr_pool or DEFAULT_POOL
-                self._reservations.subnets.set_pools(pools, obj.subnet_size or DEFAULT_SUBNET_SIZE)
-                self._freed = True
-        else:
-            self._freed |= self._reservations.put(obj)
-            self._track(obj)
+    def _set_pools(self, old: Cluster, new: Cluster) -> None:
+        if (old.default_addr_pool, old.subnet_size) != (new.default_addr_pool, new.subnet_size):
+            pools = new.default_addr_pool or DEFAULT_POOL
+            self._reservations.subnets.set_pools(pools, new.subnet_size or DEFAULT_SUBNET_SIZE)
+            self._freed = True
 
     def _track(self, obj: Any) -> None:
         """Record a stored or planned version of an object, and mark the work that it causes."""
-        if isinstance(obj, Task):
-            self._track_task(obj)
-        elif isinstance(obj, Network):
-            known = self._networks.get(obj.id)
-            self._networks[obj.id] = obj
-            if not is_allocated(obj):
-                self._dirty[Network][obj.id] = None
-            elif known is None or not is_allocated(known):
-                self._freed = True  # retry the objects that wait for this network
-                if obj.spec.ingress:
-                    self._dirty[Node].update(dict.fromkeys(self._nodes))
-        elif isinstance(obj, Service):
-            old = self._services.get(obj.id)
-            self._services[obj.id] = obj
-            if old is None or (old.spec, old.endpoint) != (obj.spec, obj.endpoint):
-                self._dirty[Service][obj.id] = None
-                self._freed |= old is not None  # others may wait for a port that it had
-        elif isinstance(obj, Node):
-            before = self._nodes.get(obj.id)
-            self._nodes[obj.id] = obj
-            if before is None or before.attachments != obj.attachments:
-                self._dirty[Node][obj.id] = None
-
-    def _track_task(self, task: Task) -> None:
-        if task.status.state is TaskState.NEW and is_live(task):
-            if task.id not in self._new:
-                self._dirty[Task][task.id] = None
-            self._new[task.id] = task
-        else:
-            self._forget_new(task.id)
-        uses = bool(task.node_id) and not task.status.state.is_terminal
-        self._need(task.id, task.node_id, [each.network.id for each in task.networks_attachments] if uses else [])
-
-    def _need(self, task_id: str, node_id: str, networks: list[str]) -> None:
-        for changed in self._needed.put(task_id, node_id, networks):
-            self._dirty[Node][changed] = None
-
-    def _drop(self, kind: type[Any], id_: str) -> None:
-        if kind is Cluster:
+        kind = type(obj)
+        if kind is Task and not (obj.status.state is TaskState.NEW and is_live(obj)):
+            self._forget(Task, obj.id)
             return
-        self._freed |= self._reservations.drop(kind, id_)
-        self._dirty[kind].pop(id_, None)
-        self._waiting[kind].pop(id_, None)
-        self._shortages.pop(id_, None)
-        if kind is Network:
-            self._networks.pop(id_, None)
-            self._dirty[Node].update(dict.fromkeys(node.id for node in self._nodes.values() if id_ in node.attachments))
-        elif kind is Service:
-            self._services.pop(id_, None)
-            self._freed = True  # its ports
-        elif kind is Node:
-            self._nodes.pop(id_, None)
-            self._unused.pop(id_, None)
-        elif kind is Task:
-            self._forget_new(id_)
-            self._need(id_, "", [])
+        old = self._objects[kind].get(obj.id)
+        self._objects[kind][obj.id] = obj
+        if old is not None and _INPUTS[kind](old) == _INPUTS[kind](obj):
+            return
+        self._dirty[kind][obj.id] = None
+        if kind in (Network, Service):
+            self._freed = True  # others may wait for this object, or for a port that it had
+        if kind is Network and obj.spec.ingress:
+            self._dirty[Node].update(dict.fromkeys(self._nodes))
 
-    def _forget_new(self, task_id: str) -> None:
-        if self._new.pop(task_id, None) is not None:
-            self._dirty[Task].pop(task_id, None)
-            self._waiting[Task].pop(task_id, None)
+    def _drop(self, obj: Any) -> None:
+        self._freed |= self._reservations.drop(obj)
+        self._forget(type(obj), obj.id)
+        if isinstance(obj, Network):
+            self._dirty[Node].update({node.id: None for node in self._nodes.values() if obj.id in node.attachments})
+        elif isinstance(obj, Service):
+            self._freed = True  # its ports
+        elif isinstance(obj, Node):
+            self._unused.pop(obj.id, None)
+
+    def _forget(self, kind: type[Any], id_: str) -> None:
+        if self._objects[kind].pop(id_, None) is not None:
+            self._dirty[kind].pop(id_, None)
+            self._waiting[kind].pop(id_, None)
 
     # --- output ------------------------------------------------------------------------------------------------------
 
@@ -187,24 +153,16 @@ class AllocatorCore:
             self._freed = False
             self._scarce.clear()
             for kind, waiting in self._waiting.items():
-                self._dirty[kind].update(waiting)
-                waiting.clear()
+                self._dirty[kind].update(dict.fromkeys(waiting))
         self._mark_expired_addresses(now)
-        decisions: list[Any] = []
-        for network in self._drain(Network, self._networks, limit):
-            if not is_allocated(network):
-                self._decide(self._plan_network(network), decisions)
+        decisions: list[Any] = self._plan_dirty(Network, self._plan_network, limit)
         if decisions:
             return decisions
-        ports = PortTable(self._services.values())
-        for service in self._drain(Service, self._services, limit):
-            self._decide(self._plan_service(service, ports), decisions)
+        ports, stamp = PortTable(self._services.values()), rfc3339(now)
+        decisions += self._plan_dirty(Service, lambda service: self._plan_service(service, ports), limit)
         if not self._dirty[Service]:
-            stamp = rfc3339(now)
-            for task in self._drain(Task, self._new, limit - len(decisions)):
-                self._decide(self._plan_task(task, stamp), decisions)
-        for node in self._drain(Node, self._nodes, limit - len(decisions)):
-            self._decide(self._plan_node(node, now), decisions)
+            decisions += self._plan_dirty(Task, lambda task: self._plan_task(task, stamp), limit - len(decisions))
+        decisions += self._plan_dirty(Node, lambda node: self._plan_node(node, now), limit - len(decisions))
         self._mark_expired_addresses(now)
         return decisions
 
@@ -214,32 +172,31 @@ class AllocatorCore:
             if now - min(times.values()) >= LINGER or not self._scarce.isdisjoint(times):
                 self._dirty[Node][node_id] = None
 
-    def _drain(self, kind: type[T], objects: dict[str, T], limit: int) -> Iterator[T]:
-        """Unmark up to `limit` dirty ids and yield their objects, if these still exist."""
-        dirty = self._dirty[kind]
-        for id_ in list(itertools.islice(dirty, max(limit, 0))):
-            dirty.pop(id_, None)
-            if id_ in objects:
-                yield objects[id_]
-
-    def _decide(self, obj: Any, decisions: list[Any]) -> None:
-        if obj is not None:
-            self._reservations.expect(obj)
-            self._track(obj)
-            self._dirty[type(obj)].pop(obj.id, None)
-            decisions.append(obj)
+    def _plan_dirty(self, kind: type[T], plan: Callable[[T], T], limit: int) -> list[T]:
+        """Plan up to `limit` dirty objects, and return those that change. If `plan` raises Shortage, the object
+        waits."""
+        decisions = []
+        for id_ in list(itertools.islice(self._dirty[kind], max(limit, 0))):
+            self._waiting[kind].pop(id_, None)
+            old = self._objects[kind].get(id_)  # a removed node may still be marked by its tasks
+            try:
+                new: Any = plan(old) if old is not None else None
+            except Shortage as shortage:
+                self._waiting[kind][id_] = str(shortage)
+                new = old
+            if new is not old:
+                self._reservations.expect(new)
+                self._track(new)
+                decisions.append(new)
+            self._dirty[kind].pop(id_, None)
+        return decisions
 
     # --- networks ----------------------------------------------------------------------------------------------------
 
-    def _plan_network(self, network: Network) -> Network | None:
-        try:
-            found = allocated(network, self._reservations.subnets, self._reservations.vnis)
-        except Shortage as shortage:
-            self._waiting[Network][network.id] = None
-            self._shortages[network.id] = str(shortage)
-            return None
-        self._shortages.pop(network.id, None)
-        return found
+    def _plan_network(self, network: Network) -> Network:
+        if is_allocated(network):
+            return network
+        return allocated(network, self._reservations.subnets, self._reservations.vnis)
 
     def _find(self, target: str) -> Network:
         """The network that a spec names, by id or name. Raises Shortage when it cannot be used yet."""
@@ -250,7 +207,7 @@ class AllocatorCore:
         if network is None:
             raise Shortage(f"network {target} not found")
         if not is_allocated(network):
-            why = self._shortages.get(network.id, "it is being set up")
+            why = self._waiting[Network].get(network.id, "it is being set up")
             raise Shortage(f"network {network.spec.name} is not ready: {why}")
         return network
 
@@ -269,7 +226,7 @@ class AllocatorCore:
         return self._find(network.id)
 
     def _address(self, network: Network, what: str) -> str:
-        pool = self._reservations.pool(network.id)
+        pool = self._reservations.pools.get(network.id)
         number = pool.peek() if pool is not None else None
         if pool is None or number is None:
             self._scarce.add(network.id)
@@ -279,29 +236,18 @@ class AllocatorCore:
     def _task_address(self, network: Network, task: Task) -> str:
         if not task.wanted_address:
             return self._address(network, f"an address for task {task.id}")
-        pool, number = self._reservations.pool(network.id), to_int(task.wanted_address)
-        if pool is None or pool.is_held(number) or not pool.first <= number <= pool.last:
-            held = pool is not None and pool.is_held(number)
-            why = "it is in use" if held else "it is outside the allocatable range"
+        pool, number = self._reservations.pools.get(network.id), to_int(task.wanted_address)
+        if pool is None or number in pool.held or not pool.first <= number <= pool.last:
+            why = "it is in use" if pool is not None and number in pool.held else "it is outside the allocatable range"
             raise Shortage(f"cannot allocate address {task.wanted_address} on network {network.spec.name}: {why}")
         return pool.text(number)
 
     # --- services ----------------------------------------------------------------------------------------------------
 
-    def _plan_service(self, service: Service, ports: PortTable) -> Service | None:
-        try:
-            endpoint = self._endpoint(service, ports)
-        except Shortage as shortage:
-            self._waiting[Service][service.id] = None
-            self._shortages[service.id] = str(shortage)
-            endpoint = service.endpoint
-        else:
-            self._shortages.pop(service.id, None)
-        for task_id in [id_ for id_ in self._waiting[Task] if self._new[id_].service_id == service.id]:
-            del self._waiting[Task][task_id]
-            self._dirty[Task][task_id] = None
+    def _plan_service(self, service: Service, ports: PortTable) -> Service:
+        endpoint = self._endpoint(service, ports)
         if endpoint == service.endpoint:
-            return None
+            return service
         service = replace(service, endpoint=endpoint)
         ports.add(service)
         return service
@@ -333,14 +279,14 @@ class AllocatorCore:
 
     # --- tasks -------------------------------------------------------------------------------------------------------
 
-    def _plan_task(self, task: Task, stamp: str) -> Task | None:
+    def _plan_task(self, task: Task, stamp: str) -> Task:
         try:
             service = self._ready_service(task)
             attachments = self._attachments(task, service)
         except Shortage as shortage:
-            self._waiting[Task][task.id] = None
+            self._waiting[Task][task.id] = str(shortage)
             if str(shortage) in ("", task.status.err):
-                return None
+                return task
             return replace(task, status=replace(task.status, timestamp=stamp, err=str(shortage)))
         endpoint = endpoint_of(service) if service is not None else None
         status = TaskStatus(timestamp=stamp, state=TaskState.PENDING, message=PENDING)
@@ -353,8 +299,8 @@ class AllocatorCore:
         service = self._services.get(task.service_id)
         if service is None:
             raise Shortage("")  # the service was just removed; its tasks will follow
-        if service.id in self._shortages:
-            raise Shortage(self._shortages[service.id])
+        if service.id in self._waiting[Service]:
+            raise Shortage(self._waiting[Service][service.id])
         return service
 
     def _attachments(self, task: Task, service: Service | None) -> list[NetworkAttachment]:
@@ -366,9 +312,9 @@ class AllocatorCore:
 
     # --- nodes -------------------------------------------------------------------------------------------------------
 
-    def _plan_node(self, node: Node, now: int) -> Node | None:
-        used = {each.id for each in self._networks.values() if each.spec.ingress} | set(self._needed.of(node.id))
-        wanted = {network_id for network_id in used if self._reservations.pool(network_id) is not None}
+    def _plan_node(self, node: Node, now: int) -> Node:
+        used = {each.id for each in self._networks.values() if each.spec.ingress} | self._needed.of[node.id].held.keys()
+        wanted = used & self._reservations.pools.keys()
         unused = self._unused.pop(node.id, {})
         attachments = {}
         for network_id, address in node.attachments.items():
@@ -381,9 +327,9 @@ class AllocatorCore:
         for network_id in sorted(wanted - node.attachments.keys()):
             try:
                 attachments[network_id] = self._address(self._networks[network_id], f"an address for node {node.id}")
-            except Shortage:
-                self._waiting[Node][node.id] = None
-        return replace(node, attachments=attachments) if attachments != node.attachments else None
+            except Shortage as shortage:
+                self._waiting[Node][node.id] = str(shortage)
+        return replace(node, attachments=attachments) if attachments != node.attachments else node
 
 
 def endpoint_of(service: Service) -> Endpoint | None:

@@ -102,7 +102,7 @@ def _choose_vni(network: Network, vnis: NumberPool) -> int:
     """The VNI that the user asked for, else the next free one."""
     wanted = _wanted_vni(network)
     if wanted is not None:
-        if vnis.holders(wanted) > 1:  # besides this network itself
+        if vnis.held[wanted] > 1:  # besides this network itself
             raise Shortage(f"VXLAN id {wanted} is still in use")
         return wanted
     number = vnis.peek()

@@ -13,7 +13,7 @@ import functools
 import ipaddress
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any
+from typing import Generic, TypeVar
 
 from swarm_agent.model.addresses import reserved_range
 
@@ -27,6 +27,9 @@ MESH_VNI = 4096
 """VNI of the tunnel between hosts for published ports (network/plan/names.py)."""
 
 
+K = TypeVar("K")
+
+
 def to_int(address: str) -> int:
     """Convert an IPv4 address to a number, ignoring any prefix length."""
     return int(ipaddress.IPv4Address(address.partition("/")[0]))
@@ -36,38 +39,44 @@ def to_text(number: int) -> str:
     return str(ipaddress.IPv4Address(number))
 
 
-class NumberPool:
+class Pool(Generic[K]):
+    """Counts the holders of each entry."""
+
+    def __init__(self) -> None:
+        self.held: Counter[K] = Counter()
+
+    def hold(self, entry: K) -> None:
+        self.held[entry] += 1
+
+    def release(self, entry: K) -> bool:
+        """Remove a holder. Returns True if the entry is now free."""
+        self.held[entry] -= 1
+        if self.held[entry] > 0:
+            return False
+        del self.held[entry]
+        return True
+
+
+class NumberPool(Pool[int]):
     """Allocates numbers from `first` to `last` in ascending order, and wraps around at the end."""
 
-    __slots__ = ("_held", "_next", "first", "last")
-
     def __init__(self, first: int, last: int) -> None:
+        super().__init__()
         self.first = first
         self.last = last
-        self._held: Counter[int] = Counter()
         self._next = first
 
-    def hold(self, number: int) -> None:
+    def hold(self, entry: int) -> None:
         """Add a holder. Numbers outside the range can be held too, but are never allocated."""
-        self._held[number] += 1
-        if self._next <= number <= self.last:
-            self._next = number + 1
-
-    def release(self, number: int) -> bool:
-        """Remove a holder. Returns True if the number is now free."""
-        return _release(self._held, number)
-
-    def is_held(self, number: int) -> bool:
-        return number in self._held
-
-    def holders(self, number: int) -> int:
-        return self._held.get(number, 0)
+        self.held[entry] += 1
+        if self._next <= entry <= self.last:
+            self._next = entry + 1
 
     def peek(self) -> int | None:
         """Return the next free number without holding it, or None if all are held."""
         for start, stop in ((self._next, self.last), (self.first, min(self._next - 1, self.last))):
             for number in range(start, stop + 1):
-                if number not in self._held:
+                if number not in self.held:
                     self._next = number
                     return number
         return None
@@ -76,8 +85,6 @@ class NumberPool:
 class AddressPool(NumberPool):
     """Addresses of one network's IPv4 subnet. Excludes the network, broadcast and gateway addresses, the range that
     engines use for containers without an assigned address, and the user's `reserved` addresses."""
-
-    __slots__ = ("prefix",)
 
     def __init__(self, subnet: str, ip_range: str = "", gateway: str = "", reserved: Iterable[str] = ()) -> None:
         whole = ipaddress.IPv4Network(subnet, strict=False)
@@ -93,20 +100,19 @@ class AddressPool(NumberPool):
         if gateway:
             self.hold(to_int(gateway))
         for address in reserved:
-            self._held[to_int(address)] += 1  # hold() would move the next address past this one
+            self.held[to_int(address)] += 1  # hold() would move the next address past this one
 
     def text(self, number: int) -> str:
         """The address with prefix length, as objects hold it: "10.0.1.5/24"."""
         return f"{to_text(number)}/{self.prefix}"
 
 
-class SubnetPool:
-    """Allocates fixed-size subnets from the cluster's default address pools, avoiding those that users chose."""
-
-    __slots__ = ("_held", "_pools", "_size")
+class SubnetPool(Pool[tuple[int, int]]):
+    """Allocates fixed-size subnets from the cluster's default address pools. A held entry is the `bounds` of any
+    subnet, or of a single address that no subnet may contain."""
 
     def __init__(self, pools: Iterable[str] = DEFAULT_POOL, size: int = DEFAULT_SUBNET_SIZE) -> None:
-        self._held: Counter[tuple[int, int]] = Counter()
+        super().__init__()
         self.set_pools(pools, size)
 
     def set_pools(self, pools: Iterable[str], size: int) -> None:
@@ -114,17 +120,9 @@ class SubnetPool:
         self._pools = [ipaddress.IPv4Network(pool, strict=False) for pool in pools]
         self._size = size
 
-    def hold(self, subnet: str) -> None:
-        """Add a holder of a subnet, or of a single address that no subnet may contain."""
-        self._held[_bounds(subnet)] += 1
-
-    def release(self, subnet: str) -> bool:
-        """Remove a holder. Returns True if this exact subnet has no holder left."""
-        return _release(self._held, _bounds(subnet))
-
     def peek(self) -> str | None:
         """Return the first free subnet without holding it, or None if the pools are exhausted."""
-        held = sorted(self._held)
+        held = sorted(self.held)
         for pool in self._pools:
             prefix = max(self._size, pool.prefixlen)
             size, candidate = 1 << (32 - prefix), int(pool.network_address)
@@ -137,14 +135,7 @@ class SubnetPool:
 
 
 @functools.lru_cache(4096)
-def _bounds(subnet: str) -> tuple[int, int]:
+def bounds(subnet: str) -> tuple[int, int]:
+    """The first and the last address of an IPv4 subnet. Raises ValueError."""
     network = ipaddress.IPv4Network(subnet, strict=False)
     return int(network.network_address), int(network.broadcast_address)
-
-
-def _release(held: Counter[Any], key: object) -> bool:
-    held[key] -= 1
-    if held[key] > 0:
-        return False
-    del held[key]
-    return True

@@ -30,8 +30,7 @@ def plan_enforcement(reader: Reader, node_id: str, now: str) -> list[Task]:
     node = reader.get(Node, node_id)
     if node is None or not is_active(node):
         return []
-    counted = NodeInfo(node.id)
-    counted.set_node(node)
+    counted = NodeInfo(node)
     rejected = []
     for task in sorted(reader.find(Task, node_id=node_id), key=age_order):
         if not is_live(task) or not occupies_node(task):

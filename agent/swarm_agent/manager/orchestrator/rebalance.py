@@ -18,14 +18,12 @@ from dataclasses import dataclass
 import msgspec
 
 from swarm_agent.manager.predicates import ACTIVE, Mode, is_live, is_running, mode_of, update_state
-from swarm_agent.manager.scheduler.core import SchedulerCore
 from swarm_agent.manager.scheduler.filters import Demand
 from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
-from swarm_agent.manager.scheduler.placement import Part, Search, descriptors, levels, part_of
+from swarm_agent.manager.scheduler.placement import Search, descriptors
 from swarm_agent.model.extensions import REBALANCE, may_rebalance
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.specs import VolumeOptions
-from swarm_agent.store.view import creations
 
 from .tasks import Cause, created_ns, is_waiting, replicas_of
 
@@ -37,6 +35,9 @@ _SOURCES = 16
 
 MAX_MOVES = 1000
 """`simulate_moves` stops after this many moves."""
+
+Part = tuple[str, ...]
+"""A node's values for the first labels of the placement preferences."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,19 +92,19 @@ def find_move(
     preferences = template.placement.preferences if template.placement is not None else []
     labels = descriptors(preferences)
     # Move only from nodes that accept tasks. Other rules empty drained nodes and keep tasks on paused ones.
-    parts = {info.id: part_of(info.node, labels) for info in nodes.nodes.values() if info.node and info.available}
+    parts = {info.id: _parts(info, labels) for info in nodes.by_load}
     counts: Counter[Part] = Counter()
-    for node_id, part in parts.items():
-        for level in levels(part):
-            counts[level] += nodes.nodes[node_id].by_service.get(service.id, 0)
+    for info in nodes.by_load:
+        for part in parts[info.id]:
+            counts[part] += info.by_service.get(service.id, 0)
 
     def weight(task: Task) -> tuple[list[int], int, int]:
         info = nodes.nodes[task.node_id]
-        return [counts[level] for level in levels(parts[info.id])], info.by_service.get(service.id, 0), info.active
+        return [counts[part] for part in parts[info.id]], info.by_service.get(service.id, 0), info.active
 
     movable = [task for task in tasks if is_live(task) and task.slot not in moved and task.node_id in parts]
     movable.sort(key=lambda task: (weight(task), task.created_at), reverse=True)
-    heaviest: dict[Part, Task] = {}
+    heaviest: dict[tuple[Part, ...], Task] = {}
     for task in movable:
         heaviest.setdefault(parts[task.node_id], task)
     for task in list(heaviest.values())[:_SOURCES]:
@@ -114,22 +115,21 @@ def find_move(
         nodes.charge(task)
         if target is None or target is source:
             continue
-        reason = _gain(service.id, labels, counts, parts, source, target)
+        reason = _gain(service.id, labels, counts, source, target)
         if reason:
             return Move(service.id, task.id, task.slot, source.id, target.id, reason)
     return None
 
 
-def _gain(
-    service_id: str,
-    labels: Sequence[str],
-    counts: Counter[Part],
-    parts: dict[str, Part],
-    source: NodeInfo,
-    target: NodeInfo,
-) -> str:
+def _parts(info: NodeInfo, labels: Sequence[str]) -> tuple[Part, ...]:
+    """The node's part on each level of the placement preferences."""
+    values = tuple(info.labels.get(label, "") for label in labels)
+    return tuple(values[:length] for length in range(1, len(values) + 1))
+
+
+def _gain(service_id: str, labels: Sequence[str], counts: Counter[Part], source: NodeInfo, target: NodeInfo) -> str:
     """Describe the imbalance that the move reduces; empty if it reduces none."""
-    for label, here, there in zip(labels, levels(parts[source.id]), levels(parts[target.id]), strict=True):
+    for label, here, there in zip(labels, _parts(source, labels), _parts(target, labels), strict=True):
         if here != there:
             more, less = counts[here], counts[there]
             if more - less < MIN_IMBALANCE:
@@ -144,7 +144,7 @@ def _gain(
 
 
 def _name(info: NodeInfo) -> str:
-    return info.node.description.hostname or info.id if info.node is not None else info.id
+    return info.node.description.hostname or info.id
 
 
 def simulate_moves(
@@ -152,8 +152,8 @@ def simulate_moves(
 ) -> tuple[list[Move], dict[str, str]]:
     """Simulate rebalancing, assuming that nothing else changes. Returns the moves in order, and the reason for each
     skipped service. Uses its own node set, so it can run in a thread."""
-    core = SchedulerCore()
-    core.apply(creations([*nodes, *tasks]), now)
+    node_set = NodeSet()
+    node_set.load([*nodes, *tasks], now)
     of_service: dict[str, list[Task]] = {service.id: [] for service in services}
     for task in tasks:
         if task.service_id in of_service:
@@ -167,14 +167,13 @@ def simulate_moves(
         progress = False  # stop after a pass without a move: one service's move may enable another's
         for service in movable:
             slots = live[service.id]
-            move = find_move(core.nodes, service, slots.values(), now=now)
+            move = find_move(node_set, service, slots.values(), now=now)
             if move is None:
                 continue
             progress = True
             moves.append(move)
-            core.nodes.release(slots[move.slot])
             slots[move.slot] = msgspec.structs.replace(slots[move.slot], node_id=move.target)
-            core.nodes.charge(slots[move.slot])
+            node_set.charge(slots[move.slot])
     return moves, skipped
 
 

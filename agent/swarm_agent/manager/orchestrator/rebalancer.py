@@ -19,7 +19,6 @@ import msgspec
 from swarm_agent.manager.predicates import Mode, accepts_tasks, has_ended, is_live, is_running, mode_of
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.manager.scheduler.core import SchedulerCore
 from swarm_agent.manager.scheduler.node_set import NodeSet
 from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.objects import Cluster, Node, Service, Task
@@ -27,7 +26,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
-from swarm_agent.store.view import Change, View, creations
+from swarm_agent.store.view import Change, View
 
 from .defaults import Order, update_config
 from .rebalance import Move, find_move, moved_since, why_not
@@ -83,12 +82,12 @@ class Rebalancer(SingleLoop):
             await self._run_automatic(view)
 
     async def _load_node_set(self, view: View) -> NodeSet:
-        core, now = SchedulerCore(), self._clock()
+        nodes, now = NodeSet(), self._clock()
         objects: list[Node | Task] = [*view.all(Node), *view.all(Task)]
         for begin in range(0, len(objects), SLICE):
-            core.apply(creations(objects[begin : begin + SLICE]), now)
+            nodes.load(objects[begin : begin + SLICE], now)
             await asyncio.sleep(0)
-        return core.nodes
+        return nodes
 
     async def _run_requested(self, view: View, services: list[Service]) -> None:
         """Run one step of the requested rebalancing."""

@@ -1,8 +1,9 @@
 """Drives a planning core: feeds it store changes and writes its decisions in batches (scheduler and allocator).
 
 A core plans on its own copy of the state and assumes that its decisions will be stored. Each write transaction checks
-that the object's version and the decision's other inputs are unchanged. A stale decision is refused and returned to the
-core, which plans again. So no write is based on outdated state, and two loops cannot overwrite each other.
+that the object's version and the decision's other inputs are unchanged. A stale decision is refused, and the core gets
+a change from its decision back to the stored object. So no write is based on outdated state, and two loops cannot
+overwrite each other.
 """
 
 from __future__ import annotations
@@ -43,10 +44,7 @@ class PlanningCore(Protocol):
         """Apply store changes in order. At startup, all objects arrive as creations, in the order of `KINDS`."""
 
     def plan(self, limit: int, now: int) -> Sequence[Any]:
-        """Return new versions of up to about `limit` objects. Earlier decisions were stored or passed to `settle`."""
-
-    def settle(self, refused: Iterable[Any], get: Callable[[type[Any], str], Any]) -> None:
-        """Undo decisions that were not stored. `get` reads the stored object."""
+        """Return new versions of up to about `limit` objects. Earlier decisions were stored or undone."""
 
     @property
     def busy(self) -> bool:
@@ -161,6 +159,7 @@ class CoreLoop(SingleLoop):
             await asyncio.sleep(RETRY)
             await self._barrier()
             refused = {obj.id: obj for obj in decisions}
-        # Apply pending changes first, because `settle` reads the current store.
+        # Apply pending changes first, because they are older than the objects that undo the decisions.
         self._apply_new(core)
-        core.settle(refused.values(), self._store.view().get)
+        view = self._store.view()
+        self._apply(core, [Change(type(obj), obj, view.get(type(obj), obj.id)) for obj in refused.values()])

@@ -55,17 +55,15 @@ class Demand:
     """The requirements of a task group, built from any of its tasks. `known` is the shared verdict cache."""
 
     def __init__(self, task: Task, known: Verdicts) -> None:
+        self.service_id = task.service_id
         self.key = failure_key(task)
-        requirements, placement = task.spec.resources, task.spec.placement or Placement()
-        self.preferences = placement.preferences
+        requirements = task.spec.resources
+        self.placement = placement = task.spec.placement or Placement()
         reserved = (requirements.reservations if requirements is not None else None) or Resources()
-        self._cpus, self._memory = reserved.nano_cpus, reserved.memory_bytes
-        wanted = generic_resources.wanted(reserved.generic_resources)
-        self._possible = wanted is not None
-        self.generic: dict[str, int] = wanted or {}
-        self._reserves = bool(self._cpus or self._memory or self.generic or not self._possible)
-        self._ports = host_ports(task)
-        self._max_replicas = placement.max_replicas
+        self.cpus, self.memory = reserved.nano_cpus, reserved.memory_bytes
+        self.generic = generic_resources.wanted(reserved.generic_resources)
+        self._reserves = bool(self.cpus or self.memory or reserved.generic_resources)
+        self.ports = host_ports(task)
 
         container, log = task.spec.container_spec, task.spec.log_driver
         networks = [attachment.network for attachment in task.networks_attachments]
@@ -84,7 +82,7 @@ class Demand:
 
     def refuses(self, info: NodeInfo) -> Filter | None:
         """The first filter that rejects this node, or None if the node can take another task of the group."""
-        if info.node is None or not info.available:
+        if not info.available:
             return Filter.READY
         if self._reserves and not self._has_room(info):
             return Filter.RESOURCES
@@ -92,16 +90,16 @@ class Demand:
             self.verdicts[info] = self._check_node(info.node)
         if self.verdicts[info] is not None:
             return self.verdicts[info]
-        if self._ports and any(port in info.ports for port in self._ports):
+        if self.ports and any(port in info.ports for port in self.ports):
             return Filter.HOST_PORTS
-        if self._max_replicas and info.by_service.get(self.key[0], 0) >= self._max_replicas:
+        if self.placement.max_replicas and info.by_service.get(self.service_id, 0) >= self.placement.max_replicas:
             return Filter.MAX_REPLICAS
         return None
 
     def _has_room(self, info: NodeInfo) -> bool:
-        if not self._possible:
+        if self.generic is None:
             return False
-        if (self._cpus and self._cpus > info.cpus) or (self._memory and self._memory > info.memory):
+        if (self.cpus and self.cpus > info.cpus) or (self.memory and self.memory > info.memory):
             return False
         return not self.generic or generic_resources.has_enough(info.free_generic(), self.generic)
 

@@ -10,11 +10,15 @@ import bisect
 import itertools
 import operator
 from collections import Counter
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from swarm_agent.manager.predicates import accepts_tasks, is_live
-from swarm_agent.model.objects import Node, Task
-from swarm_agent.model.times import SECOND
+from swarm_agent.manager.predicates import accepts_tasks, is_live, occupies_node
+from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
+from swarm_agent.model.objects import ZERO_TIME, Node, Task
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.store.view import Change
 
 from . import generic_resources
 
@@ -26,6 +30,8 @@ MAX_FAILURES = 5
 
 FAILURE_WINDOW = 300 * SECOND
 """How long a failure counts, in nanoseconds."""
+
+_FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
 HostPort = tuple[str, int]
 FailureKey = tuple[str, int]
@@ -49,57 +55,49 @@ def failure_key(task: Task) -> FailureKey:
 
 
 class NodeInfo:
-    """One node with totals over its tasks. `node` is None if tasks refer to a node that is not in the store."""
+    """One node with totals over its tasks."""
 
-    def __init__(self, id_: str) -> None:
-        self.id = id_
-        self.node: Node | None = None
-        self.available = False
+    def __init__(self, node: Node, tasks: Iterable[Task] = ()) -> None:
+        self.id = node.id
+        self.node = node
+        self.available = accepts_tasks(node)
+        self.labels = {NODE_LABEL + name: value for name, value in node.spec.labels.items()}
+        self.labels |= {ENGINE_LABEL + name: value for name, value in node.description.engine.labels.items()}
         self.tasks: dict[str, Task] = {}
         self.active = 0
         """Live tasks."""
         self.by_service: Counter[str] = Counter()
         """Live tasks of each service."""
-        self.cpus = 0
-        self.memory = 0
+        self.cpus = node.description.resources.nano_cpus
+        self.memory = node.description.resources.memory_bytes
         """Unreserved CPU (NanoCPUs) and memory (bytes)."""
         self.ports: Counter[HostPort] = Counter()
         self.turn = 0
         """Sequence number of the node's last change. It breaks ties: the node unchanged for longest wins."""
-        self.parts: dict[tuple[str, ...], tuple[str, ...]] = {}
-        """Cache of the node's label values, keyed by the label names (placement.py)."""
         self.failures: dict[FailureKey, list[int]] = {}
         self._free: generic_resources.Free | None = None
-
-    def set_node(self, node: Node | None) -> None:
-        """The node object changed (or is gone: None)."""
-        for each, sign in ((self.node, -1), (node, 1)):
-            if each is not None:
-                self.cpus += sign * each.description.resources.nano_cpus
-                self.memory += sign * each.description.resources.memory_bytes
-        self.node = node
-        self.available = accepts_tasks(node)
-        self.parts.clear()
-        self._free = None
+        for task in tasks:
+            self.add(task)
 
     def add(self, task: Task) -> None:
         """Charge the node with a task that it does not have yet."""
         self.tasks[task.id] = task
         self._count(task, 1)
 
-    def remove(self, task_id: str) -> None:
-        """Take a task off the node, if it is there."""
-        task = self.tasks.pop(task_id, None)
-        if task is not None:
-            self._count(task, -1)
+    def remove(self, task: Task) -> None:
+        self._count(self.tasks.pop(task.id), -1)
 
     def free_generic(self) -> generic_resources.Free:
         """The node's free generic resources."""
         if self._free is None:
-            offered = self.node.description.resources.generic_resources if self.node is not None else []
             held = itertools.chain.from_iterable(task.generic_resources for task in self.tasks.values())
-            self._free = generic_resources.free(offered, held)
+            self._free = generic_resources.free(self.node.description.resources.generic_resources, held)
         return self._free
+
+    def failed(self, key: FailureKey, at: int) -> None:
+        """Record that a task failed on the node at this time."""
+        recent = [when for when in self.failures.get(key, ()) if at - when < FAILURE_WINDOW]
+        self.failures[key] = [*recent, at]
 
     def penalty(self, key: FailureKey, now: int) -> int:
         """The number of recent failures on the node, or 0 if it is below MAX_FAILURES."""
@@ -133,67 +131,93 @@ Verdicts = dict[tuple[object, ...], "dict[NodeInfo, Filter | None]"]
 
 
 class NodeSet:
-    """All nodes, including removed ones that tasks still refer to. A node that changes is removed from `by_load` and
-    reinserted at its new position."""
+    """All nodes, and the tasks that occupy them. Times are nanoseconds since the epoch."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, NodeInfo] = {}
         self.by_load: list[NodeInfo] = []
         """The nodes that accept tasks, those with the fewest first."""
         self.verdicts: Verdicts = {}
+        self._tasks: dict[str, Task] = {}
         self._turns = itertools.count(1)
 
-    def set_node(self, node_id: str, node: Node | None) -> None:
-        """The node object changed, or is gone (None)."""
-        info = self._take(node_id)
-        info.set_node(node)
-        for known in self.verdicts.values():
-            known.pop(info, None)
-        self._put(info)
+    def load(self, objects: Iterable[Node | Task], now: int) -> None:
+        """Add stored nodes and tasks. Pass the nodes first."""
+        for obj in objects:
+            self.apply(Change(type(obj), None, obj), now)
 
-    def charge(self, task: Task) -> None:
-        """Count the task against its node. A newer version of the task replaces the older one."""
-        before = self.nodes[task.node_id].tasks.get(task.id) if task.node_id in self.nodes else None
-        if before is not None and _uses(before) == _uses(task):
-            self.nodes[task.node_id].tasks[task.id] = task
-            return
-        info = self._take(task.node_id)
-        info.remove(task.id)
-        info.add(task)
-        self._put(info)
+    def apply(self, change: Change, now: int) -> bool:
+        """Apply a change of a node or a task. Returns True if a task that did not fit before may fit now."""
+        kind, old, new = change
+        if kind is Node:
+            return self._set_node(change.id, new)
+        if new is None:
+            return self.release(old)
+        if occupies_node(new):
+            return self.charge(new)
+        if new.status.state in _FAILED and (new.id in self._tasks or old is None):
+            # A new leader reads earlier failures from the history.
+            at = parse_rfc3339(new.status.timestamp or ZERO_TIME) if old is None else now
+            if new.node_id in self.nodes:
+                self.nodes[new.node_id].failed(failure_key(new), at)
+        return self.release(new)
 
-    def release(self, task: Task) -> None:
-        """Stop counting the task against its node."""
-        info = self._take(task.node_id)
-        info.remove(task.id)
-        self._put(info)
+    def charge(self, task: Task) -> bool:
+        """Count the task against its node. Returns True if it replaces a version that counted differently."""
+        before, info = self._tasks.get(task.id), self.nodes.get(task.node_id)
+        if before is not None and info is not None and _uses(before) == _uses(task):
+            self._tasks[task.id] = info.tasks[task.id] = task
+            return False
+        replaces = before is not None and self.release(before)
+        self._tasks[task.id] = task
+        if info is not None:
+            self._unrank(info)
+            info.add(task)
+            self._rank(info)
+        return replaces
 
-    def failed(self, task: Task, at: int) -> None:
-        """Record that the task failed on its node at this time."""
-        info, key = self.nodes.get(task.node_id), failure_key(task)
-        if info is not None and info.node is not None:
-            recent = [when for when in info.failures.get(key, ()) if at - when < FAILURE_WINDOW]
-            info.failures[key] = [*recent, at]
+    def release(self, task: Task) -> bool:
+        """Stop counting the task against its node. Returns True if it was counted."""
+        before = self._tasks.pop(task.id, None)
+        if before is None or before.node_id not in self.nodes:
+            return False
+        info = self.nodes[before.node_id]
+        self._unrank(info)
+        info.remove(before)
+        self._rank(info)
+        return True
 
-    def _take(self, node_id: str) -> NodeInfo:
-        info = self.nodes.get(node_id)
-        if info is None:
-            info = self.nodes[node_id] = NodeInfo(node_id)
+    def _set_node(self, node_id: str, node: Node | None) -> bool:
+        """Replace the node's `NodeInfo`, or remove it if `node` is None. Returns False if nothing relevant changed."""
+        old = self.nodes.get(node_id)
+        if old is not None:
+            if node is not None and _offers(old.node) == _offers(node):
+                return False
+            self._unrank(self.nodes.pop(node_id))
+            for known in self.verdicts.values():
+                known.pop(old, None)
+        if node is not None:
+            tasks = self._tasks if old is None else old.tasks
+            info = self.nodes[node_id] = NodeInfo(node, (task for task in tasks.values() if task.node_id == node_id))
+            info.failures = {} if old is None else old.failures
+            self._rank(info)
+        return True
+
+    def _unrank(self, info: NodeInfo) -> None:
+        """Take a node out of `by_load` before its load changes."""
         if info.available:
             del self.by_load[bisect.bisect_left(self.by_load, _load(info), key=_load)]
-        return info
 
-    def _put(self, info: NodeInfo) -> None:
+    def _rank(self, info: NodeInfo) -> None:
         info.turn = next(self._turns)
         if info.available:
             bisect.insort(self.by_load, info, key=_load)
-        if info.node is None and not info.tasks:
-            del self.nodes[info.id]
 
 
 _load = operator.attrgetter("active", "turn")
+_offers = operator.attrgetter("status", "spec", "description")
 
 
 def _uses(task: Task) -> tuple[object, ...]:
     """The task fields that affect a node's totals. Most task updates change only the status."""
-    return is_live(task), task.spec, task.generic_resources, task.endpoint
+    return task.node_id, is_live(task), task.spec, task.generic_resources, task.endpoint

@@ -9,20 +9,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarm_agent.model import constraints
-from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.objects import Node
 
 from . import generic_resources
 from .filters import Demand, Filter
 from .node_set import NodeInfo, host_ports
 
 
-def objections(task: Task, info: NodeInfo) -> list[str]:
-    """The reasons why the node cannot take this task now; empty if it can."""
-    if info.node is None:
-        return ["the node is not in the cluster any more"]
-    found = [*_not_available(info.node), *_no_room(task, info), *_constraints(task, info.node)]
-    found += [*_ports(task, info), *_too_many(task, info)]
-    refusal = Demand(task, {}).refuses(info)
+def objections(demand: Demand, info: NodeInfo) -> list[str]:
+    """The reasons why the node cannot take a task with this demand now; empty if it can."""
+    found = [*_not_available(info.node), *_no_room(demand, info), *_misplaced(demand, info)]
+    refusal = demand.refuses(info)
     if refusal is Filter.PLUGINS:
         found.append("a plugin (volume, network or log driver) that the task needs is missing")
     elif refusal is Filter.ENCRYPTION:
@@ -44,49 +41,33 @@ def _not_available(node: Node) -> Iterator[str]:
         yield words.get(node.spec.availability, f"availability is {node.spec.availability}")
 
 
-def _no_room(task: Task, info: NodeInfo) -> Iterator[str]:
-    reserved = task.spec.resources.reservations if task.spec.resources is not None else None
-    if reserved is None:
-        return
-    if reserved.nano_cpus and reserved.nano_cpus > info.cpus:
-        yield f"{_cpus(reserved.nano_cpus)} CPUs are to be reserved, {_cpus(max(info.cpus, 0))} are free"
-    if reserved.memory_bytes and reserved.memory_bytes > info.memory:
-        yield f"{_size(reserved.memory_bytes)} of memory are to be reserved, {_size(max(info.memory, 0))} are free"
-    wanted = generic_resources.wanted(reserved.generic_resources)
-    if wanted is None:
+def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
+    if demand.cpus and demand.cpus > info.cpus:
+        yield f"{demand.cpus / 1e9:g} CPUs are to be reserved, {max(info.cpus, 0) / 1e9:g} are free"
+    if demand.memory and demand.memory > info.memory:
+        yield f"{_size(demand.memory)} of memory are to be reserved, {_size(max(info.memory, 0))} are free"
+    if demand.generic is None:
         yield "generic resources can be asked for by number only"
         return
     free = info.free_generic()
-    for kind, count in wanted.items():
+    for kind, count in demand.generic.items():
         left = generic_resources.count(free.get(kind, 0))
         if count > left or kind not in free:
             yield f"{count} of {kind} are to be reserved, {left} are free"
 
 
-def _constraints(task: Task, node: Node) -> Iterator[str]:
-    placement = task.spec.placement
-    for expression in placement.constraints if placement is not None else ():
-        if not constraints.node_satisfies([expression], node):
-            yield f"constraint {expression} does not hold: it is {constraints.actual(expression, node)}"
-
-
-def _ports(task: Task, info: NodeInfo) -> Iterator[str]:
-    for protocol, port in host_ports(task):
-        if (protocol, port) in info.ports:
-            holders = (one.name for one in info.tasks.values() if (protocol, port) in host_ports(one))
-            holder = next(holders, "another task")
-            yield f"port {port}/{protocol} of the host is taken by {holder}"
-
-
-def _too_many(task: Task, info: NodeInfo) -> Iterator[str]:
-    most = task.spec.placement.max_replicas if task.spec.placement is not None else 0
-    count = info.by_service.get(task.service_id, 0)
+def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
+    """Objections from constraints, host ports and the limit of replicas on a node."""
+    for expression in demand.placement.constraints:
+        if not constraints.node_satisfies([expression], info.node):
+            yield f"constraint {expression} does not hold: it is {constraints.actual(expression, info.node)}"
+    for protocol, port in demand.ports:
+        holders = [task.name for task in info.tasks.values() if (protocol, port) in host_ports(task)]
+        if holders:
+            yield f"port {port}/{protocol} of the host is taken by {holders[0]}"
+    count, most = info.by_service[demand.service_id], demand.placement.max_replicas
     if most and count >= most:
         yield f"it has {count} tasks of the service, at most {most} may be on a node"
-
-
-def _cpus(nano: int) -> str:
-    return f"{nano / 1e9:g}"
 
 
 def _size(count: int) -> str:

@@ -12,22 +12,19 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
-from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import PlacementPreference
 
 from .filters import Demand
 from .node_set import NodeInfo, NodeSet
 
-Part = tuple[str, ...]
-"""A node's values for the labels in the placement preferences."""
-
-Entry = tuple[int, int, int, int, NodeInfo]
-"""Heap entry, smaller is better: failure penalty, tasks of the service, total tasks, `turn`, node. `turn` is unique, so
-nodes are never compared."""
+Rank = tuple[Any, ...]
+"""Orders the nodes, smaller is better: the service's tasks in the node's part on each level, failure penalty, tasks of
+the service, total tasks, `turn`, and the node itself. `turn` is unique, so nodes are never compared."""
 
 
 def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
@@ -41,21 +38,6 @@ def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
     return tuple(found)
 
 
-def part_of(node: Node, labels: Iterable[str]) -> Part:
-    """The node's values of the labels (see `descriptors`)."""
-    found = []
-    for label in labels:
-        of_node = label.startswith(NODE_LABEL)
-        values = node.spec.labels if of_node else node.description.engine.labels
-        found.append(values.get(label.removeprefix(NODE_LABEL if of_node else ENGINE_LABEL), ""))
-    return tuple(found)
-
-
-def levels(part: Part) -> list[Part]:
-    """The part's ancestors from the top level down, followed by the part itself."""
-    return [part[:length] for length in range(1, len(part) + 1)]
-
-
 class Search:
     """Finds nodes for one group of tasks. Nothing else may change the node set during the search.
 
@@ -64,72 +46,55 @@ class Search:
     """
 
     def __init__(self, nodes: NodeSet, demand: Demand, now: int) -> None:
-        self._demand = demand
-        self._now = now
-        self._tasks: Counter[Part] = Counter()
-        """Tasks of the service in each part, on each level."""
+        self.demand = demand
         self.checked = 0
         """Number of nodes checked: the cost of the search."""
-        parts = self._split(nodes, descriptors(demand.preferences))
-        self._rest = {part: itertools.filterfalse(demand.verdicts.get, infos) for part, infos in parts.items()}
-        """The unchecked nodes of each part, except those with a cached refusal."""
-        self._nodes: dict[Part, list[Entry]] = {part: [] for part in self._rest}
-        """Heaps of the nodes that may take a task."""
-        self._parts: list[tuple[tuple[int, ...], Part]] = []
-        """A heap of the parts that have room. Weights only grow, so a stale weight is fixed when its part is popped."""
-        for part in self._rest:
-            self._offer(part)
+        self._nodes = nodes
+        self._now = now
 
     def __iter__(self) -> Iterator[NodeInfo]:
         """Yield the best node for each next task until no node fits. The caller must charge the task to the node before
         it asks for the next one."""
-        while self._parts:
-            weight, part = heapq.heappop(self._parts)
-            if weight != self._weight(part):
-                heapq.heappush(self._parts, (self._weight(part), part))
-                continue
-            info = heapq.heappop(self._nodes[part])[-1]
-            self._count(part, 1)
-            yield info
-            if self._demand.refuses(info) is None:
-                heapq.heappush(self._nodes[part], self._entry(info))
-            self._offer(part)
+        for rank in self._spread(self._nodes.by_load.copy(), descriptors(self.demand.placement.preferences)):
+            yield rank[-1]
 
-    def _split(self, nodes: NodeSet, labels: tuple[str, ...]) -> dict[Part, list[NodeInfo]]:
-        """The nodes of each part in order of load."""
+    def _spread(self, nodes: list[NodeInfo], labels: tuple[str, ...]) -> Iterator[Rank]:
+        """Split the nodes by the first label, and let the parts compete for each task."""
         if not labels:
-            return {(): nodes.by_load.copy()}
-        found: dict[Part, list[NodeInfo]] = {}
-        for info in nodes.by_load:
-            part = info.parts.get(labels)
-            if part is None:
-                assert info.node is not None  # it accepts tasks
-                part = info.parts[labels] = part_of(info.node, labels)
-            self._count(part, info.by_service.get(self._demand.key[0], 0))
-            found.setdefault(part, []).append(info)
-        self.checked = len(nodes.by_load)
-        return found
+            return self._best_first(nodes)
+        label = labels[0]
+        parts: defaultdict[str, list[NodeInfo]] = defaultdict(list)
+        for info in nodes:
+            parts[info.labels.get(label, "")].append(info)
+        self.checked += len(nodes)
+        return heapq.merge(*(self._part(part, labels[1:]) for part in parts.values()))
 
-    def _offer(self, part: Part) -> None:
-        """Find the part's best node. If there is one, push the part onto the heap of parts."""
-        heap = self._nodes[part]
-        for info in self._rest[part]:
-            self.checked += 1
-            if self._demand.refuses(info) is None:
-                entry = self._entry(info)
-                heapq.heappush(heap, entry)
-                if entry[:2] == (0, 0):
-                    break
-        if heap:
-            heapq.heappush(self._parts, (self._weight(part), part))
+    def _part(self, nodes: list[NodeInfo], labels: tuple[str, ...]) -> Iterator[Rank]:
+        """The ranks within one part, each preceded by the number of the service's tasks that the part has by then."""
+        service_id = self.demand.service_id
+        tasks = sum(info.by_service[service_id] for info in nodes if service_id in info.by_service)
+        for count, rank in enumerate(self._spread(nodes, labels), start=tasks):
+            yield count, *rank
 
-    def _entry(self, info: NodeInfo) -> Entry:
-        penalty = info.penalty(self._demand.key, self._now) if info.failures else 0
-        return penalty, info.by_service.get(self._demand.key[0], 0), info.active, info.turn, info
+    def _best_first(self, nodes: list[NodeInfo]) -> Iterator[Rank]:
+        """The rank of the best node for each next task. `nodes` are in order of load."""
+        unchecked = itertools.filterfalse(self.demand.verdicts.get, nodes)  # skips nodes with a cached refusal
+        eligible: list[Rank] = []  # a heap
+        while True:
+            for info in unchecked:
+                self.checked += 1
+                if self.demand.refuses(info) is None:
+                    rank = self._rank(info)
+                    heapq.heappush(eligible, rank)
+                    if rank[:2] == (0, 0):
+                        break
+            if not eligible:
+                return
+            best = heapq.heappop(eligible)
+            yield best
+            if self.demand.refuses(best[-1]) is None:
+                heapq.heappush(eligible, self._rank(best[-1]))
 
-    def _count(self, part: Part, tasks: int) -> None:
-        for level in levels(part) if tasks else ():
-            self._tasks[level] += tasks
-
-    def _weight(self, part: Part) -> tuple[int, ...]:
-        return (*(self._tasks[level] for level in levels(part)), *self._nodes[part][0][:-1])
+    def _rank(self, info: NodeInfo) -> Rank:
+        penalty = info.penalty(self.demand.key, self._now) if info.failures else 0
+        return penalty, info.by_service.get(self.demand.service_id, 0), info.active, info.turn, info

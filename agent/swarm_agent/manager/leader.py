@@ -46,7 +46,7 @@ class Leader:
     ) -> None:
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
-        self._loops: list[BackgroundLoop | Orchestrator | Dispatcher] = [
+        self._loops: list[BackgroundLoop | Orchestrator] = [
             Orchestrator(store, clock=clock, rng=rng),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),

@@ -9,7 +9,6 @@ import pytest
 from swarm_agent.manager.dispatcher.task_reports import advance
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import TaskStatus
-from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import BATCH_SIZE
 from swarm_agent.store.view import Change
@@ -96,7 +95,7 @@ def test_a_report_that_is_replaced_during_a_large_batch_is_not_written() -> None
         written = []
 
         def report(id_: str, state: TaskState) -> None:
-            world.dispatcher.report("n", [TaskStatusUpdate(id_, TaskStatus(state=state))])
+            world.dispatcher._reports.add("n", id_, TaskStatus(state=state))
 
         def changed(changes: list[Change]) -> None:
             written.extend(change.new.status.state for change in changes if change.id == ids[-1])

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from swarm_agent.manager.dispatcher.dispatcher import WRITERS
+from swarm_agent.manager.dispatcher.session import WRITERS
 from swarm_agent.model.objects import (
     Cluster,
     Config,
@@ -273,12 +273,12 @@ def test_changes_that_wait_for_a_turn_arrive_in_one_message(gets_turn: bool) -> 
     async def scenario(world: World) -> None:
         peer = await world.join()
         for _ in range(WRITERS):
-            await world.dispatcher.turns.acquire()
+            await world.dispatcher._context.turns.acquire()
         await world.create(task("a"))
         assert await peer.silent(0.1)
         await world.create(task("b"))
         if gets_turn:
-            world.dispatcher.turns.release()
+            world.dispatcher._context.turns.release()
             assert not await peer.silent(0.001)
         assert [each.id for each in (await peer.assignments()).tasks] == ["a", "b"]
 

@@ -1,8 +1,8 @@
 """The leader's end of all node sessions: tracks nodes, sends assignments and receives task states.
 
 The dispatcher writes three things to the store: node status and description, the observed state of assigned tasks, and
-the ORPHANED state. See assignments.py for the messages to nodes, liveness.py for failure detection, and task_reports.py
-for the batching of reports.
+the ORPHANED state. See session.py for the messages from nodes, assignments.py for those to nodes, liveness.py for
+failure detection, and task_reports.py for the batching of reports.
 
 A node that is down may still run its tasks. The orchestrators replace them, and a returning node finds its old tasks
 with desired state SHUTDOWN. After ORPHAN_AFTER, the node's unfinished tasks become ORPHANED, which frees their
@@ -12,7 +12,6 @@ addresses. The tasks of a removed node become ORPHANED at once.
 from __future__ import annotations
 
 import asyncio
-import functools
 import logging
 import time
 from collections.abc import Callable, Iterable, Sequence
@@ -20,21 +19,20 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.nodes import REMOVED_TEXT
-from swarm_agent.manager.predicates import occupies_node
-from swarm_agent.manager.reconcile.single_loop import RepeatedCall
+from swarm_agent.manager.predicates import node_is_lost, occupies_node
+from swarm_agent.manager.reconcile.single_loop import BackgroundLoop, SingleLoop
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeDescription, NodeStatus, Secret, Task
-from swarm_agent.model.session import Hello, TaskStatusUpdate, ToNode
+from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Task
+from swarm_agent.model.session import ToNode
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
-from . import reported
 from .assignments import Outbox, heartbeat_period, nodes_to_notify
-from .liveness import Gossip, Liveness
-from .session import Channel, Session
+from .liveness import Gossip
+from .session import Channel, Session, SessionContext
 from .task_reports import Reports
 
 log = logging.getLogger(__name__)
@@ -45,16 +43,14 @@ ORPHAN_AFTER = 24 * 3600 * SECOND
 ORPHAN_CHECK = 60.0
 """Seconds between checks for nodes that have been down for ORPHAN_AFTER."""
 
-WRITERS = 4
-"""Sessions that get a turn to send in one pass of the event loop. An idle leader's passes take microseconds. A busy
-leader's take longer, so each node gets many changes in one message, which costs far less than one message for each."""
-
 RETRY = 0.5
 """Seconds before a write that failed is tried again."""
 
 
-class Dispatcher:
+class Dispatcher(SingleLoop):
     """Runs while this manager leads. `liveness(node_id)` is gossip's verdict: True alive, False dead, None unknown."""
+
+    NAME = "dispatcher-liveness"
 
     def __init__(
         self,
@@ -64,51 +60,42 @@ class Dispatcher:
         liveness: Gossip = lambda _: None,
         gossip_port: int = 7946,
     ) -> None:
-        self._store = store
-        self._clock = clock
+        super().__init__(store, retry=RETRY)
         self._gossip = liveness
         self._gossip_port = gossip_port
         self._sessions: dict[str, Session] = {}
-        self.turns = asyncio.Semaphore(WRITERS)
-        self._nodes = Liveness()
         self._reports = Reports(store)
-        self._changes = reported.RateLimit()
-        self._removed: set[str] = set()
-        self._watch = RepeatedCall("dispatcher-liveness", self._watch_nodes, every=self._nodes.interval, retry=RETRY)
-        self._orphans = RepeatedCall("dispatcher-orphans", self._orphan, every=ORPHAN_CHECK, retry=RETRY)
+        self._orphans = Orphans(store, clock)
+        self._context = SessionContext(store, clock, self._reports)
+        self._nodes = self._context.liveness
         self._leads = False
-        self._unsubscribe: Callable[[], None] = lambda: None
-
-    # --- lifecycle ---------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
         """Start accepting sessions. Nodes keep their status until they report or time out."""
         self._leads = True
-        self._unsubscribe = self._store.subscribe(self._changed)
         view = self._store.view()
-        self._nodes = Liveness(heartbeat_period(view.cluster()))
+        self._nodes.period = heartbeat_period(view.cluster())
         for node in view.all(Node):
             self._expect(node)
-        occupied = {task.node_id for task in view.all(Task) if task.node_id and occupies_node(task)}
-        self._removed = {node_id for node_id in occupied if view.get(Node, node_id) is None}
-        for loop in (self._watch, self._orphans, self._reports):
-            await loop.start()
+        await super().start()
+        await self._orphans.start()
+        await self._reports.start()
 
     async def stop(self) -> None:
         """End all sessions; nodes look for the next leader."""
         self._leads = False
-        self._unsubscribe()
-        for session in list(self._sessions.values()):
+        for session in self._sessions.values():
             session.end("this manager no longer leads")
-        for loop in (self._watch, self._orphans, self._reports):
-            await loop.stop()
+        await super().stop()
+        await self._orphans.stop()
+        await self._reports.stop()
 
     async def session(self, node_id: str, channel: Channel) -> None:
         """Serve a node's connection until it ends. Returns at once if this manager does not lead. The caller
         authenticates the node first and closes the channel afterwards."""
         if not self._leads:
             return
-        session = Session(node_id, channel, Outbox(node_id, self._gossip_port), self._store, self)
+        session = Session(node_id, channel, Outbox(node_id, self._gossip_port), self._context)
         before = self._sessions.get(node_id)
         self._sessions[node_id] = session
         if before is not None:
@@ -124,7 +111,7 @@ class Dispatcher:
     def send(self, node_id: str, message: ToNode) -> bool:
         """Send a message in the node's session; False when it has none now."""
         session = self._sessions.get(node_id)
-        if session is None or not session.registered:
+        if session is None or not session.registered.is_set():
             return False
         session.outbox.enqueue(message)
         return True
@@ -133,62 +120,6 @@ class Dispatcher:
         """Whether every node that is not down runs an agent that supports signed rows."""
         found = (self._sessions.get(node.id) for node in self._store.view().all(Node) if node.status.state != "down")
         return all(session is not None and session.outbox.data_path is not None for session in found)
-
-    # --- calls from sessions -----------------------------------------------------------------------------------------
-
-    def heartbeat(self, node_id: str) -> None:
-        """Record a message from a node. It counts only if the session is registered, so non-members are ignored and a
-        down node must register again."""
-        session = self._sessions.get(node_id)
-        if session is not None and session.registered:
-            self._nodes.heartbeat(node_id, self._now())
-
-    async def register(self, node_id: str, hello: Hello) -> bool:
-        """Mark the node ready and store its address and description. Returns False if it is not a member. Raises
-        ValueError for invalid data."""
-        addr = reported.address(hello.advertise)
-        before = self._store.view().get(Node, node_id)
-        status = NodeStatus(state="ready", addr=addr)
-        known = await self._change_node(node_id, hello.description, status, hello.agent[:64])
-        if before is not None and (before.status.state, before.status.addr) != ("ready", addr):
-            log.info("node %s is ready at %s", node_id, addr)
-        if known:
-            self._nodes.heartbeat(node_id, self._now())
-        return known
-
-    async def describe(self, node_id: str, description: NodeDescription) -> None:
-        """Store the node's new description. Raises ValueError if it is invalid."""
-        await self._change_node(node_id, description, None)
-
-    async def _change_node(
-        self, node_id: str, description: NodeDescription, status: NodeStatus | None, agent: str | None = None
-    ) -> bool:
-        """Store a node's report about itself. Returns False if the node does not exist. Frequent description changes
-        are rate-limited; the delay affects only that node's session."""
-        description = reported.description(description)
-        node = self._store.view().get(Node, node_id)
-        if node is not None and node.description != description:
-            await asyncio.sleep(self._changes.wait(node_id, self._now()))
-
-        def write(tx: Tx) -> bool:
-            node = tx.get(Node, node_id)
-            if node is None:
-                return False
-            build = node.agent if agent is None else agent
-            new = replace(node, description=description, status=status or node.status, agent=build)
-            if new != node:
-                tx.update(new)
-            return True
-
-        return await self._store.update(write)
-
-    def report(self, node_id: str, updates: list[TaskStatusUpdate]) -> None:
-        """Queue the node's task status updates for writing. Raises ValueError for invalid data."""
-        view, stamp = self._store.view(), rfc3339(self._clock())
-        own = [update for update in updates if (task := view.get(Task, update.task_id)) and task.node_id == node_id]
-        self._reports.add(
-            node_id, [TaskStatusUpdate(update.task_id, reported.status(update.status, stamp)) for update in own]
-        )
 
     # --- store changes -----------------------------------------------------------------------------------------------
 
@@ -223,10 +154,9 @@ class Dispatcher:
                 self._sessions[node_id].outbox.mark_welcome()
             return
         self._nodes.forget(node_id)
-        self._changes.forget(node_id)
+        self._context.descriptions.forget(node_id)
         if node_id in self._sessions:
             self._sessions[node_id].end("the node was removed from the cluster")
-        self._removed.add(node_id)
         self._orphans.wake()
 
     # --- silent nodes ------------------------------------------------------------------------------------------------
@@ -235,9 +165,10 @@ class Dispatcher:
         if node.status.state != "down":
             self._nodes.expect(node.id, self._now())
 
-    async def _watch_nodes(self) -> None:
+    async def reconcile(self) -> None:
+        """Mark the nodes that have been silent for too long as down."""
         dead = self._nodes.check(self._now(), self._gossip)
-        self._watch.every = self._nodes.interval
+        self.every = self._nodes.interval
         for node_id, message in dead:
             log.warning("node %s is down: %s", node_id, message)
             if node_id in self._sessions:
@@ -258,38 +189,38 @@ class Dispatcher:
                     self._expect(node)
             raise
 
-    # --- orphaned tasks ----------------------------------------------------------------------------------------------
-
-    async def _orphan(self) -> None:
-        for node_id in sorted(self._removed | self._long_down()):
-            tasks = [task.id for task in self._store.view().find(Task, node_id=node_id) if occupies_node(task)]
-            write = functools.partial(_orphan, node_id=node_id, stamp=rfc3339(self._clock()))
-            await self._store.update_in_parts(tasks, write)
-            self._removed.discard(node_id)
-
-    def _long_down(self) -> set[str]:
-        """Down nodes whose object has not changed for ORPHAN_AFTER. Going down counts as a change."""
-        return {
-            node.id
-            for node in self._store.view().all(Node)
-            if node.status.state == "down" and self._clock() - parse_rfc3339(node.updated_at) >= ORPHAN_AFTER
-        }
-
     def _now(self) -> float:
         return asyncio.get_running_loop().time()
 
 
-def _orphan(tx: Tx, task_ids: Iterable[str], *, node_id: str, stamp: str) -> None:
-    """Orphan these tasks of a node, if it is gone or down and they are unfinished."""
-    node = tx.get(Node, node_id)
-    if node is not None and node.status.state != "down":
-        return
-    for task_id in task_ids:
-        task = tx.get(Task, task_id)
-        if task is not None and task.node_id == node_id and occupies_node(task):
-            message = REMOVED_TEXT if node is None else task.status.message
-            status = replace(task.status, state=TaskState.ORPHANED, timestamp=stamp, message=message)
-            tx.update(replace(task, status=status))
+class Orphans(BackgroundLoop):
+    """Orphans the unfinished tasks of nodes that were removed or have been down for ORPHAN_AFTER."""
+
+    NAME = "dispatcher-orphans"
+
+    def __init__(self, store: Store, clock: Callable[[], int]) -> None:
+        super().__init__(every=ORPHAN_CHECK, retry=RETRY)
+        self._store = store
+        self._clock = clock
+
+    async def reconcile(self) -> None:
+        view = self._store.view()
+        kept = {"", *(node.id for node in view.all(Node) if not self._is_long_down(node))}
+        task_ids = [task.id for task in view.all(Task) if task.node_id not in kept and occupies_node(task)]
+        await self._store.update_in_parts(task_ids, self._orphan)
+
+    def _is_long_down(self, node: Node) -> bool:
+        """Whether the node is down and its object has not changed for ORPHAN_AFTER. Going down counts as a change."""
+        return node.status.state == "down" and self._clock() - parse_rfc3339(node.updated_at) >= ORPHAN_AFTER
+
+    def _orphan(self, tx: Tx, task_ids: Iterable[str]) -> None:
+        stamp = rfc3339(self._clock())
+        for task_id in task_ids:
+            task = tx.get(Task, task_id)
+            if task is not None and occupies_node(task) and node_is_lost(node := tx.get(Node, task.node_id)):
+                message = REMOVED_TEXT if node is None else task.status.message
+                status = replace(task.status, state=TaskState.ORPHANED, timestamp=stamp, message=message)
+                tx.update(replace(task, status=status))
 
 
 def _as_manager(node: Node | None) -> str:

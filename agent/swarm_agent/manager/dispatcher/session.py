@@ -13,12 +13,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent import background
 from swarm_agent.model.errors import reason_of
+from swarm_agent.model.objects import Node, NodeDescription, NodeStatus, Task
 from swarm_agent.model.session import (
     DataPath,
     Describe,
@@ -29,18 +33,23 @@ from swarm_agent.model.session import (
     decode_from_node,
     encode_message,
 )
+from swarm_agent.model.times import rfc3339
 from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
 
 from . import reported
 from .assignments import Outbox
-
-if TYPE_CHECKING:
-    from .dispatcher import Dispatcher
+from .liveness import Liveness
+from .task_reports import Reports
 
 log = logging.getLogger(__name__)
 
 HELLO_TIMEOUT = 10.0
 """Seconds that a node has to send Hello after it connects."""
+
+WRITERS = 4
+"""Sessions that get a turn to send in one pass of the event loop. An idle leader's passes take microseconds. A busy
+leader's take longer, so each node gets many changes in one message, which costs far less than one message for each."""
 
 MAX_TURN_WAIT = 2.0
 """Seconds after which a session sends without a turn. Requests for streams must arrive before they time out."""
@@ -59,89 +68,125 @@ class SessionError(Exception):
     """The session cannot go on. The text says why."""
 
 
+@dataclass
+class SessionContext:
+    """What all sessions of one leader share. `clock`: nanoseconds since the epoch."""
+
+    store: Store
+    clock: Callable[[], int]
+    reports: Reports
+    liveness: Liveness = field(default_factory=Liveness)
+    descriptions: reported.RateLimit = field(default_factory=reported.RateLimit)
+    turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(WRITERS))
+
+
 class Session:
     """One connection of one node. `run` returns when it has ended."""
 
-    def __init__(self, node_id: str, channel: Channel, outbox: Outbox, store: Store, dispatcher: Dispatcher) -> None:
+    def __init__(self, node_id: str, channel: Channel, outbox: Outbox, context: SessionContext) -> None:
         self.node_id = node_id
         self.outbox = outbox
-        self._channel = channel
-        self._store = store
-        self._dispatcher = dispatcher
-        self._ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        self.registered = False
+        self.registered = asyncio.Event()
         self.closed_by_node = False
+        self._channel = channel
+        self._context = context
+        self._loop = asyncio.get_running_loop()
+        self._ended: asyncio.Future[str] = self._loop.create_future()
 
     def end(self, reason: str) -> None:
         if not self._ended.done():
+            log.info("session of node %s ended: %s", self.node_id, reason)
             self._ended.set_result(reason)
 
     async def run(self) -> None:
         """Serve the session until the node, the dispatcher (`end`) or an error ends it. Raises only CancelledError."""
-        work = asyncio.create_task(self._serve(), name=f"session-{self.node_id}")
+        tasks = [asyncio.create_task(work, name=f"session-{self.node_id}") for work in (self._read(), self._write())]
+        waits: list[asyncio.Future[Any]] = [*tasks, self._ended]
         try:
-            await asyncio.wait((work, self._ended), return_when=asyncio.FIRST_COMPLETED)
-            if self._ended.done():
-                log.info("session of node %s ended: %s", self.node_id, self._ended.result())
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            (outcome,) = await background.end(work)
             self._ended.cancel()
-        if isinstance(outcome, Exception):
-            log.warning("session of node %s ended: %s", self.node_id, _reason(outcome))
+            outcomes = await background.end(*tasks)
+        for outcome in outcomes:
+            if isinstance(outcome, Exception):
+                log.warning("session of node %s ended: %s", self.node_id, _reason(outcome))
 
-    async def _serve(self) -> None:
-        try:
-            async with asyncio.timeout(HELLO_TIMEOUT):
-                hello = await self._receive()
-        except TimeoutError:
-            raise SessionError(f"no Hello within {HELLO_TIMEOUT:.0f} s") from None
-        if hello is None:
-            return
-        if not isinstance(hello, Hello):
-            raise SessionError(f"it began with {type(hello).__name__} where Hello was expected")
-        if not await self._dispatcher.register(self.node_id, hello):
-            raise SessionError("this node is not, or no longer, a member of the cluster")
-        self._set_data_path(hello.data_path)
-        self.registered = True
-        tasks = asyncio.create_task(self._read()), asyncio.create_task(self._write())
-        try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
-                task.result()
-        finally:
-            await background.end(*tasks)
+    async def _write(self) -> None:
+        await self.registered.wait()
+        while True:
+            for message in self.outbox.next(self._context.store.view()):
+                await self._channel.send(encode_message(message))
+            await self.outbox.pending.wait()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(MAX_TURN_WAIT), self._context.turns:
+                    await asyncio.sleep(0)
 
     async def _read(self) -> None:
-        while (message := await self._receive()) is not None:
+        """Handle the node's messages. Invalid data raises ValueError."""
+        try:
+            async with asyncio.timeout(HELLO_TIMEOUT):
+                data = await self._channel.receive()
+        except TimeoutError:
+            raise SessionError(f"no Hello within {HELLO_TIMEOUT:.0f} s") from None
+        if data is None:
+            return
+        await self._register(decode_from_node(data))
+        while (data := await self._channel.receive()) is not None:
+            if not self._ended.done():  # a node that was declared down or removed must register again
+                self._context.liveness.heartbeat(self.node_id, self._loop.time())
+            message = decode_from_node(data)
             if isinstance(message, Statuses):
-                self._dispatcher.report(self.node_id, message.updates)
+                self._report(message)
             elif isinstance(message, Describe):
-                await self._dispatcher.describe(self.node_id, message.description)
+                await self._store_node(message.description)
                 self._set_data_path(message.data_path)
             elif not isinstance(message, Heartbeat):
                 raise SessionError(f"unexpected {type(message).__name__} within a session")
         self.closed_by_node = True
+
+    async def _register(self, hello: FromNode) -> None:
+        """Mark the node ready, and store its address and description."""
+        if not isinstance(hello, Hello):
+            raise SessionError(f"it began with {type(hello).__name__} where Hello was expected")
+        status = NodeStatus(state="ready", addr=reported.address(hello.advertise))
+        before = await self._store_node(hello.description, status=status, agent=hello.agent[:64])
+        if (before.status.state, before.status.addr) != ("ready", status.addr):
+            log.info("node %s is ready at %s", self.node_id, status.addr)
+        self._context.liveness.heartbeat(self.node_id, self._loop.time())
+        self._set_data_path(hello.data_path)
+        self.registered.set()
+
+    async def _store_node(self, description: NodeDescription, **fields: Any) -> Node:
+        """Store the node's report about itself, and return the node as it was before. Frequent description changes are
+        rate-limited; the delay affects only this session."""
+        description = reported.description(description)
+        known = self._context.store.view().get(Node, self.node_id)
+        if known is not None and known.description != description:
+            await asyncio.sleep(self._context.descriptions.wait(self.node_id, self._loop.time()))
+
+        def write(tx: Tx) -> Node:
+            node = tx.get(Node, self.node_id)
+            if node is None:
+                raise SessionError("this node is not, or no longer, a member of the cluster")
+            new = replace(node, description=description, **fields)
+            if new != node:
+                tx.update(new)
+            return node
+
+        return await self._context.store.update(write)
 
     def _set_data_path(self, data_path: DataPath | None) -> None:
         if data_path is not None and data_path != self.outbox.data_path:
             self.outbox.data_path = reported.data_path(data_path)
             self.outbox.mark_welcome()
 
-    async def _write(self) -> None:
-        while True:
-            for message in self.outbox.next(self._store.view()):
-                await self._channel.send(encode_message(message))
-            await self.outbox.pending.wait()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(MAX_TURN_WAIT), self._dispatcher.turns:
-                    await asyncio.sleep(0)
-
-    async def _receive(self) -> FromNode | None:
-        data = await self._channel.receive()
-        if data is None:
-            return None
-        self._dispatcher.heartbeat(self.node_id)
-        return decode_from_node(data)
+    def _report(self, statuses: Statuses) -> None:
+        """Queue the status updates for writing. Those about tasks of other nodes are dropped."""
+        view, stamp = self._context.store.view(), rfc3339(self._context.clock())
+        own = [it for it in statuses.updates if (task := view.get(Task, it.task_id)) and task.node_id == self.node_id]
+        checked = [(update.task_id, reported.status(update.status, stamp)) for update in own]
+        for task_id, status in checked:
+            self._context.reports.add(self.node_id, task_id, status)
 
 
 def _reason(error: Exception) -> str:

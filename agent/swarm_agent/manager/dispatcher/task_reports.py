@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Task, TaskStatus
-from swarm_agent.model.session import TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
@@ -54,13 +53,11 @@ class Reports(BackgroundLoop):
         self._waiting: dict[tuple[str, str], TaskStatus] = {}
         """The newest report by node and task. One node's report cannot displace another's."""
 
-    def add(self, node_id: str, updates: Iterable[TaskStatusUpdate]) -> None:
-        """Queue a node's status updates."""
-        for update in updates:
-            key = node_id, update.task_id
-            known = self._waiting.get(key)
-            if known is None or known.state.rank <= update.status.state.rank:
-                self._waiting[key] = update.status
+    def add(self, node_id: str, task_id: str, status: TaskStatus) -> None:
+        """Queue a node's report about a task."""
+        known = self._waiting.get((node_id, task_id))
+        if known is None or known.state.rank <= status.state.rank:
+            self._waiting[node_id, task_id] = status
         self.wake()
 
     async def reconcile(self) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, ClassVar
 
 from swarm_agent.background import end, is_set_within
@@ -63,18 +63,6 @@ class BackgroundLoop(ABC):
                 log.exception("%s failed; retrying", self.NAME)
                 pause = self._retry
             await is_set_within(self._wake, pause)
-
-
-class RepeatedCall(BackgroundLoop):
-    """A loop that calls one function."""
-
-    def __init__(self, name: str, work: Callable[[], Awaitable[None]], *, every: float, retry: float) -> None:
-        super().__init__(every=every, retry=retry)
-        self.NAME = name
-        self._work = work
-
-    async def reconcile(self) -> None:
-        await self._work()
 
 
 class SingleLoop(BackgroundLoop):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections import Counter
 
-from swarm_agent.manager.orchestrator.defaults import Order, update_config
+from swarm_agent.manager.orchestrator.defaults import update_config
 from swarm_agent.manager.orchestrator.tasks import iteration_of
 from swarm_agent.manager.predicates import Mode, has_ended, is_live, mode_of
 from swarm_agent.model.extensions import OVERLAP, schedule
@@ -99,11 +99,11 @@ class Rules:
         live = [task for task in tasks if is_live(task) and not has_ended(task)]
         slots = Counter(task.node_id if mode.is_per_node else task.slot for task in live)
         order = update_config(service).order
-        most = 1 if mode.is_job else 3 if order is Order.START_FIRST else 2
+        most = 1 if mode.is_job else 3 if order == "start-first" else 2
         wanted = Counter(
             task.node_id if mode.is_per_node else task.slot for task in live if task.desired_state is S.RUNNING
         )
-        crowded = [slot for slot, count in wanted.items() if count > (2 if order is Order.START_FIRST else 1)]
+        crowded = [slot for slot, count in wanted.items() if count > (2 if order == "start-first" else 1)]
         assert not crowded, f"slots {crowded} of {service.id[:4]} have more than may run"
         assert all(count <= most for count in slots.values()), f"a slot of {service.id[:4]} is crowded: {slots}"
         if created:
@@ -186,9 +186,9 @@ class Rules:
             return
         config = update_config(service)
         parallelism = config.parallelism or replicas
-        least = replicas if config.order is Order.START_FIRST else max(0, replicas - parallelism)
+        least = replicas if config.order == "start-first" else max(0, replicas - parallelism)
         assert running >= least, f"{running} tasks of {service.id[:4]} run, at least {least} should"
-        start_first = config.order is Order.START_FIRST
+        start_first = config.order == "start-first"
         containers = Counter(
             task.slot
             for task in tasks

@@ -6,11 +6,11 @@ SEEDS=N runs more seeds. The test's parameter names a failing seed.
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import os
 import random
 from typing import Any
 
+import msgspec
 import pytest
 
 from swarm_agent.manager.orchestrator import defaults, jobs, reaper, rebalancer, restart, services, update
@@ -365,7 +365,7 @@ def test_updates_stop_no_more_tasks_than_their_order_allows(seed: int) -> None:
 
 def too_parallel(service: Any, *, rollback: bool = False) -> Any:
     config = defaults.update_config(service, rollback=rollback)
-    return dataclasses.replace(config, parallelism=config.parallelism and config.parallelism + 1)
+    return msgspec.structs.replace(config, parallelism=config.parallelism and config.parallelism + 1)
 
 
 def never_busy(*arguments: Any, busy: bool, **times: int) -> Any:

@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import cluster, networks, nodes, secrets, services
 from swarm_agent.manager.control.lookup import find
-from swarm_agent.manager.control.normalize import with_defaults
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
+from swarm_agent.manager.orchestrator.defaults import with_defaults
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import times

@@ -72,8 +72,8 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
         sentences.append(f"{fit} of {len(nodes)} nodes could take it now")
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
-        attempts = f" and {policy.attempts} attempts" if policy.attempts else ""
-        sentences.append(f"it is not replaced: its restart policy is {policy.condition.value}{attempts}")
+        attempts = f" and {policy.max_attempts} attempts" if policy.max_attempts else ""
+        sentences.append(f"it is not replaced: its restart policy is {policy.condition}{attempts}")
     sentences.append(f"made because {why_made(facts, task, history)}")
     return Explanation(
         kind="task",

@@ -11,8 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarm_agent.manager.control.names import random_name, validate_name
-from swarm_agent.manager.control.normalize import normalize_service, with_defaults
+from swarm_agent.manager.control.normalize import normalize_service
 from swarm_agent.manager.control.service_spec import valid_image, validate
+from swarm_agent.manager.orchestrator.defaults import with_defaults
 from swarm_agent.model.errors import BadRequest, ClusterError, InvalidArgument
 from swarm_agent.model.specs import ServiceSpec
 

@@ -4,16 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.manager.orchestrator.defaults import (
-    Condition,
-    FailureAction,
-    Order,
-    Restart,
-    Update,
-    history_limit,
-    restart_policy,
-    update_config,
-)
+from swarm_agent.manager.orchestrator.defaults import history_limit, restart_policy, update_config
 from swarm_agent.model.objects import Cluster, Service
 from swarm_agent.model.specs import OrchestrationConfig, RestartPolicy, ServiceSpec, SwarmSpec, TaskSpec, UpdateConfig
 from swarm_agent.model.times import SECOND
@@ -21,7 +12,7 @@ from swarm_agent.model.times import SECOND
 
 @pytest.mark.parametrize("policy", [None, RestartPolicy()])
 def test_by_default_tasks_always_restart_after_five_seconds(policy: RestartPolicy | None) -> None:
-    wanted = Restart(Condition.ANY, delay=5 * SECOND, attempts=0, window=0)
+    wanted = RestartPolicy(condition="any", delay=5 * SECOND, max_attempts=0)
     assert restart_policy(TaskSpec(restart_policy=policy)) == wanted
 
 
@@ -31,13 +22,13 @@ def test_updates_and_rollbacks_go_one_by_one_stop_first_and_pause_at_the_first_f
     config: UpdateConfig | None, parallelism: int, rollback: bool
 ) -> None:
     service = Service(id="s", spec=ServiceSpec(update_config=config, rollback_config=config))
-    assert update_config(service, rollback=rollback) == Update(
+    assert update_config(service, rollback=rollback) == UpdateConfig(
         parallelism=parallelism,  # a config without parallelism updates all tasks at once
         delay=0,
-        failure_action=FailureAction.PAUSE,
+        failure_action="pause",
         monitor=5 * SECOND,
         max_failure_ratio=0,
-        order=Order.STOP_FIRST,
+        order="stop-first",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import random
 from typing import Any
 
@@ -108,9 +109,9 @@ def test_a_plan_changes_a_tenth_of_a_large_service_and_at_most_a_thousand_tasks(
         made = [Task(id=f"t{number}", service_id="web", slot=number) for number in range(tasks)]
         for start in range(0, tasks, 1000):
             await store.update(lambda tx, start=start: [tx.create(task) for task in made[start : start + 1000]])
-        plan = ServicePlan(store.view(), Service(id="web"), now=0, rng=random.Random(1))
-        assert plan.room == room
-        assert ServicePlan(store.view(), Service(id="web"), now=0, rng=random.Random(1), room=50).room == 50
+        plan = functools.partial(ServicePlan, service=Service(id="web"), now=0, rng=random.Random(1))
+        assert (await store.update(plan)).room == room
+        assert (await store.update(lambda tx: plan(tx, room=50))).room == 50
 
     run(main())
 

@@ -168,34 +168,3 @@ def _not_negative(number: int | None, where: str) -> None:
     """For fields that are unsigned in the API."""
     if number is not None and number < 0:
         raise BadRequest(f"invalid JSON: Expected a number that is not negative, got {number} - at {where}")
-
-
-# --- insertDefaults --------------------------------------------------------------------------------------------------
-
-
-def with_defaults(spec: specs.ServiceSpec) -> specs.ServiceSpec:
-    """Return the spec with the orchestrator's defaults filled in."""
-    task = spec.task_template
-    container = task.container_spec
-    if container is not None:
-        grace = specs.STOP_GRACE_PERIOD if container.stop_grace_period is None else container.stop_grace_period
-        container = replace(container, stop_grace_period=grace, dns_config=container.dns_config or specs.DNSConfig())
-    restart = task.restart_policy or specs.RestartPolicy(condition="any", max_attempts=0)
-    task = replace(
-        task,
-        container_spec=container,
-        resources=task.resources or specs.ResourceRequirements(),
-        restart_policy=replace(restart, delay=specs.RESTART_DELAY) if restart.delay is None else restart,
-        placement=task.placement or specs.Placement(),
-    )
-    return replace(
-        spec,
-        task_template=task,
-        update_config=_update_defaults(spec.update_config),
-        rollback_config=_update_defaults(spec.rollback_config),
-    )
-
-
-def _update_defaults(config: specs.UpdateConfig | None) -> specs.UpdateConfig:
-    config = config or specs.UpdateConfig(parallelism=1, failure_action="pause", order="stop-first")
-    return replace(config, monitor=config.monitor or specs.MONITOR)

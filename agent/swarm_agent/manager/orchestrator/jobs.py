@@ -21,10 +21,10 @@ from __future__ import annotations
 import itertools
 from collections.abc import Mapping, Sequence
 
-from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, has_ended, is_live
+from swarm_agent.manager.predicates import evicts_tasks, has_ended, is_live
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.extensions import MISSED, OVERLAP, schedule
-from swarm_agent.model.objects import JobStatus, Node, Task, Version
+from swarm_agent.model.objects import JobStatus, Task, Version
 from swarm_agent.model.specs import ReplicatedJob
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -32,7 +32,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from .reaper import reap_history
 from .restart import heal, should_restart
 from .service_plan import ServicePlan
-from .tasks import Cause, iteration_of, may_run_on
+from .tasks import Cause, iteration_of
 
 ON_TIME = 60 * SECOND
 """A run that is at most this late does not count as missed. This allows for a leader change."""
@@ -76,8 +76,7 @@ def _plan_global(plan: ServicePlan, released: bool) -> None:
     if not released:
         return
     slots = plan.slots()
-    eligible = [node.id for node in plan.reader.all(Node) if accepts_tasks(node) and may_run_on(plan.service, node)]
-    for node_id in plan.while_room(node_id for node_id in eligible if _is_open(slots.get(node_id, []))):
+    for node_id in plan.while_room(node_id for node_id in plan.eligible_nodes() if _is_open(slots.get(node_id, []))):
         plan.create(Cause.JOB, node_id=node_id)
 
 

@@ -142,7 +142,6 @@ class Orchestrator:
             else:
                 plan_service(plan, self._memory.setdefault(service_id, UpdateMemory(since=self._started)))
             used = plan.room
-            plan.write(tx)
             return plan, service is None
 
         try:

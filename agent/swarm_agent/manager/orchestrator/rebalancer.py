@@ -28,7 +28,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, View
 
-from .defaults import Order, update_config
+from .defaults import update_config
 from .rebalance import Move, find_move, moved_since, why_not
 from .service_plan import ServicePlan
 from .tasks import Cause
@@ -150,13 +150,11 @@ class Rebalancer(SingleLoop):
         plan = ServicePlan(tx, service, now=self._clock(), rng=self._rng)
         if why_not(service, plan.tasks.values(), explicit=True):
             return ""
-        start_first = update_config(service).order is Order.START_FIRST
+        start_first = update_config(service).order == "start-first"
         if not start_first:
             plan.desire(task, TaskState.SHUTDOWN)
         state = TaskState.RUNNING if start_first else TaskState.READY
-        made = plan.create(Cause.REBALANCE, slot=task.slot, desired_state=state)
-        plan.write(tx)
-        return made.id
+        return plan.create(Cause.REBALANCE, slot=task.slot, desired_state=state).id
 
 
 def _forget_requests(tx: Tx, service_ids: list[str]) -> None:

@@ -33,7 +33,7 @@ from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 
-from .defaults import STOP_TIMEOUT, Condition, Order, restart_policy, update_config
+from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .service_plan import ServicePlan
 from .tasks import Cause, age_order, changed_ns, created_ns, is_waiting, restart_ns
 
@@ -47,13 +47,11 @@ def should_restart(task: Task, history: Iterable[Task]) -> bool:
     restarts with this spec version count as attempts; with a window, only those within it before the task ended. For
     jobs, *any* means *on-failure*."""
     policy = restart_policy(task.spec)
-    if policy.condition is Condition.NONE:
+    if policy.condition == "none":
         return False
-    if task.status.state is TaskState.COMPLETE and (
-        policy.condition is Condition.ON_FAILURE or task.job_iteration is not None
-    ):
+    if task.status.state is TaskState.COMPLETE and (policy.condition == "on-failure" or task.job_iteration is not None):
         return False
-    if not policy.attempts:
+    if not policy.max_attempts:
         return True
     until_now = [other for other in history if other.created_at <= task.created_at]
     of_version = itertools.takewhile(lambda other: other.spec_version == task.spec_version, reversed(until_now))
@@ -61,7 +59,7 @@ def should_restart(task: Task, history: Iterable[Task]) -> bool:
     if policy.window:
         since = changed_ns(task) - policy.window
         attempts = [other for other in attempts if created_ns(other) > since]
-    return len(attempts) < policy.attempts
+    return len(attempts) < policy.max_attempts
 
 
 def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
@@ -113,7 +111,7 @@ def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
     return bool(task.node_id) and evicts_tasks(plan.node_of(task))
 
 
-def _start_when_due(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
+def _start_when_due(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Start a waiting replacement if its delay is over and its predecessors have stopped."""
     if not plan.is_due(restart_ns(task)):
         return
@@ -131,18 +129,18 @@ def _still_stops(plan: ServicePlan, task: Task) -> bool:
     return not node_is_lost(plan.node_of(task))
 
 
-def _siblings(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
+def _siblings(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> list[Task]:
     """The slot's other live tasks."""
     return [other for other in plan.current(tasks) if other.id != task.id and is_live(other)]
 
 
-def _successors(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> list[Task]:
+def _successors(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> list[Task]:
     """The siblings that can replace this task: they have the current spec, and their node is not lost or drained."""
     alive = [other for other in _siblings(plan, task, tasks) if not has_ended(other)]
     return [other for other in alive if not _is_misplaced(plan, other) and not plan.is_outdated(other)]
 
 
-def _is_covered(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
+def _is_covered(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> bool:
     """Whether another task replaces this one, or will. A replacement that failed during preparation counts, because it
     is itself replaced after its delay."""
     return bool(_successors(plan, task, tasks)) or any(
@@ -164,11 +162,11 @@ def _replace_ended(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
     node = plan.node_of(task)
     if plan.mode.is_per_node and (evicts_tasks(node) or is_paused(node)):
         return  # the node gets no new task; a paused node gets one later
-    delay = 0 if _is_misplaced(plan, task) else restart_policy(task.spec).delay
+    delay = 0 if _is_misplaced(plan, task) else restart_policy(task.spec).delay or 0
     _replacement(plan, task, Cause.RESTART, delay)
 
 
-def _is_spare(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> bool:
+def _is_spare(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> bool:
     """Whether this is the new task of a paused start-first update. The old task still serves the slot, and the pause
     must stop retries of the new one."""
     if update_state(plan.service) not in PAUSED_STATES or plan.is_outdated(task):
@@ -187,7 +185,7 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
     start_first = (
         plan.mode is Mode.REPLICATED
         and _serves(plan, task)
-        and update_config(plan.service).order is Order.START_FIRST
+        and update_config(plan.service).order == "start-first"
         and should_restart(task, tasks)
     )
     if not start_first:
@@ -200,7 +198,7 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
 
 
-def _give_up_move(plan: ServicePlan, task: Task, tasks: Iterable[Task]) -> None:
+def _give_up_move(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Cancel a start-first rebalancing move whose new task finds no node in time. The old task stays."""
     is_served = any(_serves(plan, other) for other in _successors(plan, task, tasks))
     if is_served and plan.is_due(created_ns(task) + STOP_TIMEOUT):

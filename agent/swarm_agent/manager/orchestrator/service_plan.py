@@ -1,7 +1,6 @@
-"""A plan: a working copy of a service's tasks that every orchestrator edits without I/O.
+"""A plan: the changes to one service and its tasks that the orchestrators make in one transaction, without I/O.
 
-A plan starts from a consistent view and passes through the steps scale, heal, update and reap. Each step sees the
-changes of the previous steps. The plan is then written in one transaction.
+A plan passes through the steps scale, heal, update and reap. Each step sees the changes of the previous steps.
 
 A log entry has a size limit, so a plan has *room* for a limited number of changes. When the plan is full, steps stop
 and `more` is set, so the service is planned again at once. Larger services get more room, because each plan reads all
@@ -11,20 +10,20 @@ of their tasks.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import mode_of
+from swarm_agent.manager.predicates import accepts_tasks, mode_of
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
-from swarm_agent.store.view import Reader
 
-from .tasks import Cause, SlotKey, by_slot, is_dirty, new_task, slot_of
+from .tasks import Cause, SlotKey, by_slot, is_dirty, may_run_on, new_task, slot_of
 
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
@@ -41,28 +40,30 @@ T = TypeVar("T")
 class ServicePlan:
     """A service with its tasks. `now` is in ns; `room` limits the number of changes."""
 
-    def __init__(
-        self, reader: Reader, service: Service, *, now: int, rng: random.Random, room: int = MAX_PLAN_CHANGES
-    ) -> None:
-        self.reader = reader
+    def __init__(self, tx: Tx, service: Service, *, now: int, rng: random.Random, room: int = MAX_PLAN_CHANGES) -> None:
+        self.tx = tx
         self.service = service
         self.mode = mode_of(service.spec)
-        self.cluster = reader.cluster()
+        self.cluster = tx.cluster()
         self.now = now
         self.now_text = rfc3339(now)
         self.more = False
         self.wake: int | None = None
-        self.tasks: dict[str, Task] = {task.id: task for task in reader.find(Task, service_id=service.id)}
+        self.tasks: dict[str, Task] = {task.id: task for task in tx.find(Task, service_id=service.id)}
         self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
         self._rng = rng
-        self._stored_service = service
-        self._stored_tasks = dict(self.tasks)
-        self._touched: dict[str, None] = {}
+        self._first_status = service.update_status
+        self._touched: set[str] = set()
+        self._created: defaultdict[SlotKey, list[Task]] = defaultdict(list)
         self._slots: dict[SlotKey, list[Task]] | None = None
 
     def node_of(self, task: Task) -> Node | None:
         """The task's node; None when the task has none, or the node is gone."""
-        return self.reader.get(Node, task.node_id)
+        return self.tx.get(Node, task.node_id)
+
+    def eligible_nodes(self) -> list[str]:
+        """The ids of the nodes that accept tasks and meet the service's constraints."""
+        return [node.id for node in self.tx.all(Node) if accepts_tasks(node) and may_run_on(self.service, node)]
 
     def slots(self) -> dict[SlotKey, list[Task]]:
         """All tasks, grouped with `by_slot`. The caller must not modify the result."""
@@ -70,15 +71,10 @@ class ServicePlan:
             self._slots = by_slot(self.tasks.values(), self.mode)
         return self._slots
 
-    def current(self, tasks: Iterable[Task]) -> list[Task]:
+    def current(self, tasks: Sequence[Task]) -> list[Task]:
         """The plan's current versions of these tasks of one slot, plus the tasks that it created in that slot."""
-        found = [self.tasks[task.id] for task in tasks if task.id in self.tasks]
-        if found:
-            slot = slot_of(found[0], self.mode)
-            known = {task.id for task in found}
-            made = [self.tasks[id_] for id_ in self._touched if id_ not in self._stored_tasks and id_ not in known]
-            found += [task for task in made if slot_of(task, self.mode) == slot]
-        return found
+        ids = dict.fromkeys(task.id for task in (*tasks, *self._created[slot_of(tasks[0], self.mode)]))
+        return [self.tasks[id_] for id_ in ids if id_ in self.tasks]
 
     def is_outdated(self, task: Task) -> bool:
         """Whether the task must be replaced to match the service's spec."""
@@ -88,7 +84,7 @@ class ServicePlan:
     def new_status(self) -> UpdateStatus | None:
         """The update status that this plan sets, or None if the plan does not change it."""
         status = self.service.update_status
-        return status if status is not self._stored_service.update_status else None
+        return status if status is not self._first_status else None
 
     def while_room(self, items: Iterable[T]) -> Iterator[T]:
         """Yield items until the plan is full. Sets `more` if some are left over."""
@@ -101,12 +97,13 @@ class ServicePlan:
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = self.tasks[task.id] = replace(task, cause=cause.value, **fields)
+        task = self.tasks[task.id] = self.tx.create(replace(task, cause=cause.value, **fields))
+        self._created[slot_of(task, self.mode)].append(task)
         self._touch(task.id)
         return task
 
     def change(self, task: Task, **fields: Any) -> None:
-        self.tasks[task.id] = replace(self.tasks[task.id], **fields)
+        self.tasks[task.id] = self.tx.update(replace(self.tasks[task.id], **fields))
         self._touch(task.id)
 
     def desire(self, task: Task, state: TaskState) -> None:
@@ -122,11 +119,12 @@ class ServicePlan:
     def delete(self, tasks: Iterable[Task]) -> None:
         """Delete tasks from the store while there is room."""
         for task in self.while_room(tasks):
+            self.tx.delete(Task, task.id)
             del self.tasks[task.id]
             self._touch(task.id)
 
     def change_service(self, **fields: Any) -> None:
-        self.service = replace(self.service, **fields)
+        self.service = self.tx.update(replace(self.service, **fields))
 
     def is_due(self, when: int) -> bool:
         """Whether this time (ns) has come. If not, schedule another plan for that time."""
@@ -139,17 +137,6 @@ class ServicePlan:
         if self.wake is None or when < self.wake:
             self.wake = when
 
-    def write(self, tx: Tx) -> None:
-        """Write the plan to the transaction that it was read from."""
-        for id_ in self._touched:
-            task, is_stored = self.tasks.get(id_), id_ in self._stored_tasks
-            if task is not None:
-                (tx.update if is_stored else tx.create)(task)
-            elif is_stored:
-                tx.delete(Task, id_)
-        if self.service is not self._stored_service:
-            tx.update(self.service)
-
     def _touch(self, task_id: str) -> None:
-        self._touched[task_id] = None
+        self._touched.add(task_id)
         self._slots = None

@@ -75,7 +75,7 @@ def victims(slots: dict[SlotKey, list[Task]], count: int) -> list[SlotKey]:
 
 def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
     """Plan one reconciliation step for a global service."""
-    nodes: dict[SlotKey, Node] = {node.id: node for node in plan.reader.all(Node)}
+    nodes: dict[SlotKey, Node] = {node.id: node for node in plan.tx.all(Node)}
     slots = plan.slots()
     ready = {key: tasks for key, tasks in slots.items() if accepts_tasks(nodes.get(key))}
     check_update_failures(plan, lambda: {key: updatable(it, rolling_back=False) for key, it in ready.items()}, memory)
@@ -89,7 +89,7 @@ def plan_global(plan: ServicePlan, memory: UpdateMemory) -> None:
                 plan.desire(task, TaskState.SHUTDOWN)
         else:
             heal(plan, tasks)
-    eligible = [node.id for node in nodes.values() if accepts_tasks(node) and may_run_on(service, node)]
+    eligible = plan.eligible_nodes()
     filled = _filled_slots(plan)
     for node_id in plan.while_room(node_id for node_id in eligible if node_id not in filled):
         plan.create(Cause.NODE, node_id=node_id)

@@ -41,10 +41,11 @@ from swarm_agent.manager.predicates import (
 )
 from swarm_agent.model.extensions import place_within
 from swarm_agent.model.objects import Task, UpdateStatus, Version
+from swarm_agent.model.specs import UpdateConfig
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
-from .defaults import FailureAction, Order, Update, update_config
+from .defaults import update_config
 from .service_plan import ServicePlan
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 
@@ -71,7 +72,7 @@ def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory:
     if status is None or status.state not in ACTIVE or not status.started_at:
         return
     config = update_config(service, rollback=status.state in ROLLING_BACK)
-    if config.failure_action is FailureAction.CONTINUE:
+    if config.failure_action == "continue":
         return
     _remember(plan, status.started_at, memory)
     for task in plan.tasks.values():
@@ -108,7 +109,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     made = _made_by(plan, update_id)
     waiting = [key for key in dirty if key not in made]
     waiting.sort(key=lambda key: (any(is_live(task) and is_running(task) for task in slots[key]), key))
-    busy, last = _progress(plan, made, config, memory)
+    busy, last = _progress(plan, made, config.delay, memory)
     # Slots that are still starting a task from a cancelled update count as busy, even if that task is up to date.
     others = slots.keys() - made.keys() - set(dirty)
     busy += sum(any(_is_starting(task) for task in slots[key]) for key in others)
@@ -118,26 +119,28 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if waiting or busy or status.state not in ACTIVE:
         return
 
+    # The update goes on after its last slot for the monitor period, but longer than the delay.
+    watch = config.monitor if config.delay < config.monitor else config.delay + SECOND
     if made:
-        done = last + config.watch
+        done = last + watch
     else:
         # No task was replaced. A rollback still waits for the monitor period, so that users can see why it happened.
-        done = parse_rfc3339(update_id) + config.watch if rollback else plan.now
+        done = parse_rfc3339(update_id) + watch if rollback else plan.now
     if plan.is_due(done):
         state = UpdatePhase.ROLLBACK_COMPLETED if rollback else UpdatePhase.COMPLETED
         message = "rollback completed" if rollback else "update completed"
         plan.change_service(update_status=replace(status, state=state, completed_at=plan.now_text, message=message))
 
 
-def _progress(plan: ServicePlan, made: Mapping[SlotKey, Task], config: Update, memory: UpdateMemory) -> tuple[int, int]:
+def _progress(plan: ServicePlan, made: Mapping[SlotKey, Task], delay: int, memory: UpdateMemory) -> tuple[int, int]:
     """Return the number of busy slots with a task from this update, and the time from which the final monitor period
     counts."""
     busy, last = 0, 0
     for task in made.values():
         since = _idle_since(plan, task, memory)
         if since is not None:
-            last = max(last, since + config.delay)
-        if since is None or not plan.is_due(since + config.delay):
+            last = max(last, since + delay)
+        if since is None or not plan.is_due(since + delay):
             busy += 1
     return busy, last
 
@@ -184,7 +187,7 @@ def _idle_since(plan: ServicePlan, task: Task, memory: UpdateMemory) -> int | No
     return memory.running.get(task.id, min(changed_ns(task), plan.now))
 
 
-def _failed(task: Task, config: Update, memory: UpdateMemory) -> bool:
+def _failed(task: Task, config: UpdateConfig, memory: UpdateMemory) -> bool:
     """Whether the task ended by itself before it ran or within the monitor period. If it ended before this leader took
     over, its creation time stands in for its start time."""
     if not ended_by_itself(task):
@@ -211,11 +214,11 @@ def _not_placed(task: Task, deadline: int) -> str:
     return f"because task {task.id} found no node within {seconds} s: {task.status.err or task.status.message}"
 
 
-def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: Update, why: str) -> None:
+def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateConfig, why: str) -> None:
     """Apply the failure action: roll back or pause. A failed rollback is always paused."""
     service = plan.service
     rollback = status.state == UpdatePhase.ROLLBACK_STARTED
-    if config.failure_action is FailureAction.ROLLBACK and not rollback and service.previous_spec is not None:
+    if config.failure_action == "rollback" and not rollback and service.previous_spec is not None:
         plan.change_service(
             spec=service.previous_spec,
             # The API always sets a spec version. If it is missing, any version that no task has will do.
@@ -227,17 +230,17 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: Update,
             ),
         )
         return
-    word = "rollback" if rollback and config.failure_action is FailureAction.ROLLBACK else "update"
+    word = "rollback" if rollback and config.failure_action == "rollback" else "update"
     state = UpdatePhase.ROLLBACK_PAUSED if rollback else UpdatePhase.PAUSED
     paused = UpdateStatus(state=state, started_at=status.started_at, message=f"{word} paused {why}")
     plan.change_service(update_status=paused)
 
 
-def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: Order) -> None:
+def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> None:
     """Start updating one slot: bring up a task with the current spec, in the given update order."""
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
-    stop_first = order is Order.STOP_FIRST
+    stop_first = order != "start-first"
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id)

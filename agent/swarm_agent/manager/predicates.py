@@ -19,7 +19,6 @@ _ON_NODE = (
     TaskState.RUNNING,
     *(state for state in TaskState if TaskState.ASSIGNED.rank <= state.rank < TaskState.RUNNING.rank),
 )
-_ENDED = frozenset(state for state in TaskState if state.is_terminal)
 
 
 class Mode(enum.StrEnum):
@@ -85,7 +84,7 @@ def is_running(task: Task) -> bool:
 
 def has_ended(task: Task) -> bool:
     """The task's observed state is terminal."""
-    return task.status.state in _ENDED
+    return task.status.state.is_terminal
 
 
 def was_assigned(task: Task) -> bool:

@@ -40,7 +40,7 @@ from swarm_agent.store.view import Change
 
 from .networks import Shortage, allocated, is_allocated, with_ipv6
 from .pools import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, to_int
-from .ports import PortTable, assign, complete, declared, is_ingress, protocol, published
+from .ports import PortTable, assign, complete, declared, is_ingress, published
 from .reservations import NodeNetworks, Reservations
 
 PENDING = "pending task scheduling"
@@ -254,11 +254,10 @@ class AllocatorCore:
 
     def _endpoint(self, service: Service, table: PortTable) -> Endpoint:
         spec = service.spec.endpoint_spec or EndpointSpec()
-        for port in spec.ports:
-            for other, text in table.conflicts(service, port):
-                # `control` already refuses such services; this is a second line of defense.
-                if _must_wait(service, other, (protocol(port), port.published_port)):
-                    raise Shortage(text)
+        for port, other, text in table.conflicts(service.spec, service.id):
+            # `control` already refuses such services; this is a second line of defense.
+            if _must_wait(service, other, port):
+                raise Shortage(text)
         ports = assign(service, table)
         if ports is None:
             raise Shortage("no port between 30000 and 32767 is free")

@@ -85,15 +85,7 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
 def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str | None:
     """Return Swarm's error message if a port of the spec conflicts with another service, else None. `service_id` is the
     service being updated."""
-    wanted = [port for port in declared(spec) if port.published_port]
-    for other in view.all(Service) if wanted else ():
-        theirs = published(other) if other.id != service_id else {}
-        for port in wanted:
-            match = theirs.get((protocol(port), port.published_port))
-            text = _conflict(spec, port, other, match) if match is not None else None
-            if text is not None:
-                return text
-    return None
+    return next((text for _, _, text in PortTable(view.all(Service)).conflicts(spec, service_id)), None)
 
 
 def _conflict(spec: ServiceSpec, port: PortConfig, other: Service, theirs: PortConfig) -> str | None:
@@ -131,11 +123,13 @@ class PortTable:
         for key, port in published(service).items():
             self._users.setdefault(key, []).append((service, port))
 
-    def conflicts(self, service: Service, port: PortConfig) -> Iterator[tuple[Service, str]]:
-        """Yield each other service that conflicts on this port, with the error message."""
-        for other, theirs in self._users.get((protocol(port), port.published_port), ()):
-            if other.id != service.id and (text := _conflict(service.spec, port, other, theirs)):
-                yield other, text
+    def conflicts(self, spec: ServiceSpec, service_id: str) -> Iterator[tuple[PortKey, Service, str]]:
+        """Yield each port of the spec that conflicts with another service, with that service and the error message."""
+        for port in declared(spec):
+            key = protocol(port), port.published_port
+            for other, theirs in self._users.get(key, ()) if port.published_port else ():
+                if other.id != service_id and (text := _conflict(spec, port, other, theirs)):
+                    yield key, other, text
 
     def choose(self, wanted: str, taken: Container[PortKey]) -> int | None:
         """The lowest free dynamic port of a protocol that is not in `taken` either."""

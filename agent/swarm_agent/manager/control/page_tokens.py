@@ -12,6 +12,8 @@ from swarm_agent.model.objects import Cluster, PageToken
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
+from .cluster import get_cluster
+
 ROLES = ("view", "operate")
 MAX_TOKENS = 200
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
@@ -44,18 +46,13 @@ def create(tx: Tx, token: PageToken) -> None:
         raise Conflict(f"a token {token.name} exists; remove it first, or use another name")
     if len(kept) >= MAX_TOKENS:
         raise BadRequest(f"there are {MAX_TOKENS} tokens already; remove some first")
-    _write(tx, [*kept, replace(token, created_at=tx.now)])
+    tx.update(replace(get_cluster(tx), page_tokens=[*kept, replace(token, created_at=tx.now)]))
 
 
 def remove(tx: Tx, name: str) -> None:
     """Revoke a token. Raises NotFound."""
-    tokens = [token for cluster in tx.all(Cluster) for token in cluster.page_tokens]
-    kept = [token for token in tokens if token.name != name]
-    if len(kept) == len(tokens):
+    cluster = get_cluster(tx)
+    kept = [token for token in cluster.page_tokens if token.name != name]
+    if len(kept) == len(cluster.page_tokens):
         raise NotFound(f"there is no token {name}")
-    _write(tx, kept)
-
-
-def _write(tx: Tx, tokens: list[PageToken]) -> None:
-    for cluster in tx.all(Cluster):
-        tx.update(replace(cluster, page_tokens=tokens))
+    tx.update(replace(cluster, page_tokens=kept))

@@ -100,8 +100,8 @@ class Outbox:
         self._referenced: dict[tuple[type[Secret | Config], str], None] = {}
         """Secrets and configs that the node's unfinished tasks refer to, whether or not they exist."""
         self._welcome: Welcome | None = None
-        self._started = False
-        self._row_key = ""
+        self._row_key: str | None = None
+        """The key that signed the assignments; None until the first ones are sent."""
         self.data_path: DataPath | None = None  # as last reported by the node
         self._marked: set[str] = set()
         self._files_marked = False
@@ -135,9 +135,9 @@ class Outbox:
         if node is None:
             return []
         cluster = view.cluster() or Cluster()
-        if cluster.row_key != self._row_key:
-            self._row_key, self._started = cluster.row_key, False  # resend all tasks, with signatures
-        assignments = self._assignments(view)
+        complete = cluster.row_key != self._row_key  # with a new key, resend all tasks with their signatures
+        self._row_key = cluster.row_key
+        assignments = self._assignments(view, complete=complete)
         messages: list[ToNode] = []
         if self._welcome_marked:
             self._welcome_marked = False
@@ -152,11 +152,9 @@ class Outbox:
         self._queued.clear()
         return messages
 
-    def _assignments(self, view: Reader) -> Assignments | None:
-        """The changes to tasks, secrets and configs; on the first call, the complete set."""
-        complete = not self._started
+    def _assignments(self, view: Reader, *, complete: bool) -> Assignments | None:
+        """The changes to tasks, secrets and configs, or their complete set."""
         if complete:
-            self._started = True
             self._tasks.clear()
             self._files.clear()
             task_ids = [task.id for task in view.find(Task, node_id=self._node_id)]

@@ -18,12 +18,11 @@ from dataclasses import dataclass
 import msgspec
 
 from swarm_agent.manager.predicates import ACTIVE, Mode, is_live, is_running, mode_of, update_state
-from swarm_agent.manager.scheduler.filters import Demand
+from swarm_agent.manager.scheduler.filters import Demand, volume_plugin
 from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
 from swarm_agent.manager.scheduler.placement import Search, descriptors
 from swarm_agent.model.extensions import REBALANCE, may_rebalance
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.specs import VolumeOptions
 
 from .tasks import Cause, created_ns, is_waiting, replicas_of
 
@@ -73,14 +72,9 @@ def _keeps_data(service: Service) -> bool:
     """Whether the service has a writable bind mount or local volume."""
     container = service.spec.task_template.container_spec
     return container is not None and any(
-        mount.type in ("volume", "bind") and not mount.read_only and _is_local(mount.volume_options)
+        mount.type in ("volume", "bind") and not mount.read_only and not volume_plugin(mount)
         for mount in container.mounts
     )
-
-
-def _is_local(options: VolumeOptions | None) -> bool:
-    driver = options.driver_config if options is not None else None
-    return driver is None or driver.name in ("", "local")
 
 
 def find_move(

@@ -70,7 +70,7 @@ class Demand:
         expressions = tuple(placement.constraints)
         self._constraints = constraints.parsed(expressions)
         self._platforms = tuple(placement.platforms)
-        self._volumes = frozenset(map(_volume_plugin, container.mounts if container else ())) - {""}
+        self._volumes = frozenset(map(volume_plugin, container.mounts if container else ())) - {""}
         # The agent implements overlays itself, so the engine needs no plugin for them.
         self._networks = frozenset(network.driver_state.name for network in networks) - {"", "overlay"}
         self._log_driver = log.name if log is not None and log.name != "none" else ""
@@ -128,7 +128,8 @@ class Demand:
         return all((type_, name) in found or (type_, f"{name}:latest") in found for type_, name in wanted)
 
 
-def _volume_plugin(mount: Mount) -> str:
+def volume_plugin(mount: Mount) -> str:
+    """The plugin that provides the mount; empty if the node itself does."""
     options = mount.volume_options
     if mount.type != "volume" or options is None or options.driver_config is None:
         return ""

@@ -1,5 +1,7 @@
 # Everything works from a clean clone with Python 3.11 or newer, git, make and root.
-PYTHON ?= python3
+# The distribution's Python comes first if it is new enough. Self-built Pythons, such as pyenv's, usually lack
+# profile-guided optimization, and Ansible needs half as much time again on them.
+PYTHON ?= $(shell p=$$(command -pv python3) && $$p -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null && echo $$p || echo python3)
 VENV   := .venv
 BIN    := $(VENV)/bin
 HOSTS  ?= 3
@@ -15,7 +17,7 @@ FUZZ_SECONDS ?= 120
 UV     := 0.13.15
 FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-unit lane-oldest lane-static
+.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-lab lane-unit lane-oldest lane-static
 .DEFAULT_GOAL := help
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
@@ -127,11 +129,13 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 test: export LAB_NAME = test
 test: export PYTHONPATH = $(CURDIR)/tests/startup
 test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j3 lane-unit lane-oldest lane-static
-	$(MAKE) test-lab
+	$(MAKE) -j3 lane-lab lane-static
 	tests/lab/lab down
 
-# The three lanes of `test` run at the same time.
+# The lanes of `test` run at the same time, except that the three labs wait for the unit tests and the oldest engine.
+lane-lab: lane-unit lane-oldest
+	$(MAKE) test-lab
+
 # `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
 lane-unit: hosts
 	$(MAKE) test-unit

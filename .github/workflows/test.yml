@@ -18,7 +18,7 @@ jobs:
       - uses: actions/setup-python@v5
         with:
           python-version: "3.13"
-      - run: make check
+      - run: make check PYTHON=python3
 
   test:
     runs-on: ubuntu-24.04

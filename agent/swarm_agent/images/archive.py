@@ -21,8 +21,8 @@ import msgspec
 from swarm_agent.engine import EngineRefusal, refusal
 from swarm_agent.unix_http import UnixConnection
 
-from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, proof
-from .layers import CHUNK, LayerFile, StoredLayer, file_name, find_layers
+from .contents import MAX_DOCUMENT, Contents, Layer, digest_of, file_name, proof
+from .layers import CHUNK, LayerFile, StoredLayer, find_layers
 from .references import full_name
 
 TIMEOUT = 600.0

@@ -8,6 +8,7 @@ id to each layer, and a host can check what any other host sends.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -43,6 +44,13 @@ def digest_of(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
+def file_name(digest: str) -> str:
+    """The name of the file with this digest. Raises ValueError for any other text: it could name a path."""
+    if not re.fullmatch(r"sha256:[0-9a-f]{64}", digest):
+        raise ValueError(f"{digest[:80]!r} is not a SHA-256 digest")
+    return digest.removeprefix("sha256:")
+
+
 def check(image: str, contents: Contents) -> None:
     """Raise ValueError unless these are the contents of the image with this id."""
     expected, document = {image}, None
@@ -61,6 +69,7 @@ def check(image: str, contents: Contents) -> None:
     for layer, digest in zip(contents.layers, stored or diff_ids, strict=True):
         if layer.digest != digest or layer.size < 0:
             raise ValueError(f"layer {layer.digest} does not belong to image {image}")
+        file_name(layer.digest)
 
 
 def proof(image: str, configuration: str, documents: Mapping[str, bytes]) -> list[bytes]:

@@ -25,18 +25,13 @@ from typing import IO
 
 import msgspec
 
-from .contents import Contents, Layer, digest_of
+from .contents import Contents, Layer, digest_of, file_name
 
 CHUNK = 1 << 20  # bytes that are read or sent at once
 READ_TIMEOUT = 60.0
 """Seconds that a reader waits for the next bytes of an incoming layer."""
 
 _FILE = 1  # type of an entry whose bytes are those of a file
-
-
-def file_name(digest: str) -> str:
-    """The name of a layer's file."""
-    return digest.removeprefix("sha256:")
 
 
 class LayerFile:

@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.images.archive import pack, unpack
-from swarm_agent.images.contents import Contents, check, digest_of
-from swarm_agent.images.layers import file_name
+from swarm_agent.images.contents import Contents, check, digest_of, file_name
 
 LOW, HIGH = b"low" * 1000, b"high" * 1000
 CONFIGURATION = json.dumps({"rootfs": {"diff_ids": [digest_of(LOW), digest_of(HIGH), digest_of(LOW)]}}).encode()

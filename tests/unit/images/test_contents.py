@@ -57,6 +57,14 @@ def test_contents_that_do_not_match_the_image_id_are_refused(wrong: Contents) ->
         check(digest_of(CONFIGURATION), wrong)
 
 
+@pytest.mark.parametrize("digest", ["/etc/cron.d/x", "sha256:../../x", "sha256:" + "0" * 64 + "/../x", ""])
+def test_a_layer_digest_cannot_name_a_path(digest: str) -> None:
+    """The author of an image chooses these texts, and the receiver uses them as file names."""
+    configuration = json.dumps({"rootfs": {"diff_ids": [digest]}}).encode()
+    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+        check(digest_of(configuration), contents(configuration, digests=[digest]))
+
+
 def test_the_proof_skips_manifests_of_other_platforms() -> None:
     other = json.dumps({"config": {"digest": "sha256:elsewhere"}}).encode()
     index = json.dumps({"manifests": [{"digest": digest_of(other)}, {"digest": digest_of(MANIFEST)}]}).encode()

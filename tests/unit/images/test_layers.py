@@ -8,7 +8,17 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.images.layers import StoredLayer
+from swarm_agent.images.contents import Layer
+from swarm_agent.images.layers import LayerFile, StoredLayer, find_layers
+
+
+def test_no_digest_leads_out_of_its_folder(tmp_path: Path) -> None:
+    (tmp_path / "cache").mkdir()
+    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+        LayerFile(tmp_path / "cache", Layer("sha256:../planted", 4))
+    assert not (tmp_path / "planted").exists()
+    with pytest.raises(ValueError, match="is not a SHA-256 digest"):
+        find_layers(tmp_path, str(tmp_path / "secret"))
 
 
 def test_a_truncated_record_is_reported_as_damaged(tmp_path: Path) -> None:

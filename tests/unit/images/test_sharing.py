@@ -21,9 +21,9 @@ from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images import sharing
 from swarm_agent.images.archive import EngineArchive
-from swarm_agent.images.contents import Contents, Layer, digest_of
+from swarm_agent.images.contents import Contents, Layer, digest_of, file_name
 from swarm_agent.images.exchange import GREETING, WELCOME
-from swarm_agent.images.layers import CHUNK, LayerFile, file_name
+from swarm_agent.images.layers import CHUNK, LayerFile
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket
 from swarm_agent.pki import authority

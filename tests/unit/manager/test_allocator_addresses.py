@@ -65,6 +65,14 @@ def test_a_task_keeps_its_address_until_it_is_seen_to_have_ended() -> None:
     assert world.get(tasks[5]).status.err == ""
 
 
+def test_a_new_service_does_not_make_the_allocator_retry_waiting_tasks() -> None:
+    web = service("web", "front", mode="dnsrr")
+    world = World(network("front", "10.5.0.0/24"), web, task(web, wanted_address="10.9.0.1"))
+    world.plan()
+    world.put(service("other"))
+    assert not world.core._freed
+
+
 def test_a_task_that_will_never_run_gets_nothing() -> None:
     net, web = network("a"), service("web", "a")
     stopped = task(web, desired_state=TaskState.SHUTDOWN)

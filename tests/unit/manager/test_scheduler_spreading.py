@@ -117,6 +117,13 @@ def test_preferences_balance_branches_level_by_level() -> None:
     assert sorted(where[f"eastr2{n}"] for n in range(3)) == [1, 1, 2]
 
 
+def test_hundreds_of_preferences_do_not_stop_the_scheduler() -> None:
+    tasks = [task(spec=placed(prefer=tuple(f"node.labels.l{number}" for number in range(1200)))) for _ in range(2)]
+    world = World(node("a"), node("b"), *tasks)
+    world.plan()
+    assert dict(world.where(tasks)) == {"a": 1, "b": 1}
+
+
 def test_a_full_branch_leaves_its_share_to_the_others() -> None:
     tasks = [task(spec=placed(prefer=("engine.labels.zone",), max_replicas=2)) for _ in range(6)]
     world = World(

@@ -113,7 +113,7 @@ class AllocatorCore:
         if old is not None and _INPUTS[kind](old) == _INPUTS[kind](obj):
             return
         self._dirty[kind][obj.id] = None
-        if kind in (Network, Service):
+        if kind is Network or (kind is Service and old is not None):
             self._freed = True  # others may wait for this object, or for a port that it had
         if kind is Network and obj.spec.ingress:
             self._dirty[Node].update(dict.fromkeys(self._nodes))

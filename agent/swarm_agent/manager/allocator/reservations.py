@@ -83,7 +83,7 @@ class Reservations:
         self.pools: dict[str, AddressPool] = {}
         """The addresses of each stored, allocated overlay."""
         self._node_networks = node_networks
-        self._stored: dict[tuple[type[Holder], str], list[Claim]] = {}
+        self._stored: dict[tuple[type[Holder], str], tuple[Holder, list[Claim]]] = {}
         self._expected: list[Claim] = []
 
     def put(self, obj: Holder) -> bool:
@@ -91,18 +91,20 @@ class Reservations:
         if isinstance(obj, Network):
             self._open(obj)
         key = type(obj), obj.id
-        old, new = self._stored.get(key, []), self._claims(obj)
-        if new == old:
+        old, claims = self._stored.get(key, (None, []))
+        if _holds_the_same(old, obj):
+            self._stored[key] = obj, claims
             return False
         # Hold before releasing, so that resources in both versions are never free in between.
-        self._stored[key] = _hold(new)
-        return _release(old)
+        self._stored[key] = obj, _hold(self._claims(obj))
+        return _release(claims)
 
     def drop(self, obj: Holder) -> bool:
         """Release the reservations of a deleted object. Returns True if this freed something."""
         if isinstance(obj, Network):
             self.pools.pop(obj.id, None)
-        return _release(self._stored.pop((type(obj), obj.id), []))
+        _, claims = self._stored.pop((type(obj), obj.id), (None, []))
+        return _release(claims)
 
     def expect(self, obj: Holder) -> None:
         """Reserve the resources of a planned version. The object holds both versions' resources until `settle`, because
@@ -138,6 +140,18 @@ class Reservations:
         if config is not None and network.is_overlay and network.id not in self.pools:
             reserved = [*config.auxiliary_addresses.values(), *_reserved_for_ipv6(network)]
             self.pools[network.id] = AddressPool(config.subnet, config.range, config.gateway, reserved)
+
+
+def _holds_the_same(old: Holder | None, new: Holder) -> bool:
+    """Whether a task update leaves its claims unchanged. Most updates change only the status."""
+    return (
+        isinstance(old, Task)
+        and isinstance(new, Task)
+        and old.status.state.is_terminal == new.status.state.is_terminal
+        and old.node_id == new.node_id
+        and old.networks_attachments == new.networks_attachments
+        and old.endpoint == new.endpoint
+    )
 
 
 def _hold(claims: list[Claim]) -> list[Claim]:

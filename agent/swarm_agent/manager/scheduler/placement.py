@@ -22,6 +22,9 @@ from swarm_agent.model.specs import PlacementPreference
 from .filters import Demand
 from .node_set import NodeInfo, NodeSet
 
+MAX_LEVELS = 64
+"""Preferences that count. The search nests one level for each, and Python limits the nesting."""
+
 Rank = tuple[Any, ...]
 """Orders the nodes, smaller is better: the service's tasks in the node's part on each level, failure penalty, tasks of
 the service, total tasks, `turn`, and the node itself. `turn` is unique, so nodes are never compared."""
@@ -35,7 +38,7 @@ def descriptors(preferences: Iterable[PlacementPreference]) -> tuple[str, ...]:
         for prefix in (NODE_LABEL, ENGINE_LABEL):
             if text.lower().startswith(prefix) and len(text) > len(prefix):
                 found.append(prefix + text[len(prefix) :])
-    return tuple(found)
+    return tuple(dict.fromkeys(found))[:MAX_LEVELS]
 
 
 class Search:

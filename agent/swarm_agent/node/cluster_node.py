@@ -133,8 +133,7 @@ class ClusterNode:
             raise Unavailable(self._failure or errors.NOT_IN_SWARM)
         manager = self._membership.manager
         if manager is None or not manager.ready:
-            is_worker = self._membership.state.role != "manager"
-            raise Unavailable(self.error or (errors.NOT_A_MANAGER if is_worker else errors.MANAGER_NOT_READY))
+            raise Unavailable(self.error or (errors.NOT_A_MANAGER if manager is None else errors.MANAGER_NOT_READY))
         return manager
 
     async def ask_leader(self, data: bytes) -> bytes:
@@ -195,10 +194,13 @@ class ClusterNode:
     async def _load_membership(self, state: SavedState, lock: bytes | None) -> None:
         """Start a saved membership in the background. Raises Locked."""
         certificate = await asyncio.to_thread(load_certificate, self._folder, lock)
-        self._locked, self._failure = None, ""
         if certificate is None:
-            self._failure = f"the node's certificate in {self._folder.certificates} is missing or incomplete"
+            problem = f"the node's certificate in {self._folder.certificates} is missing or incomplete"
+            if self._locked is not None:
+                raise Unavailable(problem)  # stay locked, so that the user can restore the file and try again
+            self._failure = problem
             return
+        self._locked, self._failure = None, ""
         self._membership = self._new_membership(state, certificate, lock)
         self._starting = asyncio.create_task(self._resume(self._membership), name="resume")
 
@@ -262,16 +264,18 @@ class ClusterNode:
         found: deque[str] = deque(maxlen=CONFIRMATIONS)
         while True:
             await asyncio.sleep(ADDRESS_INTERVAL)
+            if (membership := self._membership) is None:
+                found.clear()
+                continue
             try:
-                async with self._changing:
-                    if self._membership is None or self._is_joining:
-                        found.clear()
-                        continue
-                    address = await address_change.new_address(self._membership.state, self._engine)
-                    found.append(address)
-                    if address and found.count(address) == CONFIRMATIONS:
-                        found.clear()
-                        await self._move(self._membership, address)
+                # The search may wait for the engine or for DNS, so it does not hold the lock.
+                address = await address_change.new_address(membership.state, self._engine)
+                found.append(address)
+                if address and found.count(address) == CONFIRMATIONS:
+                    found.clear()
+                    async with self._changing:
+                        if self._membership is membership and not self._is_joining:
+                            await self._move(membership, address)
             except Exception:  # keep watching
                 log.exception("cannot continue at a new address")
 

@@ -109,7 +109,7 @@ class LeaderClient:
         leader, answer = await self.ask(path, body, patience)
         cert = msgspec.json.decode(answer, type=CertificateAnswer).certificate
         if not authority.trusted(cert, root):
-            raise BadRequest(f"the manager at {leader} sent a certificate that its own root did not sign")
+            raise BadRequest(f"the manager at {leader} sent a certificate that no trusted root has signed")
         return leader, NodeCertificate(root, cert, key)
 
     async def renew(self, root: str) -> NodeCertificate:
@@ -162,8 +162,10 @@ async def open_websocket(
     try:
         async with asyncio.timeout(seconds):
             socket = await http.ws_connect(url, ssl=context, server_hostname=tls.MANAGER_NAME, **options)
-    finally:
-        http.detach()  # the only connection belongs to the WebSocket, or is closed
+    except BaseException:
+        await http.close()
+        raise
+    http.detach()  # its only connection now belongs to the WebSocket
     return socket
 
 

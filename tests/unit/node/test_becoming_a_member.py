@@ -57,6 +57,47 @@ async def test_an_unlocked_manager_is_active_when_the_call_returns(hosts):
     assert node.manager().cluster.unlock_key == key
 
 
+async def test_a_manager_without_its_certificate_stays_locked_until_the_file_is_back(hosts):
+    node = await hosts.make()
+    await node.init(init_request(auto_lock_managers=True))
+    key, file = node.manager().cluster.unlock_key, node._folder.certificates / "node.crt"
+    node = await hosts.restarted()
+    aside = file.rename(file.with_suffix(".aside"))
+    with pytest.raises(Unavailable, match="missing or incomplete"):
+        await node.unlock(key)
+    assert node.local_state == "locked"
+    aside.rename(file)
+    await node.unlock(key)
+    assert node.local_state == "active"
+
+
+async def test_a_worker_whose_promotion_failed_says_that_it_is_no_manager(hosts):
+    manager, worker, request = await hosts.make("m"), await hosts.make("w"), init_request()
+    await manager.init(request)
+    token = manager.manager().cluster.join_tokens.worker
+    await worker.join(JoinRequest(remote_addrs=[request.listen_addr], join_token=token))
+    worker._membership.save_state(role="manager")  # a promotion saves this before it opens the manager's port
+    with pytest.raises(Unavailable, match="Worker nodes"):
+        worker.manager()
+
+
+async def test_a_node_can_leave_while_the_search_for_a_new_address_hangs(hosts, monkeypatch):
+    searching = asyncio.Event()
+
+    async def new_address(state, engine):
+        searching.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(cluster_node, "ADDRESS_INTERVAL", 0.01)
+    monkeypatch.setattr(address_change, "new_address", new_address)
+    node = await hosts.make()
+    await node.init(init_request())
+    await searching.wait()
+    async with asyncio.timeout(20):
+        await node.leave(force=True)
+    assert node.local_state == "inactive"
+
+
 async def test_a_node_moves_when_three_checks_in_a_row_find_the_same_new_address(hosts, monkeypatch):
     answers = ["127.0.0.3", "127.0.0.3", "", "127.0.0.3", "127.0.0.2", "127.0.0.2", "127.0.0.2"]
 

@@ -1,6 +1,7 @@
 """A node's session with real managers over real TLS: when the node closes it to try another manager."""
 
 import asyncio
+import gc
 import logging
 import random
 
@@ -108,9 +109,11 @@ async def test_only_states_that_managers_act_on_are_sent_at_once(state):
     await until(client._wake.is_set)
 
 
-async def test_a_follower_redirects_the_session_to_the_leader(two, known):
+async def test_a_follower_redirects_the_session_to_the_leader(two, known, caplog):
     known.state = replace(known.state, managers=[ManagerPeer(two[1].id, two[1].address)])
     client = SessionClient(known, random.Random(1))
     running = asyncio.create_task(client.run())
     await until(client.connected.is_set)
     await end(running)
+    gc.collect()
+    assert "Unclosed" not in caplog.text, "the refused connection was left open"

@@ -348,6 +348,9 @@ def _moment(text: str, now: str) -> int:
     if re.fullmatch(r"\d{1,12}(\.\d{1,9})?", text):
         return int(float(text) * times.SECOND)
     try:
-        return times.parse_rfc3339(text) if "-" in text else times.parse_rfc3339(now) - read_duration(text)
+        if "-" in text[1:]:
+            return times.parse_rfc3339(text)
+        sign = -1 if text.startswith("-") else 1
+        return times.parse_rfc3339(now) - sign * read_duration(text.lstrip("+-"))
     except (ValueError, OverflowError):
         raise BadRequest(f"invalid filter 'until=[{text}]'") from None

@@ -19,6 +19,7 @@ STREAM_SIZE = 65535
 BADVERS = 16  # rcode for an EDNS version other than 0
 
 _UNREADABLE = (DNSError, ValueError, RecursionError)
+_order = random.Random()  # shuffles records; it need not be secure
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +97,7 @@ class Answer:
         """The message to send. It has the id of `query`."""
         if not self.records:
             return query[:2] + self.head
-        return query[:2] + self.head + b"".join(random.sample(self.records, self.fits)) + self.tail
+        return query[:2] + self.head + b"".join(_order.sample(self.records, self.fits)) + self.tail
 
 
 def make_answer(

@@ -44,8 +44,8 @@ PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
 """How long an update waits for a node to place a task on. Long enough to provision a machine on demand."""
 
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
-_UNITS = {"ms": SECOND // 1000, "s": SECOND, "m": 60 * SECOND, "h": 3600 * SECOND, "d": 86400 * SECOND}
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
+_UNITS = {"ns": 1, "us": 1000, "ms": 10**6, "s": SECOND, "m": 60 * SECOND, "h": 3600 * SECOND, "d": 86400 * SECOND}
 _PERMISSIONS = re.compile(r"[rwm]{1,3}")
 _NODE_TEST = re.compile(
     r"(node\.(?:id|hostname|role|ip|platform\.os|platform\.arch)|(?:node|engine)\.labels\.[A-Za-z0-9_./-]+)"

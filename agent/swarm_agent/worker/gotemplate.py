@@ -135,7 +135,7 @@ class _Action:
             return Path(variable or ".", fields)
         if token in _CONSTANTS:
             return Literal(_CONSTANTS[token])
-        return token if token.isidentifier() else Literal(_literal(token))
+        return token if token[0].isidentifier() else Literal(_literal(token))
 
 
 def _unquote(text: str) -> str:

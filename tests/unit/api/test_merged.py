@@ -520,7 +520,10 @@ async def test_invalid_overlay_options_are_rejected(swarm: Door, body: dict[str,
 
 @pytest.mark.parametrize(
     ("until", "pruned"),
-    [("1.5h", False), ("1h500ms", False), ("1", False), ("99999999999", True), ("2999-01-01T00:00:00Z", True)],
+    [
+        *((past, False) for past in ("1.5h", "1h500ms", "1h500us", "1")),
+        *((future, True) for future in ("-1h", "99999999999", "2999-01-01T00:00:00Z")),
+    ],
 )
 async def test_prune_removes_only_overlays_created_before_until(swarm: Door, until: str, pruned: bool) -> None:
     assert (await swarm.call("POST", "/networks/create", {"Name": "idle", "Driver": "overlay"}))[0] == 201

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import random
-
 import pytest
 from dnslib import EDNS0, PTR, QTYPE, RCODE, RR, A, DNSRecord
 from hypothesis import given
 from hypothesis import strategies as st
 
+from swarm_agent.dns import messages
 from swarm_agent.dns.answers import ZoneView
 from swarm_agent.dns.forward import Forwarder
 from swarm_agent.dns.messages import Question, aged, lifetime, make_answer, read_question
@@ -31,7 +30,7 @@ def ask(name: str, qtype: str = "A", *, transport: int = 0, edns: int | None = N
     if edns is not None:
         question.add_ar(EDNS0(udp_len=edns))
     data = bytes(question.pack())
-    random.seed(seed)
+    messages._order.seed(seed)
     packet = Responder(VIEW, Forwarder(list)).answer(data, stream=bool(transport))
     if not isinstance(packet, bytes):
         return None
@@ -104,7 +103,7 @@ def test_records_of_different_size_never_exceed_the_limit(monkeypatch):
         question = read_question(DNSRecord.question("x.y").pack(), False)
         records = [RR("x.y", QTYPE.PTR, ttl=1, rdata=PTR("n" * size + ".net")) for size in (3, 40, 9, 60, 20)]
         for seed in range(5):
-            random.seed(seed)
+            messages._order.seed(seed)
             packet = make_answer(question, answers=records).packet(b"ab")
             assert len(packet) <= limit
             DNSRecord.parse(packet)

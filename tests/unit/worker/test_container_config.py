@@ -320,7 +320,7 @@ def test_the_mac_follows_from_the_address() -> None:
     }
 
 
-def test_files_are_mounted_read_only() -> None:
+def test_a_bind_mount_can_be_read_only() -> None:
     file = Mount(type="bind", source="/run/x/0", target="/run/secrets/a", read_only=True)
     host = made(a_task(ContainerSpec(image="x", mounts=[file])))["HostConfig"]
     assert host["Mounts"] == [{"Type": "bind", "Source": "/run/x/0", "Target": "/run/secrets/a", "ReadOnly": True}]

@@ -68,6 +68,7 @@ def test_expansion(source: str, text: str) -> None:
         ("{{end}}", "unexpected {{end}}"),
         ("{{else}}", "unexpected {{else}}"),
         ("{{nosuch 1}}", 'function "nosuch" not defined'),
+        ("{{a²}}", 'function "a²" not defined'),
         ("{{}}", "missing value for command"),
         ('{{define "x"}}{{end}}', "is not supported here"),
         ("{{$x}}", "undefined variable"),

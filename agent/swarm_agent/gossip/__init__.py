@@ -4,6 +4,6 @@ from .config import GossipConfig
 from .driver import GossipNode
 from .messages import Alive
 from .streams import Guest
-from .types import Member, State, TooLarge
+from .types import Member, RowTooLarge, State
 
-__all__ = ["Alive", "GossipConfig", "GossipNode", "Guest", "Member", "State", "TooLarge"]
+__all__ = ["Alive", "GossipConfig", "GossipNode", "Guest", "Member", "RowTooLarge", "State"]

@@ -33,7 +33,7 @@ from .core import GossipCore
 from .messages import Alive, Malformed
 from .seal import Keyring, Refused
 from .streams import StreamServer, connect
-from .types import Address, Changed, Member, MemberChanged, OpenExchange, Row, RowVersion, SendPacket, TooLarge
+from .types import Address, Changed, Member, MemberChanged, OpenExchange, Row, RowTooLarge, RowVersion, SendPacket
 
 log = logging.getLogger("swarm.gossip")
 
@@ -138,7 +138,7 @@ class GossipNode:
         """Set this node's meta and announce it. The limit is GossipConfig.meta_limit bytes."""
         limit = self._context.config.meta_limit
         if len(meta) > limit:
-            raise TooLarge(f"meta has {len(meta)} bytes, the limit is {limit}")
+            raise RowTooLarge(f"meta has {len(meta)} bytes, the limit is {limit}")
         with self._turn():
             self._context.announce(meta=meta)
 
@@ -156,7 +156,7 @@ class GossipNode:
         return None if peer is None else self.core.public(peer)
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        """Create or replace a row of this node. Raises TooLarge."""
+        """Create or replace a row of this node. Raises RowTooLarge."""
         with self._turn():
             return self.core.rows.publish(table, key, value)
 

@@ -14,7 +14,7 @@ from .context import GossipContext
 from .members import Peer
 from .tables import BASELINE, RowLog
 from .timers import Routine, Timer
-from .types import NO_VERSION, Address, Changed, Row, RowVersion, TooLarge
+from .types import NO_VERSION, Address, Changed, Row, RowTooLarge, RowVersion
 
 MAX_PULLS = 4
 GIVE_UP = 8  # failed pulls (12 seconds) before we assume that the owner lacks these changes
@@ -33,16 +33,18 @@ class Rows:
         self.pulling: set[str] = set()  # owners whose rows are being fetched by TCP
 
     def publish(self, table: str, key: str, value: bytes | None) -> RowVersion:
-        """Create or replace a row of this node; None withdraws it. An equal value is a no-op. Raises TooLarge."""
+        """Create or replace a row of this node; None withdraws it. An equal value is a no-op. Raises RowTooLarge."""
         config = self.context.config
         if not table or len(table) > 255 or not key or len(key) > 255:
             raise ValueError(f"table {table!r} and key {key!r} must have 1 to 255 characters")
         if value is not None and len(value) > config.value_limit:
-            raise TooLarge(f"row {key!r} of table {table!r} has {len(value)} bytes, the limit is {config.value_limit}")
+            raise RowTooLarge(
+                f"row {key!r} of table {table!r} has {len(value)} bytes, the limit is {config.value_limit}"
+            )
         old = self.own.entries.get((table, key))
         before = old.value if old is not None else None
         if value is not None and self.own.size - len(before or b"") + len(value) > config.own_bytes_limit:
-            raise TooLarge(
+            raise RowTooLarge(
                 f"row {key!r} of table {table!r} would take this node's rows over {config.own_bytes_limit} bytes in all"
             )
         if before == value:

@@ -86,5 +86,5 @@ class Changed(enum.Enum):
 Effect = SendPacket | OpenExchange | MemberChanged | Changed
 
 
-class TooLarge(Exception):
+class RowTooLarge(Exception):
     """A row, the total of this node's rows, or its meta exceeds the size limit."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import msgspec
 
 from .plan.drain import OwnedRow
-from .plan.frontends import Port, Target, Vip, ports_of, vips_of
+from .plan.frontends import FrontendPort, Target, Vip, ports_of, vips_of
 from .plan.names import PUBLISHED_BIT, VIP_BIT
 from .plan.state import IPV6, ChainKey, Destination, KernelState
 from .plan.tables import NetworkTables, duals_of
@@ -73,7 +73,7 @@ class Reporter:
         """All frontends: ports sorted by number, then VIPs sorted by network."""
         names = {network.id: network.spec.name or network.id for network in self.tables.networks}
         duals = duals_of(self.tables.networks)
-        ports: dict[Port, Tasks] = defaultdict(list)
+        ports: dict[FrontendPort, Tasks] = defaultdict(list)
         vips: dict[Vip, Tasks] = defaultdict(list)
         ingress = self.tables.ingress_id
         for owned in sorted(self.tables.endpoints, key=lambda one: (one[1].service_name, one[1].slot, one[1].task_id)):

@@ -32,7 +32,8 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
     ]
     tarball = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.strip()
     with tarfile.open(tarball) as tar:
-        tar.extractall(folder / "tree", filter="data")
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has no filters
+        tar.extractall(folder / "tree")
     return folder / "tree"
 
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pytest
 
-from swarm_agent.gossip import GossipConfig, GossipNode, Member, State, TooLarge, inspect, streams
+from swarm_agent.gossip import GossipConfig, GossipNode, Member, RowTooLarge, State, inspect, streams
 from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
@@ -139,7 +139,7 @@ async def test_rows_larger_than_a_packet_are_replicated(make: Callable[..., obje
     version = a.publish("t", "big", value)
     assert await a.wait_applied(version, 5) == set()
     assert b.rows("t")[0].value == value
-    with pytest.raises(TooLarge, match="limit is 65536"):
+    with pytest.raises(RowTooLarge, match="limit is 65536"):
         a.publish("t", "bigger", bytes(70_000))
 
 
@@ -324,5 +324,5 @@ async def test_a_row_can_be_replaced_at_the_size_limit(make: Callable[..., objec
     a = await make("a", config=GossipConfig(own_bytes_limit=1500))
     a.publish("t", "k", bytes(1000))
     a.publish("t", "k", bytes(900))
-    with pytest.raises(TooLarge, match="1500 bytes"):
+    with pytest.raises(RowTooLarge, match="1500 bytes"):
         a.publish("t", "other", bytes(900))

@@ -8,7 +8,7 @@ from swarm_agent.netlink import pack
 from swarm_agent.network.choice import choose
 from swarm_agent.network.kernel.ipvs import encoded, is_ours
 from swarm_agent.network.plan.diff import Set
-from swarm_agent.network.plan.frontends import Backends, Port, Target, Vip
+from swarm_agent.network.plan.frontends import Backends, FrontendPort, Target, Vip
 from swarm_agent.network.plan.ipvs_balancer import add_frontends, numbers
 from swarm_agent.network.plan.names import LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE
 from swarm_agent.network.plan.state import EngineNetwork, KernelState, Rule
@@ -18,11 +18,11 @@ NETWORK = EngineNetwork("net", "net", "swb-net", "10.0.1.0/24", "10.0.1.2", "", 
 VIP = Vip("net", "10.0.1.9")
 
 
-def port(*targets: Target, draining: tuple[Target, ...] = (), protocol: str = "tcp") -> tuple[Port, Backends]:
-    return Port(protocol, 8080), Backends(targets, draining)
+def port(*targets: Target, draining: tuple[Target, ...] = (), protocol: str = "tcp") -> tuple[FrontendPort, Backends]:
+    return FrontendPort(protocol, 8080), Backends(targets, draining)
 
 
-def balance(ports: list[tuple[Port, Backends]], vips: list[tuple[Vip, Backends]]) -> KernelState:
+def balance(ports: list[tuple[FrontendPort, Backends]], vips: list[tuple[Vip, Backends]]) -> KernelState:
     state = KernelState(networks={"net": NETWORK})
     add_frontends(state, dict(ports), dict(vips))
     return state
@@ -81,7 +81,9 @@ def test_mark_numbers_are_mostly_stable_and_limited() -> None:
 
 
 def test_ports_that_get_no_mark_number_are_reported() -> None:
-    ports = [(Port(protocol, number), Backends([A])) for protocol in ("tcp", "udp") for number in range(1, 10_001)]
+    ports = [
+        (FrontendPort(protocol, number), Backends([A])) for protocol in ("tcp", "udp") for number in range(1, 10_001)
+    ]
     balanced = balance(ports, [])
     assert len(balanced.services) == 0x3FFF
     assert len(balanced.problems) == 20_000 - 0x3FFF
@@ -123,7 +125,7 @@ def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
 
 
 def test_a_port_bound_to_addresses_wins_over_an_unbound_one_and_leaves_loopback_alone() -> None:
-    bound = Port("tcp", 8080, ("10.9.0.5/32",)), Backends([A])
+    bound = FrontendPort("tcp", 8080, ("10.9.0.5/32",)), Backends([A])
     chains = balance([bound, port(B)], []).chains
     first, last = chains["mangle", "SWARM-PUBLISH"]
     assert first.startswith("-p tcp") and last.startswith("-d 10.9.0.5/32 -p tcp")  # the last mark wins

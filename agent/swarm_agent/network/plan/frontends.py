@@ -22,7 +22,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-class Port(NamedTuple):
+class FrontendPort(NamedTuple):
     """A published port on all addresses of this host, or only on those in the subnets `addresses`."""
 
     protocol: str
@@ -92,13 +92,13 @@ def cached(make: Callable[Concatenate[Backends, P], R]) -> Callable[Concatenate[
     return lookup
 
 
-def ports_of(row: EndpointRow, ingress_id: str) -> Iterator[tuple[Port, Target]]:
+def ports_of(row: EndpointRow, ingress_id: str) -> Iterator[tuple[FrontendPort, Target]]:
     """The task's ports in ingress mode. They lead to its `answers_from` address, else to its address on the ingress
     network, else to its first address."""
     for port in row.ports:
         if port.published and port.mode != "host" and row.addresses:
             address = max(row.addresses, key=lambda one: (one.ip == row.answers_from, one.network_id == ingress_id))
-            yield Port(port.protocol or "tcp", port.published, port.addresses), (address.ip, port.target)
+            yield FrontendPort(port.protocol or "tcp", port.published, port.addresses), (address.ip, port.target)
 
 
 def vips_of(row: EndpointRow) -> Iterator[tuple[Vip, Target]]:

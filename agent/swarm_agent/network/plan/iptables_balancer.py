@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from .frontends import Backends, Port, Target, Vip, cached
+from .frontends import Backends, FrontendPort, Target, Vip, cached
 from .names import PUBLISHED_BIT, PUBLISHED_MARK, VIP_MARK, chain_name
 from .state import Chain, KernelState
 
@@ -22,7 +22,7 @@ _RESTORE_PUBLISHED = (
 )
 
 
-def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapping[Vip, Backends]) -> None:
+def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends]) -> None:
     """Balance these ports and VIPs with nat chains."""
     entries: list[str] = []
     for port, backends in ports.items():
@@ -40,7 +40,7 @@ def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapp
 
 
 @cached
-def _port_rules(backends: Backends, port: Port) -> tuple[str, Chain, Chain]:
+def _port_rules(backends: Backends, port: FrontendPort) -> tuple[str, Chain, Chain]:
     """The port's chain, the rules that jump to it, and the rules in it. The packet's mark selects its route."""
     chain = port.chain("P")
     marks = (f"-j {target} --set-xmark {PUBLISHED_MARK}" for target in ("CONNMARK", "MARK"))

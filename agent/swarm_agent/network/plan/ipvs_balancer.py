@@ -28,7 +28,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-from .frontends import Backends, Port, Vip, cached
+from .frontends import Backends, FrontendPort, Vip, cached
 from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, refusals, spread
 from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE
 from .state import Chain, ChainKey, Destination, Jump, KernelState, Rule, Timeouts
@@ -93,7 +93,7 @@ def _first_choice(key: str, highest: int) -> int:
     return int.from_bytes(hashlib.blake2s(key.encode(), digest_size=4).digest(), "big") % highest + 1
 
 
-def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapping[Vip, Backends]) -> None:
+def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends]) -> None:
     """Balance these ports and VIPs with IPVS."""
     state.chains |= _FIXED_CHAINS
     _add_ports(state, ports)
@@ -106,7 +106,7 @@ def add_frontends(state: KernelState, ports: Mapping[Port, Backends], vips: Mapp
     state.sysctls |= SYSCTLS
 
 
-def _add_ports(state: KernelState, ports: Mapping[Port, Backends]) -> None:
+def _add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> None:
     found = numbers((port.name for port in ports), PORT_NUMBERS)
     marks: list[str] = []
     loopback: list[str] = []
@@ -126,7 +126,7 @@ def _add_ports(state: KernelState, ports: Mapping[Port, Backends]) -> None:
 
 
 @cached
-def _port_part(backends: Backends, port: Port, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
+def _port_part(backends: Backends, port: FrontendPort, mark: int) -> tuple[dict[Destination, int], Chain, Chain, Chain]:
     """The port's destinations and marking rules, then the jumps and the chain for 127.0.0.1."""
     tasks = _weights(backends, mark, udp=port.protocol == "udp")
     if not backends.active:

@@ -16,7 +16,7 @@ from swarm_agent.model.dualstack import DualStack
 from swarm_agent.model.rows import EndpointRow
 
 from .drain import OwnedRow
-from .frontends import Backends, Port, TaskPort, Vip, grouped, ports_of, task_ports, vips_of
+from .frontends import Backends, FrontendPort, TaskPort, Vip, grouped, ports_of, task_ports, vips_of
 from .names import MESH_LINK, PUBLISH_TABLE, vxlan_name
 from .state import KernelState
 
@@ -71,7 +71,7 @@ class ServicePart:
     problems: Sequence[str]
     inactive: ForwardingEntries
     active: ForwardingEntries
-    ports: Mapping[Port, Backends]
+    ports: Mapping[FrontendPort, Backends]
     vips: Mapping[Vip, Backends]
     task_ports: frozenset[TaskPort]  # of the tasks on this host
 

@@ -30,7 +30,7 @@ $(VENV)/.made: pyproject.toml agent/pyproject.toml
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Python 3.11 or newer is needed; set PYTHON=")'
 	$(PYTHON) -m venv $(VENV) 2>/dev/null || { apt-get update -qq && apt-get install -y -qq python3-venv && $(PYTHON) -m venv $(VENV); }
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade pip
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e ./agent '.[test,lint]'
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -e ./agent '.[test,lint]'
 	@touch $@
 
 up: hosts ## three hosts on this machine, a cluster on them, a demo service on every host's port 8080
@@ -69,8 +69,8 @@ test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest 
 	tests/pythons
 
 # Overloaded hosts can lose requests, so the load test runs alone.
-test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in three labs side by side
-	$(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
+test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in four labs side by side
+	$(BIN)/pytest -q -n 4 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
 	$(BIN)/pytest -q tests/lab/test_rolling_load.py
 
 test-oldest: export LAB_NAME = oldest
@@ -127,12 +127,14 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
 test: export LAB_NAME = test
+# The tests start the docker CLI 8,000 times. With this setting, it ends before its first garbage collection.
+test: export GOGC = 400
 test: export PYTHONPATH = $(CURDIR)/tests/startup
 test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
 	$(MAKE) -j3 lane-lab lane-static
 	tests/lab/lab down
 
-# The lanes of `test` run at the same time, except that the three labs wait for the unit tests and the oldest engine.
+# The lanes of `test` run at the same time, except that the four labs wait for the unit tests and the oldest engine.
 lane-lab: lane-unit lane-oldest
 	$(MAKE) test-lab
 

@@ -73,9 +73,10 @@ def eventually(question: Callable[[], T], timeout: float = 60, every: float = 0.
     """Poll `question` until its result is true, and return it. A failed assertion or lookup counts as false.
 
     Raises AssertionError with the last result after `timeout` seconds. The timeout is a generous limit, not a
-    performance requirement.
+    performance requirement. The pause starts at `every` seconds and grows to three times that, because most questions
+    start a process.
     """
-    deadline = time.monotonic() + timeout
+    deadline, pause = time.monotonic() + timeout, every
     while True:
         try:
             last: object = question()
@@ -85,7 +86,8 @@ def eventually(question: Callable[[], T], timeout: float = 60, every: float = 0.
             last = error
         if time.monotonic() > deadline:
             raise AssertionError(f"not so after {timeout:.0f} s; last answer: {last!r}")
-        time.sleep(every)
+        time.sleep(pause)
+        pause = min(pause * 1.1, 3 * every)
 
 
 def run(

@@ -38,7 +38,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(300 + 300 * SWEEPS)]
 KEYS = ("north", "east", "south", "west")
 CLIENTS = 9
 PATIENCE = 4.0  # seconds until a client gives up on a request; the outcome is then unknown
-PAUSE = 0.02  # seconds between two operations of a client; keeps the history quick to check
+PAUSE = 0.05  # seconds between two operations of a client; keeps the history quick to check
 
 
 @dataclass

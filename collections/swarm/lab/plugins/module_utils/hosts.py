@@ -335,15 +335,17 @@ def _remove(home: Home, name: str) -> None:
 
 def _wait_ready(home: Home, name: str, address: str) -> None:
     deadline = time.monotonic() + _READY_SECONDS
-    while True:
-        systemd = attempt(command_in(home, name, ["systemctl", "is-system-running"])).stdout.strip()
-        if systemd in ("running", "degraded") and _greets(address, 22):
-            return
+
+    def systemd() -> str:
+        return attempt(command_in(home, name, ["systemctl", "is-system-running"])).stdout.strip() or "unknown"
+
+    # Ask sshd first, because a command on the host takes a hundred times as much processor time.
+    while not (_greets(address, 22) and systemd() in ("running", "degraded")):
         if time.monotonic() > deadline:
             jobs = attempt(command_in(home, name, ["systemctl", "list-jobs", "--no-pager"])).stdout.strip()
             logs = docker_attempt("logs", "--tail", "5", container_name(home.identity, name))
             raise LabError(
-                f"{name} ({address}) was not ready within {_READY_SECONDS} s: systemd is '{systemd or 'unknown'}'. "
+                f"{name} ({address}) was not ready within {_READY_SECONDS} s: systemd is '{systemd()}'. "
                 f"Pending jobs: {jobs or 'none'}. "
                 f"Container log: {(logs.stdout + logs.stderr).strip() or 'empty'}"
             )

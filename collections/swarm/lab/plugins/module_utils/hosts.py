@@ -48,6 +48,7 @@ _READY_SECONDS = 90
 # All hosts share one limit on inotify instances, 128 by default. A host with an engine uses about 10.
 _WATCHERS = Path("/proc/sys/fs/inotify/max_user_instances")
 _WATCHERS_PER_HOST = 16
+_TEST_HOSTS = 14  # in the four labs of `make test`
 # Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
 
@@ -424,8 +425,8 @@ def _taken_networks() -> Iterable[ipaddress.IPv4Network]:
 
 
 def _make_room(count: int) -> None:
-    """Raise the machine's limit on inotify instances if it is too low for `count` hosts."""
-    needed = 128 + _WATCHERS_PER_HOST * count
+    """Raise the machine's limit on inotify instances if it is too low for `count` hosts and the tests' labs."""
+    needed = 128 + _WATCHERS_PER_HOST * (count + _TEST_HOSTS)
     if int(_WATCHERS.read_text()) < needed:
         _WATCHERS.write_text(str(needed))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import cache
 from typing import Any
 
 from msgspec.structs import replace
@@ -82,22 +83,44 @@ _FIELDS: dict[type[Any], dict[str, ApiVersion]] = {
 
 def adjust(body: Any, version: ApiVersion) -> Any:
     """Drop the fields that the client's API version does not have. Move old clients' networks to the task template."""
-    for path, since in _FIELDS.get(type(body), {}).items():
-        if version < since:
-            body = _without(body, path)
+    kind: Any = type(body)
+    body = _without(body, _newer(kind, version))
     if isinstance(body, ServiceSpec) and version < (1, 44) and body.networks:
         task = body.task_template
         body = replace(body, task_template=replace(task, networks=task.networks or body.networks), networks=[])
     return body
 
 
-def _without(obj: Any, path: str) -> Any:
-    """Reset the field at a dotted path to its default, in a struct or in each struct of a list."""
-    if isinstance(obj, list):
-        return [_without(item, path) for item in obj]
-    name, _, rest = path.partition(".")
-    old = getattr(obj, name)
-    if old is None:
+@cache
+def _newer(kind: type[Any], version: ApiVersion) -> dict[str, Any]:
+    """The fields introduced after a version, as a tree: {"resources": {"swap_bytes": {}}}."""
+    tree: dict[str, Any] = {}
+    for path, since in _FIELDS.get(kind, {}).items():
+        if version < since:
+            branch = tree
+            for name in path.split("."):
+                branch = branch.setdefault(name, {})
+    return tree
+
+
+@cache
+def _empty(kind: type[Any]) -> Any:
+    """The struct with all fields at their defaults."""
+    return kind()
+
+
+def _without(obj: Any, fields: dict[str, Any]) -> Any:
+    """Reset the given tree of fields to their defaults in a struct or a list of structs. Copies only structs that
+    change, because few requests set these fields."""
+    if not obj or not fields:
         return obj
-    new = _without(old, rest) if rest else getattr(type(obj)(), name)
-    return obj if new is old else replace(obj, **{name: new})
+    if isinstance(obj, list):
+        return [_without(item, fields) for item in obj]
+    kind: Any = type(obj)
+    empty, changes = _empty(kind), {}
+    for name, inner in fields.items():
+        old = getattr(obj, name)
+        new = _without(old, inner) if inner else getattr(empty, name)
+        if new is not old and new != old:
+            changes[name] = new
+    return replace(obj, **changes) if changes else obj

@@ -246,3 +246,8 @@ async def test_services_on_a_hosts_own_network_are_ready_for_scheduling(name: st
     assert [(each.network.spec.name, each.addresses) for each in found.networks_attachments] == [(name, [])]
     await allocator.stop()
     await store.close()
+
+
+def test_the_port_check_of_a_service_without_ports_reads_no_other_service() -> None:
+    """Otherwise each create would cost more with every service of the cluster."""
+    assert port_conflict(None, service("web").spec) is None

@@ -85,6 +85,8 @@ def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
 def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str | None:
     """Return Swarm's error message if a port of the spec conflicts with another service, else None. `service_id` is the
     service being updated."""
+    if not any(port.published_port for port in declared(spec)):
+        return None  # listing all services would make each create slower in a large cluster
     return next((text for _, _, text in PortTable(view.all(Service)).conflicts(spec, service_id)), None)
 
 

@@ -1,6 +1,6 @@
 # Everything works from a clean clone with Python 3.11 or newer, git, make and root.
 # The distribution's Python comes first if it is new enough. Self-built Pythons, such as pyenv's, usually lack
-# profile-guided optimization, and Ansible needs half as much time again on them.
+# profile-guided optimization, and Ansible needs about a fifth more processor time on them.
 PYTHON ?= $(shell p=$$(command -pv python3) && $$p -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2>/dev/null && echo $$p || echo python3)
 VENV   := .venv
 BIN    := $(VENV)/bin

@@ -127,7 +127,7 @@ linearizability: $(VENV)/.made ## a long sweep of faults on three and five manag
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
 test: export LAB_NAME = test
-# The tests start the docker CLI 8,000 times. With this setting, it ends before its first garbage collection.
+# The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
 test: export GOGC = 400
 test: export PYTHONPATH = $(CURDIR)/tests/startup
 test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine

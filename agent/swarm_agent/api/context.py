@@ -25,7 +25,7 @@ H = TypeVar("H")
 
 
 class Context(msgspec.Struct, frozen=True):
-    """A request about the cluster's state. On a node that is no manager, `role` is the error that says why. Handlers
+    """A request about the cluster's state. If this node is not a manager, `role` is the error to report. Handlers
     meet it only when they need the store, so an invalid request is reported first, as in Swarm."""
 
     request: Request

@@ -113,7 +113,7 @@ async def unlock_key(context: Context) -> Response:
 async def list_nodes(context: Context) -> Response:
     filters = parse_filters(context.request, NODE_FILTERS)
     roles = check_words(filters, "role", nodes.ROLES)
-    # Swarm's nodes are always accepted; the filter is left over from a plan to accept them by hand.
+    # Swarm's nodes are always accepted; the filter remains from a plan to accept them manually.
     membership = check_words(filters, "membership", ("accepted", "pending"))
     view = await context.store.read()
     found = [

@@ -119,7 +119,7 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if waiting or busy or status.state not in ACTIVE:
         return
 
-    # The update goes on after its last slot for the monitor period, but longer than the delay.
+    # The update continues for the monitor period after its last slot. That period must exceed the delay.
     watch = config.monitor if config.delay < config.monitor else config.delay + SECOND
     if made:
         done = last + watch

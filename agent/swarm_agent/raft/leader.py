@@ -99,7 +99,7 @@ class Leadership:
         self.start = core.log.last + 1
         self._sync_progress()
         for progress in self.progress.values():
-            progress.active = False  # members added later start as active; the current ones must reply first
+            progress.active_ticks = 0  # members added later start as active; the current ones must reply first
         self._append(EntryKind.DATA, b"")
 
     @property
@@ -153,14 +153,14 @@ class Leadership:
             if not self._quorum_active():
                 self._core.become_follower(self._core.term, NOBODY)
                 return
+        for progress in self.progress.values():
+            progress.active_ticks -= 1
         if self._heartbeat_elapsed >= self._core.heartbeat_ticks:
             self._heartbeat()
 
     def _quorum_active(self) -> bool:
         voters = self._core.log.membership.voters
         active = sum(1 for id_ in voters if id_ == self._core.id or self.progress[id_].active)
-        for progress in self.progress.values():
-            progress.active = False
         # A leader that is removing itself is not a voter and does not count.
         return active >= majority(len(voters))
 
@@ -177,7 +177,7 @@ class Leadership:
         progress = self.progress.get(reply.sender)
         if progress is None:
             return
-        progress.active = True
+        progress.active_ticks = self._core.election_ticks
         if isinstance(reply, AppendReply):
             self._on_append_reply(reply, progress)
         elif isinstance(reply, HeartbeatReply):
@@ -253,7 +253,8 @@ class Leadership:
         members = (*log.membership.members, *log.committed_membership.members)
         wanted = {self._core.id, *(member.id for member in members)}
         self.progress = {
-            id_: self.progress.get(id_) or Progress(next=log.last + 1, active=True) for id_ in sorted(wanted)
+            id_: self.progress.get(id_) or Progress(next=log.last + 1, active_ticks=self._core.election_ticks)
+            for id_ in sorted(wanted)
         }
 
     def _commit(self) -> bool:

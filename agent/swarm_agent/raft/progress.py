@@ -34,14 +34,19 @@ class SendState(enum.Enum):
 
 @dataclass(slots=True)
 class Progress:
-    """One member as the leader sees it. `active`: it has replied since the last quorum check."""
+    """One member as the leader sees it. `active_ticks`: ticks until it counts as unreachable, unless it replies."""
 
     next: int
     match: int = 0
     state: SendState = SendState.PROBE
-    active: bool = False
+    active_ticks: int = 0
     probing: bool = False
     inflight: deque[tuple[int, int]] = field(default_factory=deque)  # (last index, bytes) of each append
+
+    @property
+    def active(self) -> bool:
+        """Whether the member has replied within the last election timeout."""
+        return self.active_ticks > 0
 
     @property
     def paused(self) -> bool:

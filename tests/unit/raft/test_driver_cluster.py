@@ -17,7 +17,7 @@ from swarm_agent.store.store import Store
 
 KEY = b"k" * 32
 QUICK = RaftSettings(tick=0.01, segment_size=64 * 1024)
-# No election timeout passes during a test. It would end a handover that waits for a slow disk, and reset `active`.
+# No election timeout passes during a test. It would end a handover that waits for a slow disk.
 PATIENT = RaftSettings(tick=0.01, segment_size=64 * 1024, election_ticks=30_000)
 
 

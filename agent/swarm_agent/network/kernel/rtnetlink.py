@@ -5,6 +5,7 @@ Layout: linux/neighbour.h, linux/rtnetlink.h, linux/fib_rules.h. Blocking; runs 
 
 from __future__ import annotations
 
+import errno
 import functools
 import socket
 import struct
@@ -39,9 +40,24 @@ _RULE = struct.Struct("=BBBBBxxBI")
 
 
 def execute(kernel: NetlinkSocket, operations: Sequence[Change]) -> list[OSError | None]:
-    """Run operations in batches and return the error of each. The kernel rejects the entries of a missing link."""
-    index = functools.cache(index_of)
-    return kernel.send([_message(operation, index) for operation in operations])
+    """Run operations in batches and return the error of each."""
+    index = functools.cache(_index)
+    messages: dict[int, Message] = {}
+    errors: dict[int, OSError | None] = {}
+    for number, operation in enumerate(operations):
+        try:
+            messages[number] = _message(operation, index)
+        except OSError as error:
+            errors[number] = error
+    errors.update(zip(messages, kernel.send(list(messages.values())), strict=True))
+    return [errors[number] for number in range(len(operations))]
+
+
+def _index(name: str) -> int:
+    """A link's index. Raises OSError for a missing link, because the kernel would only say "Invalid argument"."""
+    if index := index_of(name):
+        return index
+    raise OSError(errno.ENODEV, f"this host has no link {name}")
 
 
 def _message(operation: Change, index: Callable[[str], int]) -> Message:

@@ -26,6 +26,7 @@ class Box:
     running: bool = False
     exit_code: int = 0
     starts: int = 0
+    mounts: list[dict[str, Any]] = field(default_factory=list)
 
 
 @dataclass
@@ -119,7 +120,7 @@ class ModelEngine:
         if any(box.name == name for box in self.boxes.values()):
             raise EngineRefusal(409, f"Conflict. The container name {name} is already in use")
         self.made += 1
-        box = Box(f"c{self.made}", name, dict(body["Labels"]))
+        box = Box(f"c{self.made}", name, dict(body["Labels"]), mounts=body["HostConfig"].get("Mounts", []))
         self.boxes[box.id] = box
         await self._turns()
         return box.id

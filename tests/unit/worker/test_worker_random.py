@@ -7,6 +7,8 @@ container starts twice, and no container is stopped while it still gets traffic.
 from __future__ import annotations
 
 import asyncio
+import base64
+import os
 import random
 from collections.abc import Callable
 from pathlib import Path
@@ -16,10 +18,10 @@ import pytest
 
 from swarm_agent.engine import EngineRefusal
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Endpoint, Network, NetworkAttachment, Task, TaskStatus
+from swarm_agent.model.objects import Endpoint, Network, NetworkAttachment, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
-from swarm_agent.model.specs import ContainerSpec, TaskSpec
+from swarm_agent.model.specs import ContainerSpec, FileTarget, SecretReference, SecretSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
@@ -233,4 +235,27 @@ async def test_an_unknown_container_is_removed_although_its_first_inspection_fai
         story.new_session()
         await quiet(story)
     finally:
+        await story.worker.stop()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount the tmpfs for secrets")
+async def test_a_container_gets_its_secret_as_a_read_only_mount(tmp_path: Path) -> None:
+    story = Story(0, tmp_path)
+    secret = Secret(id="s", spec=SecretSpec(data=base64.b64encode(b"hidden").decode()))
+    reference = SecretReference(file=FileTarget(name="password", uid="0", gid="0", mode=0o400), secret_id="s")
+    story.add()
+    [task] = story.tasks.values()
+    spec = TaskSpec(container_spec=ContainerSpec(image="x", secrets=[reference]))
+    task = story.tasks[task.id] = msgspec.structs.replace(task, spec=spec)
+    story.connected = True
+    await story.worker.start()
+    try:
+        story.worker.assign(Assignments(complete=True, tasks=[task], secrets=[secret]))
+        await quiet(story)
+        [box] = story.engine.boxes.values()
+        [mount] = box.mounts
+        assert (mount["Target"], mount["ReadOnly"]) == ("/run/secrets/password", True)
+        assert await asyncio.to_thread(Path(mount["Source"]).read_bytes) == b"hidden"
+    finally:
+        await story.worker.remove_all()
         await story.worker.stop()

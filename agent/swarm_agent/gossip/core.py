@@ -132,7 +132,7 @@ class GossipCore:
         header, messages, skipped = m.unpack(payload, frame, self.context.latest)
         admitted = [message for message in messages if not isinstance(message, m.Alive) or self._admit(message)]
         self.context.counters["messages_skipped"] += skipped
-        self.context.counters["members_refused"] += len(messages) - len(admitted)
+        self.context.counters["unsigned_members"] += len(messages) - len(admitted)
         return header, admitted
 
     def _on_ping(self, ping: m.Ping, sender: str, address: Address) -> None:

@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 
 from swarm_agent.engine import EngineError, EngineHttp
-from swarm_agent.gossip.types import State
 from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
 from swarm_agent.model.states import TaskState
@@ -138,11 +137,9 @@ def gossip(stats: Mapping[str, int]) -> list[str]:
     def take(prefix: str) -> dict[str, int]:
         return {name.removeprefix(prefix): rest.pop(name) for name in stats if name.startswith(prefix)}
 
-    counted = take("members_")  # not all of these are states
-    members = {state.name.lower(): counted.get(state.name.lower(), 0) for state in State}
     queues = {name: rest.pop(f"queue_{name}", 0) for name in QUEUES}
     families = [
-        gauges("swarm_gossip_members", "Other members that this node knows, by state.", "state", members),
+        gauges("swarm_gossip_members", "Other members that this node knows, by state.", "state", take("members_")),
         gauges("swarm_gossip_queue", "Facts that wait to be sent, by class.", "class", queues),
         counters("swarm_gossip_refused_total", "Packets refused, by reason.", "reason", take("refused_")),
         counters("swarm_gossip_streams_total", "TCP exchanges opened, failed or refused.", "kind", take("streams_")),
@@ -170,6 +167,7 @@ _GOSSIP_HELP = {
     "deaths": "Members declared dead.",
     "deaths_averted": "Deaths not declared because the suspect spoke at the last moment.",
     "refutations": "Accusations against this node that it refuted.",
+    "unsigned_members": "Announcements of members that were ignored because the leader had not signed them.",
     "pauses": "Stops of this process that were longer than 0.2 s.",
     "pulls": "Repairs of rows asked for.",
     "digest_syncs": "Full exchanges because digests differed.",

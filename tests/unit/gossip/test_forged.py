@@ -74,4 +74,4 @@ def test_only_admitted_members_are_accepted_from_packets_and_streams() -> None:
     said = m.pack(m.begin(m.Header("n9", NOW, NOW, 0, 0)), [m.encode(honest("another"))], m.STREAM_FRAME)
     victim.serve(said)
     assert [peer.id for peer in victim.context.members] == ["n2"]
-    assert victim.context.counters["members_refused"] == 21
+    assert victim.context.counters["unsigned_members"] == 21

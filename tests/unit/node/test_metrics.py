@@ -59,10 +59,18 @@ def test_every_name_appears_once_and_gossip_has_its_states_as_labels() -> None:
     assert len(names) == len(set(names))
     found = values(families)
     assert found['swarm_gossip_members{state="dead"}'] == 1 and found['swarm_gossip_members{state="alive"}'] == 1
-    assert 'swarm_gossip_members{state="refused"}' not in found
     assert found['swarm_gossip_refused_total{reason="replayed"}'] == 3
     assert found["swarm_gossip_deaths_total"] == 1 and found["swarm_gossip_probes_total"] == stats["probes"] > 0
     assert 'swarm_gossip_queue{class="own"}' in found and found["swarm_gossip_health"] >= 0
+
+
+def test_every_gossip_counter_is_exported() -> None:
+    world = World(1)
+    world.cluster(2)
+    stats = world.nodes["n0"].core.stats()
+    marked = {name: 1000 + number for number, name in enumerate(stats)}
+    exported = set(values(metrics.gossip(marked)).values())
+    assert [name for name, mark in marked.items() if mark not in exported] == []
 
 
 def test_the_histogram_of_loop_lag_adds_up() -> None:

@@ -22,13 +22,23 @@ def value(variables, name, default=None):
         return default
 
 
+def outline(found):
+    """A plain value of the same type, for the validator. It looks at the items of lists, but not into dictionaries.
+
+    The validator makes a deep copy. For one of Ansible's lazy containers, that copies all variables of all hosts.
+    """
+    if isinstance(found, list):
+        return [outline(item) for item in found]
+    return {} if isinstance(found, dict) else found
+
+
 def variable_findings(hosts, hostvars, table):
     """Validate these hosts' variables. Returns {"problems": sentences, "renamed": old names from version 0.3}."""
     problems, renamed = {}, set()
     for host in hosts:
         variables = hostvars[host]
         renamed |= {name.removeprefix(PREFIX) for name in table} & set(variables)
-        given = {name: found for name in table if (found := value(variables, name)) is not None}
+        given = {name: outline(found) for name in table if (found := value(variables, name)) is not None}
         spec = {name: {key: table[name][key] for key in ("type", "elements", "choices") if key in table[name]}
                 for name in given}  # fmt: skip
         for problem in ArgumentSpecValidator(spec).validate(given).error_messages:

@@ -372,6 +372,10 @@ def never_busy(*arguments: Any, busy: bool, **times: int) -> Any:
     return what_is_due(*arguments, busy=False, **times)
 
 
+QUICKEST = {"_stop_surplus": 3, "victims": 3, "was_assigned": 3, "history_limit": 3}
+"""Seeds that expose a bug in a short run. They run first. A code change may require new ones."""
+
+
 @pytest.mark.parametrize(
     ("where", "name", "bug", "scene"),
     [
@@ -391,7 +395,7 @@ def never_busy(*arguments: Any, busy: bool, **times: int) -> Any:
 )
 def test_a_planted_bug_is_found(where: Any, name: str, bug: Any, scene: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(where, name, bug)
-    for seed in range(60):
+    for seed in (QUICKEST.get(name, 0), *range(1, 60)):
         try:
             run(scene(seed))
         except AssertionError:

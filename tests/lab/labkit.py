@@ -226,7 +226,8 @@ class Lab:
 
     def heal(self) -> None:
         """Restore all links."""
-        hosts.set_cuts(self.home, lambda _: frozenset())
+        if self.home.load().cuts:
+            hosts.set_cuts(self.home, lambda _: frozenset())
 
     def images(self, *names: str, on: Sequence[str] = ()) -> None:
         """Load tiny images (all when none is named) on hosts (all when none is named) that lack them."""

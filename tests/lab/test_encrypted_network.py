@@ -123,19 +123,20 @@ def test_large_payloads_and_vips_pass(bed: Bed, pair: tuple[Container, Container
 def test_a_clear_packet_does_not_enter_an_encrypted_network(bed: Bed, pair: tuple[Container, Container]) -> None:
     opened = bed.container(bed.hosts[1], "c2", 22)
     before = dropped(bed.hosts[1])
-    forge(bed, 4789, 4097, "10.0.0.22")  # control: this one reaches the unencrypted network
-    forge(bed, 4789, 4098, "10.0.1.52")
-    forge(bed, VXLAN_PORT, 4098, "10.0.1.52")
+    member = bed.hosts[2].namespace  # the unencrypted port accepts only the cluster's hosts
+    forge(member, 4789, 4098, "10.0.1.52")
+    forge(member, 4789, 4097, "10.0.0.22")  # control: this one reaches the unencrypted network
+    forge(bed.client, VXLAN_PORT, 4098, "10.0.1.52")
     assert eventually(lambda: (echoes(opened), dropped(bed.hosts[1])) == (1, before + 1))
     assert echoes(pair[1]) == 0
 
 
-def forge(bed: Bed, port: int, vni: int, target: str) -> None:
-    """Send a forged VXLAN frame with a ping to h2, from an outsider on the hosts' network."""
+def forge(namespace: str, port: int, vni: int, target: str) -> None:
+    """Send a forged VXLAN frame with a ping from a network namespace to h2."""
     inner = Ether(dst=mac_of(target), src="02:42:00:00:00:01") / IP(src=target[:-2] + "99", dst=target) / ICMP()
     payload = bytes(VXLAN(vni=vni, flags=8) / inner)
     code = f"import socket; socket.socket(type=socket.SOCK_DGRAM).sendto({payload!r}, ('10.99.0.2', {port}))"
-    subprocess.run(["ip", "netns", "exec", bed.client, sys.executable, "-c", code], check=True)
+    subprocess.run(["ip", "netns", "exec", namespace, sys.executable, "-c", code], check=True)
 
 
 def echoes(container: Container) -> int:

@@ -7,7 +7,7 @@ import pytest
 from swarm_agent.netlink import pack
 from swarm_agent.network.choice import choose
 from swarm_agent.network.kernel.ipvs import encoded, is_ours
-from swarm_agent.network.plan.diff import Set
+from swarm_agent.network.plan.diff import Set, additions
 from swarm_agent.network.plan.frontends import Backends, FrontendPort, Target, Vip
 from swarm_agent.network.plan.ipvs_balancer import add_frontends, numbers
 from swarm_agent.network.plan.names import LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE
@@ -43,6 +43,19 @@ def test_draining_tasks_keep_connections_and_get_no_new_ones() -> None:
     balanced = balance([port(A, draining=(B,))], [])
     assert sorted(balanced.destinations.values()) == [0, 1]
     assert {ip: weight for (_, ip, _), weight in balanced.destinations.items()} == {A[0]: 1, B[0]: 0}
+
+
+@pytest.mark.parametrize(("old", "new"), [(A, B), (B, A)])
+def test_a_new_task_gets_its_weight_before_the_old_one_loses_it(old: Target, new: Target) -> None:
+    """IPVS refuses connections while all weights of a service are 0."""
+    before, after = (
+        balance([port(active, draining=(other,))], [(VIP, Backends((active,), (other,)))])
+        for active, other in ((old, new), (new, old))
+    )
+    weights = dict(before.destinations)
+    for operation in additions(before, after, "destinations"):
+        weights[operation.key] = operation.value
+        assert {mark for (mark, _, _), weight in weights.items() if weight} == after.services.keys()
 
 
 def test_udp_clients_leave_a_draining_task_at_once() -> None:

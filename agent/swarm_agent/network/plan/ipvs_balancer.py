@@ -156,6 +156,7 @@ def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
     state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), "-j SWARM-BALANCED")
     state.chains["filter", "SWARM-INPUT"] = (
         f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
+        "-i lo -j SWARM-BALANCED",  # this host's answer to its own ping
         # A VIP is reachable only from its own network.
         *(f"! -i {network.bridge} -d {network.subnet} {_VIRTUAL} -j DROP" for network in state.networks.values()),
         "-j SWARM-BALANCED",
@@ -176,6 +177,11 @@ def _mark(match: str, mark: int) -> str:
 
 
 def _weights(backends: Backends, mark: int, *, udp: bool) -> dict[Destination, int]:
-    """The destinations of one service. A draining task has weight 0; with UDP it is removed at once."""
-    weights = {} if udp else {(mark, ip, port): 0 for ip, port in backends.draining}
-    return weights | {(mark, ip, port): 1 for ip, port in backends.active}
+    """The destinations of one service. A draining task has weight 0; with UDP it is removed at once.
+
+    The kernel gets them in this order. Active tasks come first, because IPVS refuses connections if all weights are 0.
+    """
+    weights = {(mark, ip, port): 1 for ip, port in backends.active}
+    for ip, port in () if udp else backends.draining:
+        weights.setdefault((mark, ip, port), 0)
+    return weights

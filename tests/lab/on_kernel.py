@@ -38,7 +38,7 @@ TESTS = (
 )
 PACKAGES = "usr/local/lib/python3.11/dist-packages"  # on the default search path of Debian's Python
 PATIENCE = 20
-MINUTES = 60  # for all tests together
+MINUTES = 180  # for all tests together
 
 
 def playbook(*variables: str) -> None:

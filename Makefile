@@ -17,7 +17,7 @@ FUZZ_SECONDS ?= 120
 UV     := 0.13.15
 FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-load test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-unit lane-oldest lane-lint lane-sanity
+.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-lab lane-unit lane-oldest lane-static
 .DEFAULT_GOAL := help
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
@@ -68,11 +68,9 @@ test-unit: $(VENV)/.made ## minutes: unit tests and simulations
 test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest Python, from packages of Debian
 	tests/pythons
 
+# Overloaded hosts can lose requests, so the load test runs alone.
 test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in four labs side by side
 	$(BIN)/pytest -q -n 4 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
-
-# Overloaded hosts can lose requests, so no other lab may run at the same time.
-test-load: $(VENV)/.made ## minutes: updates, drains and restarts under load lose no request
 	$(BIN)/pytest -q tests/lab/test_rolling_load.py
 
 test-oldest: export LAB_NAME = oldest
@@ -133,10 +131,12 @@ test: export LAB_NAME = test
 test: export GOGC = 400
 test: export PYTHONPATH = $(CURDIR)/tests/startup
 test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j3 lane-unit lane-oldest lane-lint
-	$(MAKE) test-lab
-	$(MAKE) -j2 test-load lane-sanity
+	$(MAKE) -j3 lane-lab lane-static
 	tests/lab/lab down
+
+# The lanes of `test` run at the same time, except that the four labs wait for the unit tests and the oldest engine.
+lane-lab: lane-unit lane-oldest
+	$(MAKE) test-lab
 
 # `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
 lane-unit: hosts
@@ -147,11 +147,9 @@ lane-unit: hosts
 lane-oldest: hosts
 	$(MAKE) test-oldest
 
-# Nothing in these two lanes depends on timing, so they run at the lowest priority.
-lane-lint:
+# Nothing in this lane depends on timing, so it takes the processor time that the other lanes leave.
+lane-static:
 	nice -n 19 $(MAKE) lint
-
-lane-sanity:
 	nice -n 19 $(MAKE) sanity
 
 bench: $(VENV)/.made ## an hour: beside Docker Swarm on the same hosts, into docs/benchmarks/docker-swarm.md (ROUNDS=3)

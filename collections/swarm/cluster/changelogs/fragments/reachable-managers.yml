@@ -1,4 +1,4 @@
 ---
 bugfixes:
-  - agent - healthy managers no longer count as unreachable for a moment once per second. ``docker node ls`` could show
+  - agent - the leader no longer counts healthy managers as unreachable. ``docker node ls`` could briefly show
     them as ``Unreachable``, and ``docker node demote`` could be refused with a false loss of quorum.

@@ -1,9 +1,10 @@
-"""`make bench-quick`: compares this checkout with an earlier commit on the same hosts, in a few minutes.
+"""`make bench-quick`: compares this checkout with an earlier commit on the same hosts, in about ten minutes.
 
-    python -m tests.bench.quick [--before COMMIT] [--rounds 2] [--cases throughput rates_of_one …]
+    python -m tests.bench.quick [--before COMMIT] [--rounds 3] [--cases throughput rates_of_one …]
 
-Use it before you submit a change to code that most requests or packets pass through. On a shared machine, noise can
-move the median of two rounds by 20 %. Run more rounds when a ratio matters.
+Use it before you submit a change to code that most requests or packets pass through. For each case it says whether
+the checkout is more than 5 % slower. If the noise is too large for that, it says "undecided": run that case again with
+more rounds.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from tests.lab.clusterkit import with_agents
 from tests.lab.labkit import ROOT, Lab
 from tests.lab.playbooks import play
 
-from . import cases, report, systems, traffic
+from . import cases, paired, report, systems, traffic
 
 CASES = ("creates", "scaling", "overlay", "throughput", "rates_of_one")
 BEFORE = ROOT / ".cache" / "before"
@@ -55,7 +56,7 @@ async def measure(lab: Lab, system: str, chosen: frozenset[str], figures: report
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("--before", default="HEAD~1", help="the commit to compare with (default: %(default)s)")
-    parser.add_argument("--rounds", type=int, default=2)
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--cases", nargs="+", default=CASES, metavar="NAME", help="functions of cases.py")
     options = parser.parse_args()
     lab = with_agents(Lab.up(3))
@@ -64,10 +65,10 @@ def main() -> None:
     python, machine = host.exec("python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'; uname -m").lines
     now = version()
     play("site.yml", "--skip-tags", "cluster", "-e", f"swarm_agent_archive={build(options.before, python, machine)}")
-    versions = {report.SWARM: version(), report.OURS: now}
-    figures = report.Figures()
+    versions = {paired.OLD: version(), paired.NEW: now}
+    rounds = [report.Figures() for _ in range(options.rounds)]
     try:
-        for number in range(options.rounds):
+        for number, figures in enumerate(rounds):
             # The order alternates, so that a machine that slows down affects both alike.
             for system, agent in sorted(versions.items(), reverse=bool(number % 2)):
                 switch = f"ln -sfn {agent} /opt/swarm-agent/current && systemctl restart swarm-agent"
@@ -76,7 +77,7 @@ def main() -> None:
     finally:
         systems.in_all(lab, f"ln -sfn {now} /opt/swarm-agent/current && systemctl restart swarm-agent")
         systems.depart(lab)
-    print(report.table(figures, ("this checkout", options.before)))
+    print(paired.table(rounds, options.before))
 
 
 if __name__ == "__main__":

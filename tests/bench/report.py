@@ -79,9 +79,9 @@ def cell(values: list[float] | None, of: str) -> str:
     return f"{middle} {of}" if len(values) == 1 else f"{middle} {of} ({low}–{high})"
 
 
-def table(figures: Figures, names: tuple[str, str] = ("this project", "Docker Swarm")) -> str:
-    """The results as a Markdown table. `names` are the column headings for OURS and SWARM."""
-    lines = [f"| Case | {names[0]} | {names[1]} | ratio |", "| --- | --- | --- | --- |"]
+def table(figures: Figures) -> str:
+    """The results as a Markdown table."""
+    lines = ["| Case | this project | Docker Swarm | ratio |", "| --- | --- | --- | --- |"]
     for case, by_system in figures.values.items():
         ratio = figures.ratio(case) if ENGINES_ALONE not in case else None
         columns = [cell(by_system.get(name), unit(case)) for name in (OURS, SWARM)]

@@ -130,7 +130,7 @@ test: export LAB_NAME = test
 # The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
 test: export GOGC = 400
 test: export PYTHONPATH = $(CURDIR)/tests/startup
-test: $(VENV)/.made ## half an hour on 2 cores: all tests that need no virtual machine
+test: $(VENV)/.made ## 30 to 40 minutes on 2 cores: all tests that need no virtual machine
 	$(MAKE) -j3 lane-lab lane-static
 	tests/lab/lab down
 
@@ -139,9 +139,10 @@ lane-lab: lane-unit lane-oldest
 	$(MAKE) test-lab
 
 # `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
+# `test-pythons` comes first because it has steps that use only one core. The other lanes still run then.
 lane-unit: hosts
-	$(MAKE) test-unit
 	$(MAKE) test-pythons
+	$(MAKE) test-unit
 
 # This lane mostly waits.
 lane-oldest: hosts

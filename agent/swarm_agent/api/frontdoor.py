@@ -20,7 +20,7 @@ from urllib.parse import unquote, urlsplit
 from msgspec.structs import replace
 
 from swarm_agent import audit
-from swarm_agent.background import end, spawn
+from swarm_agent.background import end, race, spawn
 from swarm_agent.engine import EngineGone, connect
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.node.cluster_node import ClusterNode
@@ -187,13 +187,8 @@ class FrontDoor:
                 writer.write(b"0\r\n\r\n")
                 await writer.drain()
 
-        sending = asyncio.create_task(send(), name="stream")
-        leaving = asyncio.create_task(hang_up(reader, writer), name="stream-client")
-        try:
-            await asyncio.wait((sending, leaving), return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            results = await end(sending, leaving)
-            await stream.parts.aclose()
+        async with contextlib.aclosing(stream.parts):
+            results = await race(send(), hang_up(reader, writer))
         for result in results:
             if isinstance(result, Exception) and not isinstance(result, ConnectionError):
                 raise result

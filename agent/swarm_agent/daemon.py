@@ -17,7 +17,7 @@ import msgspec
 
 from swarm_agent import audit
 from swarm_agent.api.engine import EngineClient
-from swarm_agent.api.frontdoor import FrontDoor
+from swarm_agent.api.frontdoor import FrontDoor, listen
 from swarm_agent.api.message import Request
 from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.journal import JournalHandler
@@ -102,8 +102,7 @@ async def run(settings: Settings) -> int:
     engine = Engine(str(settings.engine_socket))
     node = ClusterNode(settings, engine, api=serve_forwarded, on_fatal=fatal)
     front_engine = EngineClient(str(settings.engine_socket))
-    door = FrontDoor(node, front_engine, settings.socket, group=settings.socket_group)
-    door.listen()
+    door = FrontDoor(node, front_engine, listen(settings.socket, settings.socket_group))
     await node.start()
     metrics = await open_metrics(node, settings.metrics_addr)
     # As with dockerd, requests and systemd wait until the node takes part in its cluster.

@@ -36,33 +36,25 @@ from .versions import ApiVersion, check_version, split_version
 
 log = logging.getLogger(__name__)
 
-GROUP = "docker"
 BACKLOG = 1024
 USER = "x-swarm-user"
 """Header that names the end user for the audit log. Set by programs that act for a user, such as the web page."""
 
 
 class FrontDoor:
-    """Serves the API of `node` and its engine on a unix socket."""
+    """Serves the API of `node` and its engine on a socket from `listen`. Requests wait until `start`."""
 
-    def __init__(self, node: ClusterNode, engine: EngineClient, path: Path, *, group: str = GROUP) -> None:
+    def __init__(self, node: ClusterNode, engine: EngineClient, listener: socket.socket) -> None:
         self._node = node
         self._engine = engine
         self._remote = RemoteContainers(node, engine)
-        self._path = path
-        self._group = group
-        self._socket: socket.socket | None = None
+        self._socket = listener
+        self._path = Path(listener.getsockname())
         self._server: asyncio.AbstractServer | None = None
         self._connections: set[asyncio.Task[None]] = set()
 
-    def listen(self) -> None:
-        """Bind the socket and listen; requests wait until `start`. Raises OSError if another process serves the socket
-        or the folder is not writable."""
-        self._socket = bind(self._path, self._group)
-        self._socket.listen(BACKLOG)
-
     async def start(self) -> None:
-        """Start serving requests. Call `listen` first."""
+        """Start serving requests."""
         self._server = await asyncio.start_unix_server(
             self._accepted, sock=self._socket, limit=http1.MAX_HEAD, backlog=BACKLOG
         )
@@ -73,7 +65,7 @@ class FrontDoor:
     async def stop(self) -> None:
         if self._server is not None:
             self._server.close()
-        elif self._socket is not None:
+        else:
             self._socket.close()
         await end(*self._connections)
         with contextlib.suppress(OSError):
@@ -208,8 +200,9 @@ class FrontDoor:
         return http1.response_head(response.status, headers) + body
 
 
-def bind(path: Path, group: str) -> socket.socket:
-    """Bind a unix socket at `path` for root and `group`. Replaces a stale socket left by a dead process."""
+def listen(path: Path, group: str) -> socket.socket:
+    """Listen on a unix socket at `path` for root and `group`. Replaces a stale socket left by a dead process. Raises
+    OSError if another process serves the socket or the folder is not writable."""
     path.parent.mkdir(parents=True, exist_ok=True)
     if path.is_socket():
         with socket.socket(socket.AF_UNIX) as probe:
@@ -230,4 +223,5 @@ def bind(path: Path, group: str) -> socket.socket:
         os.umask(before)
     with contextlib.suppress(KeyError, PermissionError):  # no such group here: root only
         os.chown(path, -1, grp.getgrnam(group).gr_gid)
+    sock.listen(BACKLOG)
     return sock

@@ -18,7 +18,7 @@ import msgspec
 from aiohttp import web
 
 from swarm_agent.api.engine import EngineClient
-from swarm_agent.api.frontdoor import FrontDoor
+from swarm_agent.api.frontdoor import FrontDoor, listen
 from swarm_agent.api.message import Request, Response
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
@@ -230,8 +230,7 @@ async def open_door(folder: Path, engine_socket: Path, node: SmallNode | None = 
     node = node if node is not None else SmallNode()
     engine = EngineClient(str(engine_socket))
     path = folder / "docker.sock"
-    door = FrontDoor(node, engine, path)
-    door.listen()
+    door = FrontDoor(node, engine, listen(path, "docker"))
     await door.start()
     session = aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(path)))
     try:

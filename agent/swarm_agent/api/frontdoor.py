@@ -102,12 +102,12 @@ class FrontDoor:
             found = local.route(self._node, head.method, path, url.query)
             if found is None:
                 target = await self._remote.route(head.method, path)
-                if target is None or target.handler is None:
+                if target is None or isinstance(target, RemoteTarget):
                     to = "engine" if target is None else f"engine of node {target.node_id}"
                     audit.record(head.method, path, caller, to=to)
                     await self._proxy(head, reader, writer, target)
                     return False
-                found = target.handler, ""
+                found = target, ""
             body = await http1.read_body(head, reader, writer)
         except ClusterError as error:
             writer.write(self._serialize(error_response(error.status, str(error))))

@@ -45,11 +45,10 @@ _HEX = re.compile(r"[0-9a-f]+")
 
 @dataclass(frozen=True, slots=True)
 class RemoteTarget:
-    """The node and container that a request is routed to. `container` is empty for requests about an exec."""
+    """The node and container that a request is proxied to. `container` is empty for requests about an exec."""
 
     node_id: str
     container: str = ""
-    handler: LocalHandler | None = None  # makes the request on the client's behalf; without one, it is proxied
 
     def rewrite(self, target: str) -> str:
         """A request's path and query with the container's id in place of the term, and without an API version."""
@@ -67,8 +66,9 @@ class RemoteContainers:
     _engine: EngineClient
     _execs: dict[str, str] = field(default_factory=dict)  # exec id → node id, oldest first
 
-    async def route(self, method: str, path: str) -> RemoteTarget | None:
-        """Route a request. None means: send it unchanged to the local engine. `path` has no version prefix.
+    async def route(self, method: str, path: str) -> LocalHandler | RemoteTarget | None:
+        """Route a request. A handler makes the request on the client's behalf. None means: send it unchanged to the
+        local engine. `path` has no version prefix.
 
         Raises BadRequest if the search term matches the containers of several tasks.
         """
@@ -89,12 +89,11 @@ class RemoteContainers:
             return None
         if not task.node_id or not task.container_id:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
-        handler: LocalHandler | None = None
         if (method, found[2]) == ("GET", "/json") and task.id.startswith(term):
-            handler = partial(_inspect, task)
-        elif (method, found[2]) == ("POST", "/exec"):
-            handler = partial(self._create_exec, task)
-        return RemoteTarget(task.node_id, task.container_id, handler)
+            return partial(_inspect, task)
+        if (method, found[2]) == ("POST", "/exec"):
+            return partial(self._create_exec, task)
+        return RemoteTarget(task.node_id, task.container_id)
 
     def _view(self) -> Reader | None:
         """The cluster's state; None if this host is not a working manager."""

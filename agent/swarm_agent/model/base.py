@@ -28,9 +28,8 @@ _ACRONYMS = {
 
 
 def api_name(field: str) -> str:
-    """The Engine API's name of a Python field: `node_id` → `NodeID`; a leading underscore stays (internal field)."""
-    prefix = "_" if field.startswith("_") else ""
-    return prefix + "".join(_ACRONYMS.get(word, word.capitalize()) for word in field.strip("_").split("_"))
+    """The Engine API's name of a Python field: `node_id` → `NodeID`, `global_` → `Global`."""
+    return "".join(_ACRONYMS.get(word, word.capitalize()) for word in field.split("_"))
 
 
 _HIDDEN = frozenset((

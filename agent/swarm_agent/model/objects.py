@@ -70,7 +70,7 @@ class Network(Stored, frozen=True):
 
     spec: NetworkSpec = always(NetworkSpec)
     driver_state: NetworkDriverState = always(NetworkDriverState)
-    ipam_options: IPAMOptions | None = msgspec.field(default=None, name="IPAMOptions")
+    ipam_options: IPAMOptions | None = None
 
     @property
     def is_overlay(self) -> bool:
@@ -292,7 +292,7 @@ class Cluster(Stored, frozen=True):
     KIND: ClassVar[str] = "cluster"
 
     spec: SwarmSpec = always(SwarmSpec)
-    tls_info: NodeTLSInfo = msgspec.field(default_factory=NodeTLSInfo, name="TLSInfo")
+    tls_info: NodeTLSInfo = always(NodeTLSInfo)
     root_rotation_in_progress: bool = always(bool)
     default_addr_pool: list[str] = []
     subnet_size: int = 0

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from .base import Object, always
 from .specs import SwarmSpec
 
@@ -65,7 +63,7 @@ class NetworkConfigReference(Object, frozen=True):
 
 class IPAMRequestConfig(Object, frozen=True):
     subnet: str = ""
-    ip_range: str = msgspec.field(default="", name="IPRange")
+    ip_range: str = ""
     gateway: str = ""
     auxiliary_addresses: dict[str, str] = {}
 
@@ -83,9 +81,9 @@ class NetworkCreateRequest(Object, frozen=True):
     driver: str = always(str)
     scope: str = always(str)
     check_duplicate: bool = always(bool)
-    enable_ipv4: bool | None = msgspec.field(default=None, name="EnableIPv4")
-    enable_ipv6: bool | None = msgspec.field(default=None, name="EnableIPv6")
-    ipam: IPAMRequest | None = msgspec.field(default=None, name="IPAM")
+    enable_ipv4: bool | None = None
+    enable_ipv6: bool | None = None
+    ipam: IPAMRequest | None = None
     internal: bool = always(bool)
     attachable: bool = always(bool)
     ingress: bool = always(bool)

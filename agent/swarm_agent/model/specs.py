@@ -7,8 +7,6 @@ Durations are nanoseconds, sizes bytes, CPUs 1e-9 of a core.
 
 from __future__ import annotations
 
-import msgspec
-
 from .base import Object, always
 from .times import SECOND
 
@@ -132,7 +130,7 @@ class AppArmorOpts(Object, frozen=True):
 
 class Privileges(Object, frozen=True):
     credential_spec: CredentialSpec | None = always(lambda: None)
-    selinux_context: SELinuxContext | None = msgspec.field(default_factory=lambda: None, name="SELinuxContext")
+    selinux_context: SELinuxContext | None = always(lambda: None)
     seccomp: SeccompOpts | None = None
     app_armor: AppArmorOpts | None = None
     no_new_privileges: bool = always(bool)
@@ -285,7 +283,7 @@ class ServiceMode(Object, frozen=True):
     """Exactly one of the four is set; the API turns a missing mode into `Replicated(replicas=1)`."""
 
     replicated: Replicated | None = None
-    global_: Global | None = msgspec.field(default=None, name="Global")
+    global_: Global | None = None
     replicated_job: ReplicatedJob | None = None
     global_job: GlobalJob | None = None
 
@@ -366,11 +364,11 @@ class NetworkSpec(Object, frozen=True):
     name: str = ""
     labels: dict[str, str] = always(dict)
     driver_configuration: Driver | None = None
-    ipv6_enabled: bool = msgspec.field(default=False, name="IPv6Enabled")
+    ipv6_enabled: bool = False
     internal: bool = False
     attachable: bool = False
     ingress: bool = False
-    ipam_options: IPAMOptions | None = msgspec.field(default=None, name="IPAMOptions")
+    ipam_options: IPAMOptions | None = None
     scope: str = ""
 
 
@@ -397,14 +395,14 @@ class ExternalCA(Object, frozen=True):
     protocol: str = always(str)
     url: str = always(str)
     options: dict[str, str] = {}
-    ca_cert: str = msgspec.field(default_factory=str, name="CACert")
+    ca_cert: str = always(str)
 
 
 class CAConfig(Object, frozen=True):
     node_cert_expiry: int = 0
     external_cas: list[ExternalCA] = []
-    signing_ca_cert: str = msgspec.field(default="", name="SigningCACert")
-    signing_ca_key: str = msgspec.field(default="", name="SigningCAKey")
+    signing_ca_cert: str = ""
+    signing_ca_key: str = ""
     force_rotate: int = 0
 
 

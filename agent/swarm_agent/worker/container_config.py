@@ -20,7 +20,7 @@ from swarm_agent.model import specs
 from swarm_agent.model.addresses import ip_of, is_address, mac_of
 from swarm_agent.model.extensions import task_options
 from swarm_agent.model.objects import NetworkAttachment, Task
-from swarm_agent.model.task_rows import attachment_configs
+from swarm_agent.model.rows import attachment_configs
 from swarm_agent.model.times import SECOND
 
 TASK_LABEL = "com.docker.swarm.task"

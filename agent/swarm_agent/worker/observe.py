@@ -12,8 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.model import objects, specs
-from swarm_agent.model.rows import EndpointRow, PortRow
-from swarm_agent.model.task_rows import row_of_task
+from swarm_agent.model.rows import EndpointRow, PortRow, row_of_task
 
 from . import engine
 from .container_config import host_ports

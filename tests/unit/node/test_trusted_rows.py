@@ -28,11 +28,11 @@ from swarm_agent.model.rows import (
     decode_endpoint,
     decode_peer,
     encode_row,
+    row_of_task,
 )
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.model.specs import PortConfig
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.task_rows import row_of_task
 from swarm_agent.node.data_plane import TrustedRows
 from swarm_agent.pki.row_signatures import new_key, public_key
 from tests.memory_store import memory_store

@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.model import predefined
 from swarm_agent.model.objects import Endpoint, Network, NetworkAttachment, Task
+from swarm_agent.model.rows import attachment_configs
 from swarm_agent.model.specs import (
     AppArmorOpts,
     BindOptions,
@@ -35,7 +36,6 @@ from swarm_agent.model.specs import (
     Ulimit,
     VolumeOptions,
 )
-from swarm_agent.model.task_rows import attachment_configs
 from swarm_agent.worker.container_config import attaches, endpoint, plan, stop_grace_seconds
 
 

@@ -20,11 +20,10 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
-from swarm_agent.model.rows import PeerRow
+from swarm_agent.model.rows import PeerRow, row_of_task
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
 from swarm_agent.model.specs import HEARTBEAT_PERIOD
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.task_rows import row_of_task
 from swarm_agent.model.times import SECOND
 from swarm_agent.pki.row_signatures import public_key, sign, sign_member
 from swarm_agent.store.view import Reader

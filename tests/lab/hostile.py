@@ -29,6 +29,7 @@ import msgspec
 from swarm_agent.gossip import messages as m
 from swarm_agent.gossip.seal import HELLO_SIZE, Keyring, PacketSealer, StreamSealer
 from swarm_agent.images import exchange
+from swarm_agent.images.cache import SourceError
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.model.images import ImageRequest, ImageTicket
 from swarm_agent.model.objects import NodeDescription, TaskStatus
@@ -226,7 +227,7 @@ class Member:
                 with contextlib.closing(exchange.LayerClient(address, self._context, ticket)) as host:
                     host.contents()
                 self.sent["images stolen"] += 1
-            except (OSError, exchange.SourceError) as error:
+            except (OSError, SourceError) as error:
                 if "the leader did not let node" in str(error):
                     self.sent["image tickets refused"] += 1
 

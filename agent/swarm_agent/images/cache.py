@@ -20,7 +20,6 @@ from swarm_agent.model.images import LayerRequest
 
 from .archive import EngineArchive
 from .contents import Contents
-from .exchange import SourceError
 from .layers import LayerFile, StoredLayer
 
 TTL = 120.0
@@ -28,6 +27,10 @@ TTL = 120.0
 
 UPLOADS = 4
 """Maximum number of concurrent layer uploads. Further clients try another source or retry."""
+
+
+class SourceError(Exception):
+    """The source host cannot or will not send the data. The message says why."""
 
 
 class CachedImage:

@@ -16,7 +16,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import IO, TYPE_CHECKING
+from typing import IO
 
 import msgspec
 
@@ -24,10 +24,8 @@ from swarm_agent.model.images import ImageTicket, LayerAnswer, LayerRequest
 from swarm_agent.pki.authority import identity_of_der
 from swarm_agent.pki.row_signatures import is_ticket
 
+from .cache import LayerCache, SourceError
 from .layers import CHUNK
-
-if TYPE_CHECKING:
-    from .cache import LayerCache
 
 GREETING = b"swarm-images-tls1"
 WELCOME = b"+"
@@ -46,10 +44,6 @@ STEP = 1.0
 """Seconds after which a partly filled buffer is passed on."""
 
 MAX_LINE = 16 * 1024 * 1024  # bytes; the contents of an image are sent as one answer
-
-
-class SourceError(Exception):
-    """The source host cannot or will not send the data. The message says why."""
 
 
 class LayerClient:

@@ -19,9 +19,9 @@ import msgspec
 from swarm_agent.engine import EngineRefusal
 
 from .archive import EngineArchive, pack
-from .cache import LayerCache
+from .cache import LayerCache, SourceError
 from .contents import Contents, check
-from .exchange import LayerClient, SourceError
+from .exchange import LayerClient
 from .layers import LayerFile
 
 T = TypeVar("T")

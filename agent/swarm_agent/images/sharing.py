@@ -28,7 +28,7 @@ from swarm_agent.pki.files import NodeCertificate
 from . import exchange
 from .archive import EngineArchive
 from .arrivals import Arrival, Arrivals
-from .cache import LayerCache
+from .cache import LayerCache, SourceError
 from .receiving import ImageUnavailable, Receiver, in_thread
 from .references import find, name_for
 
@@ -151,7 +151,7 @@ class ImageSharing:
                 names[source.node_id] = source.hostname
                 try:
                     await asyncio.wrap_future(in_thread(partial(self._download, receiver, source, offer.ticket)))
-                except (OSError, exchange.SourceError) as failure:
+                except (OSError, SourceError) as failure:
                     log.info("image %s from %s: %s", reference, source.hostname, failure)
                     failures[source.node_id] = str(failure) or type(failure).__name__
                 else:

@@ -147,9 +147,8 @@ def _write(content: IO[bytes], folder: Path) -> Layer:
     return layer
 
 
-def pack(contents: Contents, tag: str, wanted: Iterable[Layer]) -> Iterator[bytes | Layer]:
-    """Yield the parts of a `docker load` archive that has the `wanted` layers and gives the image this tag. A `Layer`
-    is a placeholder for its bytes."""
+def pack(contents: Contents, tag: str, layers: Iterable[LayerFile]) -> Iterator[bytes | LayerFile]:
+    """Yield the parts of a `docker load` archive that has these layers and gives the image this tag."""
     listing = {
         "Config": _blob(digest_of(contents.configuration)),
         "RepoTags": [tag],
@@ -161,10 +160,10 @@ def pack(contents: Contents, tag: str, wanted: Iterable[Layer]) -> Iterator[byte
         files |= _oci_layout(contents.documents[0], tag)
     for name, data in files.items():
         yield _header(name, len(data)) + data + _padding(len(data))
-    for layer in dict.fromkeys(wanted):
-        yield _header(_blob(layer.digest), layer.size)
-        yield layer
-        yield _padding(layer.size)
+    for file in layers:
+        yield _header(_blob(file.layer.digest), file.layer.size)
+        yield file
+        yield _padding(file.layer.size)
     yield bytes(2 * _BLOCK)
 
 

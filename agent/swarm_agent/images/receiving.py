@@ -95,11 +95,11 @@ class Receiver:
             raise ImageUnavailable(
                 f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free"
             )
-        files = {layer: LayerFile(self._entry.folder, layer) for layer in wanted}
-        self._entry.fill(contents, files.values())
-        archive = [part if isinstance(part, bytes) else files[part] for part in pack(contents, self.tag, wanted)]
+        files = [LayerFile(self._entry.folder, layer) for layer in wanted]
+        self._entry.fill(contents, files)
+        archive = list(pack(contents, self.tag, files))
         self._loaded = in_thread(lambda: self.engine.load(archive))
-        return list(files.values())
+        return files
 
     def _append(self, file: LayerFile, chunk: memoryview) -> None:
         if self._loaded.done():

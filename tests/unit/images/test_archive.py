@@ -11,6 +11,7 @@ import pytest
 
 from swarm_agent.images.archive import pack, unpack
 from swarm_agent.images.contents import Contents, check, digest_of, file_name
+from swarm_agent.images.layers import LayerFile
 
 LOW, HIGH = b"low" * 1000, b"high" * 1000
 CONFIGURATION = json.dumps({"rootfs": {"diff_ids": [digest_of(LOW), digest_of(HIGH), digest_of(LOW)]}}).encode()
@@ -93,7 +94,5 @@ def test_an_incomplete_archive_is_refused(saved: io.BytesIO, tmp_path: Path) -> 
 
 
 def packed(contents: Contents, folder: Path, wanted) -> bytes:  # type: ignore[no-untyped-def]
-    parts = pack(contents, "app:1", wanted)
-    return b"".join(
-        part if isinstance(part, bytes) else (folder / file_name(part.digest)).read_bytes() for part in parts
-    )
+    parts = pack(contents, "app:1", [LayerFile(folder, layer, layer.size) for layer in dict.fromkeys(wanted)])
+    return b"".join(part if isinstance(part, bytes) else b"".join(part.read()) for part in parts)

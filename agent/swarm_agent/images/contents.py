@@ -37,7 +37,8 @@ class Contents(msgspec.Struct, frozen=True):
     @property
     def diff_ids(self) -> list[str]:
         """The digests of the unpacked layers. They show which layers an engine already has."""
-        return _diff_ids(msgspec.json.decode(self.configuration))
+        rootfs = msgspec.json.decode(self.configuration).get("rootfs") or {}
+        return list(rootfs.get("diff_ids") or ())
 
 
 def digest_of(data: bytes) -> str:
@@ -63,7 +64,7 @@ def check(image: str, contents: Contents) -> None:
         stored = [layer["digest"] for layer in document.get("layers") or ()] or stored
     if not isinstance(document, dict) or "rootfs" not in document:
         raise ValueError(f"the documents do not lead to the configuration of image {image}")
-    diff_ids = _diff_ids(document)
+    diff_ids = contents.diff_ids
     if len(diff_ids) != len(contents.layers):
         raise ValueError(f"image {image} has {len(diff_ids)} layers, not {len(contents.layers)}")
     for layer, digest in zip(contents.layers, stored or diff_ids, strict=True):
@@ -93,7 +94,3 @@ def _names(document: Any) -> list[str]:
         return []
     found = [document.get("config"), *(document.get("manifests") or ())]
     return [str(one["digest"]) for one in found if isinstance(one, dict) and "digest" in one]
-
-
-def _diff_ids(configuration: dict[str, Any]) -> list[str]:
-    return list((configuration.get("rootfs") or {}).get("diff_ids") or ())

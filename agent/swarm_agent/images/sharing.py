@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -65,6 +66,7 @@ class ImageSharing:
         self._cache = LayerCache(self.folder / "layers", self._archive)
         self._arrivals = Arrivals(self.folder / "arrived.json", self.engine)
         self._downloads = asyncio.Semaphore(AT_ONCE)
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by image id
         self._work: set[asyncio.Task[None]] = set()
 
     async def start(self) -> None:
@@ -128,16 +130,18 @@ class ImageSharing:
         if offer.ticket is None:
             raise ImageUnavailable(offer.reason or "no host has it")
         image = offer.ticket.image
-        receiver = Receiver(image, await self._tag(image, reference), self._archive, self._cache, report)
-        try:
-            await self._try_sources(receiver, reference, offer)
-            info = await find(self.engine, receiver.tag)
-            if info is None:
-                raise ImageUnavailable("the image is missing from the engine after it was loaded")
-        except BaseException:
-            self._cache.drop(image)  # other hosts may wait for it here
-            raise
-        self._arrivals.add(info.id, Arrival(receiver.tag, reference, time.time()))
+        # An image has one entry in the cache, so a second download would remove the files of the first.
+        async with self._locks.setdefault(image, asyncio.Lock()):
+            receiver = Receiver(image, await self._tag(image, reference), self._archive, self._cache, report)
+            try:
+                await self._try_sources(receiver, reference, offer)
+                info = await find(self.engine, receiver.tag)
+                if info is None:
+                    raise ImageUnavailable("the image is missing from the engine after it was loaded")
+            except BaseException:
+                self._cache.drop(image)  # other hosts may wait for it here
+                raise
+            self._arrivals.add(info.id, Arrival(receiver.tag, reference, time.time()))
         return receiver.tag
 
     async def _try_sources(self, receiver: Receiver, reference: str, offer: ImageOffer) -> None:

@@ -168,3 +168,10 @@ async def test_a_connection_that_the_server_drops_is_closed_during_the_tls_hands
         await streams.close()
         async with asyncio.timeout(5):
             await reader.read()
+
+
+async def test_two_names_of_one_image_can_be_fetched_at_once(cluster: Cluster) -> None:
+    await cluster.source()
+    target = await cluster.member("target")
+    downloads = [target.get(f"{name}@{IMAGE}", cluster.offer(), lambda text: None) for name in ("app:1", "job:1")]
+    assert await asyncio.gather(*downloads) == ["app:1", "job:1"]

@@ -355,3 +355,12 @@ async def test_unused_images_from_other_hosts_are_removed_and_own_ones_stay(
     assert "app:1" in engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}")
     await arrivals.remove_unused(time.time() + 111, keep=10)
     assert engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}") == IMAGE
+
+
+async def test_an_image_that_arrived_under_two_names_is_removed(cluster: Cluster, engine: PrivateEngine) -> None:
+    async with cluster.source("host1", "127.0.0.1"):
+        await fetched(cluster, engine)
+        await cluster.member("target").get("job:1", cluster.offer(), lambda text: None)
+    assert {"app:1", "job:1"} < set(engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}").split())
+    await cluster.member("target")._arrivals.remove_unused(time.time() + 100, keep=10)
+    assert engine.docker("images", "--format", "{{.Repository}}:{{.Tag}}") == IMAGE

@@ -21,11 +21,13 @@ log = logging.getLogger(__name__)
 
 
 class Arrival(msgspec.Struct):
-    """A received image. `tag`: our tag. `reference`: as requested. `used`: last use, seconds since the epoch."""
+    """A received image. `tag`: our tag. `reference`: as requested. `used`: last use, seconds since the epoch.
+    `earlier_tags`: our tags from earlier downloads of the same image."""
 
     tag: str
     reference: str
     used: float
+    earlier_tags: set[str] = set()
 
 
 class Arrivals:
@@ -43,6 +45,8 @@ class Arrivals:
             self._known = {}
 
     def add(self, image: str, arrival: Arrival) -> None:
+        if earlier := self._known.get(image):
+            arrival.earlier_tags = {earlier.tag, *earlier.earlier_tags}
         self._known[image] = arrival
         self._save()
 
@@ -61,14 +65,16 @@ class Arrivals:
         before = msgspec.json.encode(self._known)
         for image, arrival in list(self._known.items()):
             info = await find(self._engine, image)
-            if info is None or set(info.repo_tags or ()) - {arrival.tag}:
+            if info is None or set(info.repo_tags or ()) - {arrival.tag, *arrival.earlier_tags}:
                 del self._known[image]  # somebody removed it, or gave it another name
             elif await self._is_used(image):
                 arrival.used = now
             elif now - arrival.used >= keep:
                 log.info("removing image %s (%s): it came from another host and is unused", arrival.reference, image)
                 try:
-                    await self._engine.ask("DELETE", f"/images/{image}")
+                    # The engine removes an image by its id only if at most one tag is left.
+                    for name in (*(info.repo_tags or ())[1:], image):
+                        await self._engine.ask("DELETE", f"/images/{name}")
                 except EngineRefusal as error:
                     log.info("the engine keeps image %s: %s", image, error)
                 del self._known[image]

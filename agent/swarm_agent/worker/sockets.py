@@ -54,8 +54,7 @@ _LOOPBACK: dict[int, tuple[bytes, ...]] = {  # address prefixes
     socket.AF_INET: (b"\x7f",),
     socket.AF_INET6: (bytes(15) + b"\x01", bytes(10) + b"\xff\xff\x7f"),  # ::1 and ::ffff:127.0.0.0/104
 }
-_LAST_SENT, _LAST_RECEIVED = 44, 52  # offsets in tcp_info of these ages, in milliseconds
-_BYTES_RECEIVED = 128  # offset in tcp_info of the received byte count (8 bytes)
+_TCP_INFO = struct.Struct("=44xI4xI72xQ")  # milliseconds since data was last sent and received; bytes received
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,8 +177,7 @@ def read(body: bytes) -> Socket:
     if state == _LISTEN:
         return Socket(state, port, loopback)  # its queues count connections, not bytes
     info = dict(attributes(body, _MESSAGE.size)).get(_INFO, b"")
-    sent = received = 0.0
-    if len(info) >= _LAST_RECEIVED + 4:
-        sent, received = (struct.unpack_from("=I", info, at)[0] / 1000 for at in (_LAST_SENT, _LAST_RECEIVED))
-    new = len(info) >= _BYTES_RECEIVED + 8 and not any(info[_BYTES_RECEIVED : _BYTES_RECEIVED + 8])
-    return Socket(state, port, loopback, unread, unsent, received, sent, new)
+    # A half-open connection has no tcp_info, and old kernels send a shorter one.
+    sent, received, received_bytes = _TCP_INFO.unpack_from(info.ljust(_TCP_INFO.size, b"\0"))
+    new = len(info) >= _TCP_INFO.size and received_bytes == 0
+    return Socket(state, port, loopback, unread, unsent, received / 1000, sent / 1000, new)

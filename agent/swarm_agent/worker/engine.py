@@ -96,7 +96,6 @@ class ListedContainer(_Reply, frozen=True):
     """An entry of GET /containers/json."""
 
     id: str
-    state: str = ""
     labels: dict[str, str] | None = None
 
 

@@ -137,7 +137,7 @@ class Plane:
         self.inside = {address: pid} if pid else {}
 
     async def list_containers(self, labels: list[str]) -> list[ListedContainer]:
-        return [ListedContainer(one, "running") for one in self.containers]
+        return [ListedContainer(one) for one in self.containers]
 
     async def activate(self, row: EndpointRow) -> None:
         self.rows[row.task_id] = row

@@ -205,7 +205,9 @@ def _is_desired(task: Task) -> bool:
 async def create_service(context: Context) -> Response:
     spec = context.request.json(ServiceSpec)
     auth = context.request.headers.get("x-registry-auth", "")
-    service = await context.store.update(lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth))
+    service = await context.store.update(
+        lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=context.manager.gossip_port)
+    )
     return json_response({"ID": service.id, "Warnings": None}, status=201)
 
 
@@ -230,6 +232,7 @@ async def update_service(context: Context) -> Response:
             rollback=request.query.get("rollback", ""),
             registry_auth=request.headers.get("x-registry-auth", ""),
             registry_auth_from=request.query.get("registryAuthFrom", ""),
+            gossip_port=context.manager.gossip_port,
         )
     )
     return json_response({"Warnings": None})

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ipaddress
 
 DEFAULT_DATA_PATH_PORT = 4789  # UDP port of VXLAN
+DEFAULT_GOSSIP_PORT = 7946
+DEFAULT_MANAGEMENT_PORT = 2377
 
 
 def mac_of(ip: str) -> str:

@@ -52,6 +52,7 @@ class Manager:
     is_leader: bool = True
     leader_addr: str = "10.1.1.1:2377"
     node_id: str = NODE_ID
+    gossip_port: int = 7946
     needed: set[str] = field(default_factory=set)  # managers without which there is no quorum
     authorities: set[str] = field(default_factory=set)  # URLs of external CAs that answer
     history: History = field(init=False)

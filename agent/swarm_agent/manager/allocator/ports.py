@@ -17,9 +17,9 @@ from ipaddress import IPv4Network
 
 from msgspec.structs import replace
 
-from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
+from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, DEFAULT_MANAGEMENT_PORT
 from swarm_agent.model.extensions import PUBLISH_ADDRESSES, publish_addresses
-from swarm_agent.model.objects import Service
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.specs import EndpointSpec, PortConfig, ServiceSpec
 from swarm_agent.store.view import Reader
 
@@ -65,14 +65,23 @@ def needs_ingress(spec: EndpointSpec | None) -> bool:
     return spec is not None and spec.mode != "dnsrr" and any(port.publish_mode == "ingress" for port in spec.ports)
 
 
-def reserved_port(view: Reader, spec: ServiceSpec) -> str | None:
-    """Return an error message if the spec publishes a reserved port in ingress mode, else None. Such a port would cut
-    the hosts off from each other or from their operators."""
+def _own_ports(view: Reader, gossip_port: int) -> set[PortKey]:
+    """The ports between hosts. The default management port always counts, because a future manager may listen on it."""
     cluster = view.cluster()
     vxlan = (cluster.data_path_port if cluster is not None else 0) or DEFAULT_DATA_PATH_PORT
-    own = {("tcp", 2377), ("tcp", 7946), ("udp", 7946), ("udp", vxlan - 1), ("udp", vxlan), ("udp", vxlan + 1)}
+    tcp, udp = {DEFAULT_MANAGEMENT_PORT, gossip_port}, {gossip_port, vxlan - 1, vxlan, vxlan + 1}
+    for node in view.find(Node, manages="yes"):
+        port = node.manager_status.addr.rpartition(":")[2] if node.manager_status is not None else ""
+        if port.isdecimal():
+            tcp.add(int(port))
+    return {("tcp", number) for number in tcp} | {("udp", number) for number in udp}
+
+
+def reserved_port(view: Reader, spec: ServiceSpec, gossip_port: int) -> str | None:
+    """Return an error message if the spec publishes a reserved port in ingress mode, else None. Such a port would cut
+    the hosts off from each other or from their operators."""
     for port in filter(is_ingress, declared(spec)):
-        if (protocol(port), port.published_port) in own:
+        if (protocol(port), port.published_port) in _own_ports(view, gossip_port):
             return f"port '{port.published_port}/{protocol(port)}' is the cluster's own; publish another one"
         if (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
             return (

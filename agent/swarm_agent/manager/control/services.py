@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of
 from swarm_agent.model import predefined
+from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
 from swarm_agent.model.extensions import CRON, publish_addresses
 from swarm_agent.model.ids import new_id
@@ -26,14 +27,16 @@ from .lookup import candidates, find
 from .normalize import normalize_service
 
 
-def create_service(tx: Tx, spec: ServiceSpec, rng: random.Random, *, registry_auth: str = "") -> Service:
+def create_service(
+    tx: Tx, spec: ServiceSpec, rng: random.Random, *, registry_auth: str = "", gossip_port: int = DEFAULT_GOSSIP_PORT
+) -> Service:
     """Store a new service. `registry_auth` is the client's X-Registry-Auth header, passed on to the nodes that pull.
     Raises BadRequest, InvalidArgument, NotFound (network), AlreadyExists (name), FailedPrecondition (no ingress)."""
     spec = _resolve_networks(tx, spec)
     spec = normalize_service(spec, rng)
     service_spec.validate(spec)
     _check_networks(tx, spec)
-    _check_ports(tx, spec)
+    _check_ports(tx, spec, gossip_port)
     _check_ingress(tx, spec)
     _check_references(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
@@ -59,6 +62,7 @@ def update_service(
     rollback: str = "",
     registry_auth: str = "",
     registry_auth_from: str = "",
+    gossip_port: int = DEFAULT_GOSSIP_PORT,
 ) -> Service:
     """Replace the spec of the service that `term` names, or with rollback="previous" swap it with the one before.
 
@@ -74,7 +78,7 @@ def update_service(
     service_spec.validate(spec)
     _check_networks(tx, spec)
     if _publishing(spec) != _publishing(service.spec):
-        _check_ports(tx, spec, service.id)
+        _check_ports(tx, spec, gossip_port, service.id)
     # Networks at the top of the spec (before API 1.25) cannot change unless those of the task do.
     if spec.networks != service.spec.networks and spec.task_template.networks == service.spec.task_template.networks:
         raise Unimplemented("networks must be migrated to TaskSpec before being changed")
@@ -210,8 +214,8 @@ def _publishing(spec: ServiceSpec) -> tuple[EndpointSpec | None, tuple[str, ...]
     return spec.endpoint_spec, publish_addresses(spec.labels)
 
 
-def _check_ports(view: Reader, spec: ServiceSpec, service_id: str = "") -> None:
-    reason = ports.reserved_port(view, spec) or ports.port_conflict(view, spec, service_id)
+def _check_ports(view: Reader, spec: ServiceSpec, gossip_port: int, service_id: str = "") -> None:
+    reason = ports.reserved_port(view, spec, gossip_port) or ports.port_conflict(view, spec, service_id)
     if reason:
         raise InvalidArgument(reason)
 

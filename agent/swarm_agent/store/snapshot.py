@@ -68,10 +68,10 @@ def _frames(index: int, content: list[tuple[Kind, list[Any]]]) -> Iterator[bytes
             chunk.append(msgspec.Raw(data))
             size += len(data)
             if size >= CHUNK:
-                yield _frame(Objects(kind.name, chunk))
+                yield _frame(Objects(kind.KIND, chunk))
                 chunk, size = [], 0
         if chunk:
-            yield _frame(Objects(kind.name, chunk))
+            yield _frame(Objects(kind.KIND, chunk))
         count += len(objects)
     yield _frame(End(count))
 
@@ -111,7 +111,7 @@ def load(chunks: Iterable[bytes]) -> Tables:
             raise SnapshotError(f"store snapshot: unknown kind {frame.kind!r}; made by a newer version?")
         table = tables.tables[kind]
         for raw in frame.objects:
-            obj = tables.parts.share(msgspec.json.decode(raw, type=kind.type))
+            obj = tables.parts.share(msgspec.json.decode(raw, type=kind))
             table.put(obj.id, obj)
         count += len(frame.objects)
     if frame != End(count):

@@ -23,10 +23,10 @@ from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence
+from swarm_agent.model.objects import Task
 
 from . import snapshot
 from .errors import StoreError, TooLarge
-from .tables import TASKS, kind_of
 from .tx import Batch, BatchFull, StoreEntry, Tx, decode_entry, encode_entry
 from .view import Change, Tables, View
 
@@ -89,7 +89,7 @@ class Store:
         return self._tables.view()
 
     def counts(self) -> dict[str, int]:
-        return {kind.name: len(table.objects) for kind, table in self._tables.tables.items()}
+        return {kind.KIND: len(table.objects) for kind, table in self._tables.tables.items()}
 
     @property
     def index(self) -> int:
@@ -112,7 +112,7 @@ class Store:
 
     def encoded(self, obj: Any) -> bytes:
         """The object's API JSON. It is cached per stored object, so listing many objects only joins bytes."""
-        table = self._tables.tables[kind_of(type(obj))]
+        table = self._tables.tables[type(obj)]
         id_: str = obj.id
         known = table.encoded.get(id_)
         if known is not None and known[0] is obj:
@@ -230,7 +230,7 @@ class Store:
             return
         skipped, began = self._skipped, time.monotonic()
         data = encode_entry(entry)
-        self._proposed = data, entry, batch.overlay.get(TASKS, {})
+        self._proposed = data, entry, batch.overlay.get(Task, {})
         try:
             await self._proposer.propose(data)
         finally:
@@ -277,11 +277,11 @@ class Store:
         changes = []
         for kind, table in tables.tables.items():
             before = old.tables[kind].objects
-            changes += [Change(kind.type, gone, None) for id_, gone in before.items() if id_ not in table.objects]
+            changes += [Change(kind, gone, None) for id_, gone in before.items() if id_ not in table.objects]
             for id_, new in table.objects.items():
                 was = before.get(id_)
                 if was is None or was.version.index != new.version.index:
-                    changes.append(Change(kind.type, was, new))
+                    changes.append(Change(kind, was, new))
         if changes:
             self._subscribers.notify(changes)
 

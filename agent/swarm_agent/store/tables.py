@@ -1,42 +1,26 @@
-"""The kinds of object that the store holds, and their indexes.
+"""The kinds of object that the store holds, and the table of one kind with its indexes.
 
-A `Kind` describes one table: the struct type, its secondary indexes, and whether its name must be unique. Everything
-else in this package is generic.
+A kind is the objects' struct type. Its `KIND` names it in log entries and snapshots, so that text must never change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable
 from typing import Any, TypeVar
+
+from msgspec.structs import replace
 
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Stored, Task
 
 T = TypeVar("T", bound=Stored)
+
+Kind = type[Any]
 
 Keys = Callable[[Any], tuple[str, ...]]
 """A function that returns an object's keys in one index. An object without keys is not in the index."""
 
 NAME = "name"
 """The index that `by_name` reads. Its keys are lower-cased: names are unique without regard to case, as in SwarmKit."""
-
-
-@dataclass(frozen=True, slots=True, eq=False)
-class Kind:
-    """One kind of stored object.
-
-    `indexes` maps an index name to the function that gives an object's keys in it. With `conflict`, names are unique:
-    a second object under the same key of the index `name` is refused with that text (`{}`: the name).
-    """
-
-    type: type[Stored]
-    indexes: Mapping[str, Keys] = field(default_factory=dict)
-    conflict: str = ""
-
-    @property
-    def name(self) -> str:
-        """Written into log entries and snapshots, so it must never change."""
-        return self.type.KIND
 
 
 def _key(text: str) -> tuple[str, ...]:
@@ -52,34 +36,103 @@ def _network_ids(service: Service) -> tuple[str, ...]:
     return tuple(dict.fromkeys(network.target for network in networks))
 
 
-KINDS = (
-    Kind(Cluster),
-    Kind(
-        Node,
-        {
-            NAME: lambda node: _key(node.description.hostname.lower()),
-            "role": lambda node: _key(node.spec.role),
-            "manages": lambda node: ("yes",) if node.manager_status is not None else (),
-        },
-    ),
-    Kind(
-        Service,
-        {NAME: _name, "network_id": _network_ids},
-        "name conflicts with an existing object: service {} already exists",
-    ),
-    Kind(Task, {"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)}),
-    Kind(Network, {NAME: _name}, "network with name {} already exists"),
-    Kind(Secret, {NAME: _name}, "secret {} already exists"),
-    Kind(Config, {NAME: _name}, "config {} already exists"),
-)
-"""All kinds in the store. `by_name` finds nodes by hostname, which need not be unique."""
+INDEXES: dict[Kind, dict[str, Keys]] = {
+    Cluster: {},
+    Node: {
+        NAME: lambda node: _key(node.description.hostname.lower()),
+        "role": lambda node: _key(node.spec.role),
+        "manages": lambda node: ("yes",) if node.manager_status is not None else (),
+    },
+    Service: {NAME: _name, "network_id": _network_ids},
+    Task: {"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)},
+    Network: {NAME: _name},
+    Secret: {NAME: _name},
+    Config: {NAME: _name},
+}
+"""All kinds in the store, each with its indexes. `by_name` finds nodes by hostname, which need not be unique."""
 
-BY_NAME = {kind.name: kind for kind in KINDS}
-_BY_TYPE = {kind.type: kind for kind in KINDS}
-TASKS = _BY_TYPE[Task]
+NAME_CONFLICTS: dict[Kind, str] = {
+    Service: "name conflicts with an existing object: service {} already exists",
+    Network: "network with name {} already exists",
+    Secret: "secret {} already exists",
+    Config: "config {} already exists",
+}
+"""The kinds whose names are unique, each with the error for a name that is taken."""
+
+BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in INDEXES}
 
 
-def kind_of(type_: type[Any]) -> Kind:
-    if type_ not in _BY_TYPE:
-        raise TypeError(f"{type_.__name__} is not a kind of the store; it holds {', '.join(BY_NAME)}")
-    return _BY_TYPE[type_]
+class Table:
+    """The live objects of one kind."""
+
+    def __init__(self, kind: Kind) -> None:
+        self._keys = INDEXES[kind]
+        self.objects: dict[str, Any] = {}
+        # Ordered dicts in place of sets: iteration order must be the same on every member, and string hashes are not.
+        self.indexes: dict[str, dict[str, dict[str, None]]] = {name: {} for name in self._keys}
+        self.encoded: dict[str, tuple[Any, bytes]] = {}
+
+    def put(self, id_: str, new: Any) -> Any:
+        """Set an object, or remove it if `new` is None. Returns the old object or None."""
+        old = self.objects.get(id_)
+        self.encoded.pop(id_, None)
+        for name, keys_of in self._keys.items():
+            before = keys_of(old) if old is not None else ()
+            after = keys_of(new) if new is not None else ()
+            if before == after:
+                continue
+            index = self.indexes[name]
+            for key in before:
+                if key not in after:
+                    ids = index[key]
+                    del ids[id_]
+                    if not ids:
+                        del index[key]
+            for key in after:
+                index.setdefault(key, {})[id_] = None
+        if new is None:
+            self.objects.pop(id_, None)
+        else:
+            self.objects[id_] = new
+        return old
+
+
+class SharedParts:
+    """Deduplicates equal parts of tasks in memory. `by_owner` holds the most recent parts, by owner id and part name.
+
+    The tasks of a service mostly hold the same template, labels and networks, but each task is decoded from its own
+    bytes. Using the equal parts of an earlier task more than halves the memory of many tasks. Objects are immutable,
+    so sharing is safe.
+    """
+
+    def __init__(self) -> None:
+        self.by_owner: dict[str, dict[str, Any]] = {}
+
+    def share(self, obj: Any, old: Any = None) -> Any:
+        """Return a task with its common parts deduplicated. Other objects are returned unchanged, and so is a task that
+        still has the parts of its `old` version."""
+        if not isinstance(obj, Task):
+            return obj
+        if old is not None and obj.spec is old.spec and obj.networks_attachments == old.networks_attachments:
+            return obj
+        service = obj.service_id
+        return replace(
+            obj,
+            service_id=self._intern(service, "id", service),
+            node_id=self._intern(obj.node_id, "id", obj.node_id),
+            spec=self._intern(service, "spec", obj.spec),
+            service_name=self._intern(service, "name", obj.service_name),
+            service_labels=self._intern(service, "labels", obj.service_labels),
+            endpoint=self._intern(service, "endpoint", obj.endpoint),
+            networks_attachments=[
+                replace(each, network=self._intern(each.network.id, "network", each.network))
+                for each in obj.networks_attachments
+            ],
+        )
+
+    def _intern(self, owner: str, what: str, part: Any) -> Any:
+        """Return the cached part if it equals `part`. Otherwise cache and return `part`."""
+        known = self.by_owner.setdefault(owner, {})
+        if what not in known or known[what] != part:
+            known[what] = part
+        return known[what]

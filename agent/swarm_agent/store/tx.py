@@ -20,10 +20,10 @@ from msgspec.structs import replace
 
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence
-from swarm_agent.model.objects import Declared, Version
+from swarm_agent.model.objects import Declared, Task, Version
 
 from .errors import TooLarge
-from .tables import BY_NAME, NAME, TASKS, Kind, T, kind_of
+from .tables import BY_NAME, NAME_CONFLICTS, Kind, T
 from .view import Overlay, Reader, Tables
 
 R = TypeVar("R")
@@ -66,9 +66,9 @@ class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
         found = []
         for put in self.puts:
             kind = BY_NAME[put.kind]
-            obj = tasks.get(put.id) if kind is TASKS else None
+            obj = tasks.get(put.id) if kind is Task else None
             if obj is None and put.object != REMOVED:
-                obj = msgspec.json.decode(put.object, type=kind.type)
+                obj = msgspec.json.decode(put.object, type=kind)
             if obj is not None and obj.version.index != index:
                 obj = replace(obj, version=Version(index=index))
             found.append((kind, put.id, obj))
@@ -96,37 +96,36 @@ class Tx(Reader):
 
     def create(self, obj: T) -> T:
         """Add an object; it is returned with version and times. Raises AlreadyExists for a taken id or unique name."""
-        kind = kind_of(type(obj))
+        kind = type(obj)
         if not obj.id:
-            raise ValueError(f"a {kind.name} without id cannot be stored")
-        if self.get(type(obj), obj.id) is not None:
-            raise AlreadyExists(f"{kind.name} with id {obj.id} already exists")
+            raise ValueError(f"a {kind.KIND} without id cannot be stored")
+        if self.get(kind, obj.id) is not None:
+            raise AlreadyExists(f"{kind.KIND} with id {obj.id} already exists")
         return self._put(kind, obj, None)
 
     def update(self, obj: T) -> T:
         """Replace an object; it is returned with its new version. Raises NotFound; OutOfSequence if `obj` was not made
         from the object that is stored now (`obj.version` is the version it was read at)."""
-        kind = kind_of(type(obj))
-        old = self.get(type(obj), obj.id)
+        kind = type(obj)
+        old = self.get(kind, obj.id)
         if old is None:
-            raise NotFound(f"{kind.name} {obj.id} not found")
+            raise NotFound(f"{kind.KIND} {obj.id} not found")
         if old.version.index != obj.version.index:
             raise OutOfSequence
         return self._put(kind, obj, old)
 
-    def delete(self, type_: type[Any], id_: str) -> None:
+    def delete(self, kind: Kind, id_: str) -> None:
         """Remove an object. Raises NotFound."""
-        kind = kind_of(type_)
-        if self.get(type_, id_) is None:
-            raise NotFound(f"{kind.name} {id_} not found")
+        if self.get(kind, id_) is None:
+            raise NotFound(f"{kind.KIND} {id_} not found")
         self._write(kind, id_, None)
 
     def _put(self, kind: Kind, given: T, old: Any) -> T:
         obj: Any = given
-        for key in kind.indexes[NAME](obj) if kind.conflict else ():
-            holder = self.by_name(kind.type, key)
+        if kind in NAME_CONFLICTS:
+            holder = self.by_name(kind, obj.spec.name)
             if holder is not None and holder.id != obj.id:
-                raise AlreadyExists(kind.conflict.format(obj.spec.name))
+                raise AlreadyExists(NAME_CONFLICTS[kind].format(obj.spec.name))
         version = self._version
         if isinstance(given, Declared):
             same = old is not None and (obj.spec is old.spec or obj.spec == old.spec)
@@ -163,7 +162,7 @@ class Batch:
         tx = Tx(self._tables, self.overlay, self.version, now)
         result = fn(tx)
         puts = {
-            (kind, id_): Put(kind.name, id_, REMOVED if obj is None else msgspec.Raw(encode_stored(obj)))
+            (kind, id_): Put(kind.KIND, id_, REMOVED if obj is None else msgspec.Raw(encode_stored(obj)))
             for (kind, id_), obj in tx.written.items()
         }
         grown = sum(_size(put) for put in puts.values())

@@ -185,7 +185,7 @@ async def test_missing_objects_are_reported(store):
 async def test_unknown_indexes_and_kinds_are_programming_errors(store):
     with pytest.raises(TypeError, match="no index 'colour'"):
         store.view().find(Task, colour="red")
-    with pytest.raises(TypeError, match="not a kind"):
+    with pytest.raises(KeyError, match="ServiceSpec"):
         store.view().get(ServiceSpec, "x")
 
 

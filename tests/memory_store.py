@@ -10,8 +10,7 @@ from collections.abc import Callable
 
 from swarm_agent import background
 from swarm_agent.model import times
-from swarm_agent.model.errors import ClusterError
-from swarm_agent.store.errors import StoreError
+from swarm_agent.model.errors import ClusterError, UnknownError
 from swarm_agent.store.store import Store
 
 
@@ -59,7 +58,7 @@ class MemoryStore(Store):
     async def close(self) -> None:
         """Refuse waiting writes and stop."""
         await background.end(self._pump)
-        self._fail_queue(StoreError("the store is being closed"))
+        self._fail_queue(UnknownError("the store is being closed"))
 
 
 def memory_store(*, clock: Callable[[], str] = times.now) -> MemoryStore:

@@ -27,8 +27,7 @@ from swarm_agent.model.objects import Config, Network, Node, Secret, Service, St
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.store.errors import TooLarge
-from swarm_agent.store.tx import Tx
+from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import View
 
 from .context import Context, Handler

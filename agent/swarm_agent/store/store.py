@@ -22,12 +22,11 @@ from swarm_agent.background import Listeners
 from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
-from swarm_agent.model.errors import OutOfSequence
+from swarm_agent.model.errors import OutOfSequence, UnknownError
 from swarm_agent.model.objects import Task
 
 from . import snapshot
-from .errors import StoreError, TooLarge
-from .tx import Batch, BatchFull, StoreEntry, Tx, decode_entry, encode_entry
+from .tx import Batch, BatchFull, StoreEntry, TooLarge, Tx, decode_entry, encode_entry
 from .view import Change, Tables, View
 
 log = logging.getLogger(__name__)
@@ -134,7 +133,7 @@ class Store:
         quorum).
         """
         if len(self._queue) >= MAX_QUEUE:
-            raise StoreError(f"too many writes are waiting ({MAX_QUEUE}); try again later")
+            raise UnknownError(f"too many writes are waiting ({MAX_QUEUE}); try again later")
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
         self._queue.append((fn, future))
         if self._pump is None:

@@ -19,10 +19,9 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.model.base import encode_stored
-from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence
+from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence, UnknownError
 from swarm_agent.model.objects import Declared, Task, Version
 
-from .errors import TooLarge
 from .tables import BY_NAME, NAME_CONFLICTS, Kind, T
 from .view import Overlay, Reader, Tables
 
@@ -77,6 +76,13 @@ class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
 
 encode_entry = msgspec.json.Encoder().encode
 decode_entry = msgspec.json.Decoder(StoreEntry).decode
+
+
+class TooLarge(UnknownError):
+    """One transaction does not fit into a log entry. The caller has to split it."""
+
+    def __init__(self) -> None:
+        super().__init__("raft: raft message is too large and can't be sent")
 
 
 class BatchFull(Exception):

@@ -7,15 +7,14 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence, Unavailable
+from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence, Unavailable, UnknownError
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Secret, Service, Task
 from swarm_agent.model.specs import SecretSpec, ServiceSpec
 from swarm_agent.store import store as store_module
-from swarm_agent.store.errors import StoreError, TooLarge
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
-from swarm_agent.store.tx import MAX_CHANGES, MAX_ENTRY, StoreEntry, encode_entry
+from swarm_agent.store.tx import MAX_CHANGES, MAX_ENTRY, StoreEntry, TooLarge, encode_entry
 from tests.memory_store import MemoryProposer, memory_store
 
 
@@ -379,7 +378,7 @@ async def test_close_fails_pending_writes(store):
     running = asyncio.ensure_future(store.update(lambda tx: tx.create(service("a"))))
     await asyncio.sleep(0)
     await store.close()
-    with pytest.raises((asyncio.CancelledError, StoreError)):
+    with pytest.raises((asyncio.CancelledError, UnknownError)):
         await running
     assert len(store.view().all(Service)) == 0
 

@@ -14,9 +14,8 @@ from swarm_agent.manager.predicates import Mode, evicts_tasks, has_ended, is_act
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.times import rfc3339
-from swarm_agent.store.errors import TooLarge
 from swarm_agent.store.store import Store
-from swarm_agent.store.tx import Tx
+from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Change
 
 from .constraint_enforcer import affects_placement, plan_enforcement

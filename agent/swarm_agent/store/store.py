@@ -113,12 +113,11 @@ class Store:
         """The object's API JSON. It is cached per stored object, so listing many objects only joins bytes."""
         table = self._tables.tables[type(obj)]
         id_: str = obj.id
-        known = table.encoded.get(id_)
-        if known is not None and known[0] is obj:
-            return known[1]
-        data = encode(obj)
-        if table.objects.get(id_) is obj:
-            table.encoded[id_] = (obj, data)
+        if table.objects.get(id_) is not obj:
+            return encode(obj)
+        data = table.encoded.get(id_)
+        if data is None:
+            data = table.encoded[id_] = encode(obj)
         return data
 
     # --- writes ------------------------------------------------------------------------------------------------------

@@ -70,7 +70,7 @@ class Table:
         self.objects: dict[str, Any] = {}
         # Ordered dicts in place of sets: iteration order must be the same on every member, and string hashes are not.
         self.indexes: dict[str, dict[str, dict[str, None]]] = {name: {} for name in self._keys}
-        self.encoded: dict[str, tuple[Any, bytes]] = {}
+        self.encoded: dict[str, bytes] = {}  # the API JSON of current objects; see `Store.encoded`
 
     def put(self, id_: str, new: Any) -> Any:
         """Set an object, or remove it if `new` is None. Returns the old object or None."""

@@ -92,7 +92,7 @@ class Liveness:
         dead = []
         for node_id, contact in self._nodes.items():
             silent = now - contact.at
-            if silent > self.beat and self._is_dead(contact, silent, gossip(node_id)):
+            if silent > self.beat and silent >= self._timeout(contact, gossip(node_id)):
                 dead.append((node_id, FAILED if contact.registered else FAILED_UNKNOWN))
         for node_id, _ in dead:
             del self._nodes[node_id]
@@ -102,16 +102,15 @@ class Liveness:
         self._due = now + self.interval + self._step
         return dead
 
-    def _is_dead(self, contact: _LastContact, silent: float, alive: bool | None) -> bool:
+    def _timeout(self, contact: _LastContact, alive: bool | None) -> float:
+        """The seconds of silence after which a node is down. `alive` is gossip's verdict."""
         if contact.closed:
-            return silent >= RESTART * self.period
-        patience = 1 if contact.registered else 2
+            return RESTART * self.period
         if alive is False:
-            return contact.registered or silent >= SILENT_BEATS * self.beat
+            return self.beat if contact.registered else SILENT_BEATS * self.beat
         if alive is None:
-            beats = SILENT_BEATS * self.beat
-            return silent >= (beats if contact.registered else max(beats, REGISTRATION * self.period))
-        return silent >= patience * SILENT_PERIODS * self.period
+            return SILENT_BEATS * self.beat if contact.registered else REGISTRATION * self.period
+        return SILENT_PERIODS * self.period if contact.registered else 2 * SILENT_PERIODS * self.period
 
     def _discount_leader_stall(self, now: float) -> None:
         late = now - self._due if self._due is not None else 0.0

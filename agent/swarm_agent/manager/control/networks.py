@@ -167,7 +167,7 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
             )
 
 
-def remove_network(tx: Tx, term: str) -> Network:
+def remove_network(tx: Tx, term: str) -> None:
     """Remove an unused network. Tasks that are shutting down do not count. Raises FailedPrecondition."""
     network = find(tx, Network, term)
     if network.spec.ingress:
@@ -179,7 +179,6 @@ def remove_network(tx: Tx, term: str) -> Network:
     elif user := _user_of(tx, network.id):
         raise FailedPrecondition(f"network {network.id} is in use by {user}")
     tx.delete(Network, network.id)
-    return network
 
 
 def unused_networks(tx: Tx) -> list[Network]:

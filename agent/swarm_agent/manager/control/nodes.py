@@ -45,7 +45,7 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
 
 def remove_node(
     tx: Tx, term: str, *, is_member: Callable[[str], bool], force: bool = False, with_tasks: bool = True
-) -> Node:
+) -> None:
     """Remove a node that is down, or with `force` any worker; its certificate is refused from then on.
 
     `is_member(node id)` says whether the node is a raft member. The node's unfinished tasks become orphaned, which
@@ -73,7 +73,6 @@ def remove_node(
             )
             tx.update(replace(task, status=status))
     tx.delete(Node, node.id)
-    return node
 
 
 def _blacklist(cluster: Cluster, node_id: str, now: str) -> dict[str, str]:

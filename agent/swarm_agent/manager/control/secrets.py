@@ -56,7 +56,7 @@ def relabel(tx: Tx, kind: type[S], term: str, version: int, spec: Any) -> S:
     return tx.update(changed)  # type: ignore[no-any-return]
 
 
-def remove(tx: Tx, kind: type[S], term: str) -> S:
+def remove(tx: Tx, kind: type[S], term: str) -> None:
     """Raises InvalidArgument while a service refers to it, NotFound."""
     obj = find(tx, kind, term)
     users = [service.spec.name for service in tx.all(Service) if obj.id in _references(kind, service)]
@@ -66,7 +66,6 @@ def remove(tx: Tx, kind: type[S], term: str) -> S:
             f"{', '.join(users)}"
         )
     tx.delete(kind, obj.id)
-    return obj
 
 
 def _references(kind: type[Any], service: Service) -> set[str]:

@@ -123,11 +123,9 @@ def pause_update(tx: Tx, term: str, *, pause: bool) -> Service:
     return tx.update(replace(service, update_status=status))
 
 
-def remove_service(tx: Tx, term: str) -> Service:
+def remove_service(tx: Tx, term: str) -> None:
     """Remove the service; the orchestrators remove its tasks. Raises NotFound, BadRequest (ambiguous)."""
-    service = find(tx, Service, term)
-    tx.delete(Service, service.id)
-    return service
+    tx.delete(Service, find(tx, Service, term).id)
 
 
 def _rolled_back(service: Service, now: str) -> Service:

@@ -43,11 +43,6 @@ def get_cluster(view: Reader) -> Cluster:
     raise Unavailable(NO_SWARM)
 
 
-def complete_spec(spec: SwarmSpec) -> SwarmSpec:
-    """Fill in Swarm's defaults for the spec of a new cluster. Raises BadRequest, InvalidArgument."""
-    return _checked(spec, history_limit=specs.TASK_HISTORY_LIMIT)
-
-
 def merged(present: Settings, asked: Settings) -> Settings:
     """Override the current settings with those that the client gave. A zero value means "not given", as in Swarm's
     init."""
@@ -75,7 +70,7 @@ def update_cluster(
     Raises OutOfSequence, BadRequest, InvalidArgument.
     """
     cluster = get_cluster(tx)
-    spec = _checked(spec, history_limit=0)
+    spec = complete_spec(spec, history_limit=0)
     cluster = roots.with_root_of(cluster, spec.ca_config, datetime.datetime.fromisoformat(tx.now))
     spec = replace(spec, ca_config=roots.public_ca(spec.ca_config))
     locks = spec.encryption_config.auto_lock_managers
@@ -96,7 +91,7 @@ def next_unlock_key(locks: bool, rng: random.Random) -> str:
     return format_unlock_key(rng.randbytes(KEY_SIZE)) if locks else ""
 
 
-def _checked(spec: SwarmSpec, *, history_limit: int) -> SwarmSpec:
+def complete_spec(spec: SwarmSpec, *, history_limit: int = specs.TASK_HISTORY_LIMIT) -> SwarmSpec:
     """Validate the spec and replace zero values with defaults. `history_limit` applies if the spec sets no limit.
     Raises BadRequest, InvalidArgument."""
     if spec.name not in ("", "default"):

@@ -223,7 +223,7 @@ class ManagerRole:
     def can_remove(self, node_id: str) -> bool:
         """Whether the other managers keep a quorum without this one, as the leader sees it."""
         node = self.store.view().get(Node, node_id)
-        return node is None or not node.raft_id or can_remove(node.raft_id, self.raft.status())
+        return node is None or can_remove(node.raft_id, self.raft.status())
 
     def leave_warning(self) -> str:
         """Swarm's warning for a manager that leaves without --force."""

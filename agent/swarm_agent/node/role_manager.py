@@ -45,7 +45,7 @@ def plan(nodes: list[Node], status: Status) -> RolePlan:
         member
         for member in status.members
         # A learner without a node is joining. Its node object follows when it has caught up.
-        if member.voter and not _shall_manage(by_raft_id.get(member.id)) and _quorum_without(member, status)
+        if member.voter and not _shall_manage(by_raft_id.get(member.id)) and can_remove(member.id, status)
     ]
     remove = next((member.id for member in surplus if member.id != status.id), 0)
     must_go = any(member.id == status.id for member in surplus)
@@ -69,17 +69,13 @@ def _successor(nodes: Mapping[int, Node], status: Status, *, must_go: bool) -> i
     return max(candidates, key=lambda member: member.match).id if candidates else 0
 
 
-def _quorum_without(member: MemberStatus, status: Status) -> bool:
-    """Whether a majority of the remaining voters is reachable without this member."""
-    others = [other for other in status.members if other.voter and other.id != member.id]
-    alive = sum(other.active or other.id == status.id for other in others)
-    return bool(others) and alive > len(others) // 2
-
-
 def can_remove(raft_id: int, status: Status) -> bool:
     """Whether the group keeps a reachable majority without this member, from the leader's view."""
-    member = next((member for member in status.members if member.id == raft_id), None)
-    return member is None or not member.voter or _quorum_without(member, status)
+    voters = {member.id: member for member in status.members if member.voter}
+    if voters.pop(raft_id, None) is None:
+        return True  # it has no vote to lose
+    alive = sum(other.active or other.id == status.id for other in voters.values())
+    return alive > len(voters) // 2
 
 
 def _with_status(node: Node, members: dict[int, MemberStatus], status: Status) -> Node:

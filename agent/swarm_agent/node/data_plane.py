@@ -120,15 +120,14 @@ class DataPlane:
         """Apply the networks, keys and gossip seeds from the leader. The first message starts all parts."""
         self._welcome = message
         self.names.own = message.node.attachments
-        seeds = [split_host_port(seed) for seed in message.gossip_seeds]
         if self.parts is not None:
             self._use_keys(self.parts.gossip)
-            self.parts.gossip.set_seeds(seeds)
+            self.parts.gossip.set_seeds(self._seeds())
             self._refresh()
         elif self._starting is None or self._starting.done():
-            self._starting = asyncio.create_task(self._start(seeds), name="data-plane-start")
+            self._starting = asyncio.create_task(self._start(), name="data-plane-start")
 
-    async def _start(self, seeds: list[tuple[str, int]]) -> None:
+    async def _start(self) -> None:
         gossip, network = await self._bring_up()
         dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.upstreams_of)
         self.parts = Parts(gossip, network, dns)
@@ -140,15 +139,13 @@ class DataPlane:
         self._refresh()
         self._started.set()
         self._on_data_path()  # the WireGuard key is known now
-        if seeds:
-            gossip.set_seeds(seeds)
+        if seeds := self._seeds():
             await gossip.join(seeds)
         await dns.open()  # only after the other hosts' rows arrive, or it would deny names that exist
 
     async def _bring_up(self) -> tuple[GossipNode, NetworkManager]:
         """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
         and no further Welcome may arrive."""
-        port = self._welcome.data_path_port
         while True:
             gossip = GossipNode(
                 self._state.node_id,
@@ -160,7 +157,7 @@ class DataPlane:
                 admit=self._admits,
             )
             gossip.streams.guests = self.guests
-            network = self._network_part(port)
+            network = self._network_part()
             try:
                 await gossip.start()
                 await network.start()
@@ -173,12 +170,12 @@ class DataPlane:
                 log.error("cannot start the data plane; retrying: %s", error)
             await asyncio.sleep(START_RETRY)
 
-    def _network_part(self, port: int) -> NetworkManager:
+    def _network_part(self) -> NetworkManager:
         return NetworkManager(
             node_id=self._state.node_id,
             underlay=self._state.data_path,
             behind_nat=self.behind_nat,
-            data_path_port=port,
+            data_path_port=self._welcome.data_path_port,
             engine_socket=str(self._settings.engine_socket),
             balancer=self._settings.balancer,
             on_applied=self._applied,
@@ -202,7 +199,7 @@ class DataPlane:
 
     async def remove_leftovers(self) -> None:
         """Remove the kernel state that an earlier process left, without starting the data plane. Best effort."""
-        network = self._network_part(self._welcome.data_path_port)
+        network = self._network_part()
         try:
             await network.start()
             await network.remove_all()
@@ -212,6 +209,9 @@ class DataPlane:
             await network.stop()
 
     # --- gossip's members --------------------------------------------------------------------------------------------
+
+    def _seeds(self) -> list[tuple[str, int]]:
+        return [split_host_port(seed) for seed in self._welcome.gossip_seeds]
 
     def _keys(self) -> list[bytes]:
         return [base64.b64decode(key) for key in self._welcome.gossip_keys]

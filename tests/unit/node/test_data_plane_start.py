@@ -5,6 +5,8 @@ import base64
 import dataclasses
 import socket
 
+from msgspec.structs import replace
+
 from swarm_agent.model.objects import Node
 from swarm_agent.model.rows import ENDPOINTS, EndpointRow
 from swarm_agent.model.session import ManagerPeer, Welcome
@@ -45,7 +47,7 @@ def plane_at(port, tmp_path, monkeypatch, network) -> DataPlane:
     )  # fmt: skip
     monkeypatch.setattr("swarm_agent.node.data_plane.START_RETRY", 0.02)
     plane = DataPlane(state, settings)
-    monkeypatch.setattr(plane, "_network_part", lambda port: network)
+    monkeypatch.setattr(plane, "_network_part", lambda: network)
     return plane
 
 
@@ -93,3 +95,14 @@ async def test_a_task_without_cluster_networks_is_not_announced(tmp_path, monkey
     announced = list(plane.parts.gossip.rows(ENDPOINTS))
     await plane.stop(leave=False)
     assert announced == []
+
+
+async def test_gossip_starts_with_the_seeds_of_the_latest_welcome(tmp_path, monkeypatch):
+    """Regression: the seeds of a Welcome that arrived during the start were dropped."""
+    plane = plane_at(free_port(), tmp_path, monkeypatch, NoKernel())
+    plane.welcome(replace(welcome(), gossip_seeds=["127.0.0.1:1"]))
+    plane.welcome(replace(welcome(), gossip_seeds=["127.0.0.1:2"]))
+    await plane._started.wait()
+    seeds = plane.parts.gossip.core.sync.seeds
+    await plane.stop(leave=False)
+    assert seeds == (("127.0.0.1", 2),)

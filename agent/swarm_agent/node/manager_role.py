@@ -23,7 +23,6 @@ from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import Leader
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
-from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import RaftConfig
 from swarm_agent.pki import tls
 from swarm_agent.raft.driver import RaftNode
@@ -64,28 +63,6 @@ def raft_settings(spec: RaftConfig) -> RaftSettings:
         snapshot_interval=spec.snapshot_interval or defaults.snapshot_interval,
         keep_entries=spec.log_entries_for_slow_followers or defaults.keep_entries,
         keep_snapshots=spec.keep_old_snapshots or 0,
-    )
-
-
-def leave_warning(reachable: int, unreachable: int) -> str:
-    """Swarm's warning for a manager that leaves without --force.
-
-    The counts include this manager. Both are 0 if it is not ready and does not know them."""
-    text = "You are attempting to leave the swarm on a node that is participating as a manager. "
-    if not reachable + unreachable:
-        text += "Doing so may lose the consensus of your cluster. "
-    elif reachable + unreachable == 1:
-        return text + (
-            "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. "
-        )
-    elif reachable - 2 <= unreachable:  # Swarm's rule: a leaving manager still counts among those that must agree
-        text += (
-            f"Removing this node leaves {reachable - 1} managers out of {reachable + unreachable}. "
-            "Without a Raft quorum your swarm will be inaccessible. "
-        )
-    return text + (
-        "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
-        "Use `--force` to suppress this message."
     )
 
 
@@ -147,13 +124,6 @@ class ManagerRole:
     def _address_of(self, member_id: int) -> str:
         member = self._raft.membership.get(member_id) if self._raft is not None else None
         return member.address if member is not None else ""
-
-    def managers(self) -> list[ManagerPeer]:
-        return [
-            ManagerPeer(node.id, node.manager_status.addr)
-            for node in self.store.view().all(Node)
-            if node.manager_status is not None
-        ]
 
     async def start(self, *, bootstrap: bool) -> None:
         """Open the log and serve the management plane. Raises OSError when the port is in use.
@@ -225,11 +195,11 @@ class ManagerRole:
         node = self.store.view().get(Node, node_id)
         return node is None or can_remove(node.raft_id, self.raft.status())
 
-    def leave_warning(self) -> str:
-        """Swarm's warning for a manager that leaves without --force."""
+    def count_managers(self) -> tuple[int, int]:
+        """How many managers are reachable, and how many are not. Both are 0 until this one is ready."""
         known = [node.manager_status for node in self.store.view().all(Node) if node.manager_status is not None]
         unreachable = sum(status.reachability == UNREACHABLE for status in known)
-        return leave_warning(len(known) - unreachable, unreachable)
+        return len(known) - unreachable, unreachable
 
     async def wait_until_removed(self, timeout: float) -> None:
         """Return when this node has been removed from raft. Raises TimeoutError."""

@@ -91,7 +91,7 @@ class OwnRole:
         """Ask the leader to remove this manager from raft, so that the others need a smaller quorum. Best effort: this
         may be the only manager, or the last working one."""
         manager = self.manager
-        if manager is None or not manager.ready or len(manager.managers()) < 2:
+        if manager is None or not manager.ready or sum(manager.count_managers()) < 2:
             return
         try:
             await self._member.leader.post("/v1/raft/leave", b"")

@@ -38,7 +38,7 @@ async def test_a_restarted_manager_answers_once_it_is_settled(hosts):
     node = await hosts.restarted()
     await node.settled()
     assert node.local_state == "active"
-    assert len(node.manager().managers()) == 1
+    assert node.manager().count_managers() == (1, 0)
 
 
 async def test_an_unlocked_manager_is_active_when_the_call_returns(hosts):

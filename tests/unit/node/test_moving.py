@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.dispatcher import assignments
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Cluster, Config, Node
 from swarm_agent.model.session import ManagerPeer
@@ -59,7 +60,7 @@ async def test_moved_managers_are_found_and_their_new_addresses_are_stored(two):
     await leader.ask("/v1/raft/move", follower.address)
     await until(lambda: members_of(first) == members_of(second) == {1: first.address, 2: second.address})
     await until(lambda: told_by(first) == told_by(second) == {"node1": first.address, "node2": second.address})
-    assert {peer.addr for peer in first.role.managers()} == {first.address, second.address}
+    assert {peer.addr for peer in assignments.managers(first.role.store.view())} == {first.address, second.address}
 
     await create_config(two, "after")
     for each in two:
@@ -73,7 +74,7 @@ async def test_a_member_may_change_only_its_own_address(two, path):
     body = msgspec.json.encode(RaftJoin(raft_id=first.state.raft_id, address="127.0.0.99:1"))
     with pytest.raises(Exception, match="raft member 1"):
         await LeaderClient(second.holder.client_context, lambda: [first.address]).post(path, body, patience=PATIENCE)
-    assert ManagerPeer(first.id, first.address) in first.role.managers()
+    assert ManagerPeer(first.id, first.address) in assignments.managers(first.role.store.view())
     assert members_of(first)[1] == first.address
 
 

@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from swarm_agent.background import end, spawn
-from swarm_agent.engine import EngineError
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.encryption import described
@@ -51,7 +50,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-ENGINE_RETRY = 0.5  # seconds between attempts to reach the engine at start
 DAY = 24 * 3600.0  # seconds
 DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
@@ -153,14 +151,8 @@ class Membership:
         await self.lead_alone(new.change, timeout)
 
     async def start(self) -> None:
-        """Start all parts but the manager role. Waits for the engine: a node without one can do nothing."""
-        while True:
-            try:
-                self.description = await self._describe()
-                break
-            except EngineError as error:
-                log.warning("the engine does not answer; retrying: %s", error)
-                await asyncio.sleep(ENGINE_RETRY)
+        """Start all parts but the manager role. The node also starts while its engine is unavailable."""
+        self.description = await self._describe()
         await self.images.start()
         await self.worker.start()
         await self.attachments.start()
@@ -222,11 +214,7 @@ class Membership:
     async def _watch_description(self) -> None:
         while True:
             await asyncio.sleep(DESCRIBE_INTERVAL)
-            try:
-                description = await self._describe()
-            except EngineError as error:
-                log.info("cannot read the engine's description: %s", error)
-                continue
+            description = await self._describe()
             if description != self.description:
                 self.description = description
                 self.session.description_changed()

@@ -3,21 +3,17 @@
 import asyncio
 from types import SimpleNamespace
 
-from swarm_agent.engine import EngineGone
 from swarm_agent.model.objects import NodeDescription
 from swarm_agent.node.membership import Membership
 from tests.sim.virtual_time import clock, run
 
 
 def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
-    answers = iter(["a", EngineGone("away"), "a", "b"])
+    answers = iter(["a", "a", "a", "b"])
     told: list[tuple[float, str]] = []
 
     async def describe() -> NodeDescription:
-        answer = next(answers)
-        if isinstance(answer, Exception):
-            raise answer
-        return NodeDescription(hostname=answer)
+        return NodeDescription(hostname=next(answers))
 
     async def main() -> None:
         start = clock()

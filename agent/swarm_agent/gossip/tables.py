@@ -78,7 +78,7 @@ class RowLog:
         """Visible rows of that table, in key order."""
         for (name, key), entry in sorted(self.entries.items()):
             if name == table and entry.value is not None:
-                yield Row(self.owner, key, entry.value, RowVersion(entry.epoch, entry.sequence))
+                yield Row(self.owner, key, entry.value)
 
     def write(self, table: str, key: str, value: bytes | None, replaces: tuple[int, ...] = ()) -> Record:
         """Write a change and return its record."""

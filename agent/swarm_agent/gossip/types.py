@@ -51,7 +51,6 @@ class Row(msgspec.Struct, frozen=True):
     owner: str
     key: str
     value: bytes
-    version: RowVersion
 
 
 class SendPacket(msgspec.Struct, frozen=True):

@@ -67,9 +67,8 @@ async def test_three_nodes_find_each_other_share_rows_and_notice_a_death(make: C
 
     version = b.publish("endpoints", "task", b"10.0.0.5")
     assert await b.wait_applied(version, 5) == set()
-    assert [(row.owner, row.key, row.value, row.version) for row in c.rows("endpoints")] == [
-        ("b", "task", b"10.0.0.5", version)
-    ]
+    assert [(row.owner, row.key, row.value) for row in c.rows("endpoints")] == [("b", "task", b"10.0.0.5")]
+    assert c.snapshot()["b"] == version
     gone = b.withdraw("endpoints", "task")
     assert gone > version and await b.wait_applied(gone, 5) == set()
     assert a.rows("endpoints") == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import tracemalloc
 
-from swarm_agent.gossip.types import Row, RowVersion
+from swarm_agent.gossip.types import Row
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.rows import ENDPOINTS, AddressRow, EndpointRow, PortRow, decode_endpoint, encode_row
 from swarm_agent.network.plan.plan import plan
@@ -28,7 +28,7 @@ class Gossip:
         task, address = f"t{self._service}-{ip}", AddressRow(INGRESS.id, ip, mac_of(ip))
         ports = (PortRow("tcp", 80, 8080, "ingress"),)
         row = EndpointRow(task, f"s{self._service}", f"web{self._service}", 1, task, (address,), ports)
-        return Row("other", task, encode_row(row), RowVersion(1, 1))
+        return Row("other", task, encode_row(row))
 
 
 def test_services_that_come_and_go_leave_nothing_in_memory() -> None:

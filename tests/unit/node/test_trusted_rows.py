@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
-from swarm_agent.gossip.types import Row, RowVersion
+from swarm_agent.gossip.types import Row
 from swarm_agent.manager.dispatcher.assignments import Outbox
 from swarm_agent.model.objects import (
     Cluster,
@@ -81,9 +81,7 @@ class Heard:
     def rows(self, table: str) -> list[Row]:
         kind = PeerRow if table == PEERS else EndpointRow
         return [
-            Row(self._owner, str(number), encode_row(row), RowVersion(1, 1))
-            for number, row in enumerate(self._rows)
-            if type(row) is kind
+            Row(self._owner, str(number), encode_row(row)) for number, row in enumerate(self._rows) if type(row) is kind
         ]
 
 

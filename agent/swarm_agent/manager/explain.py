@@ -6,9 +6,8 @@ manager can answer.
 
 from __future__ import annotations
 
-import itertools
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
 from swarm_agent.model.extensions import CRON, schedule
@@ -19,7 +18,7 @@ from swarm_agent.store.view import Reader
 
 from .orchestrator.defaults import restart_policy
 from .orchestrator.restart import should_restart
-from .orchestrator.tasks import Cause, SlotKey, age_order, is_waiting, iteration_of, restart_ns, slot_of
+from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
 from .predicates import has_ended, is_drained, is_live, is_paused, is_running, mode_of, node_is_lost, was_assigned
 from .scheduler.filters import Demand
 from .scheduler.node_set import NodeSet
@@ -49,12 +48,7 @@ class ClusterFacts:
 
     def of_service(self, service_id: str) -> dict[SlotKey, list[Task]]:
         """A service's tasks by slot, oldest first."""
-        service = self.services.get(service_id)
-        found: dict[SlotKey, list[Task]] = {}
-        for task in sorted(self._of_service.get(service_id, ()), key=age_order):
-            key = slot_of(task, mode_of(service.spec)) if service is not None else task.slot or task.node_id
-            found.setdefault(key, []).append(task)
-        return found
+        return histories(self.services.get(service_id), self._of_service.get(service_id, ()))
 
 
 # --- a task ----------------------------------------------------------------------------------------------------------
@@ -64,6 +58,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     """Explain the task's state and placement, with the history of its slot."""
     service = facts.services.get(task.service_id)
     history = next((tasks for tasks in facts.of_service(task.service_id).values() if task in tasks), [task])
+    before = predecessors([history])
     sentences = [state_of(facts, task, now)]
     nodes = []
     if _waits_for_node(task):
@@ -74,14 +69,14 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
         policy = restart_policy(task.spec)
         attempts = f" and {policy.max_attempts} attempts" if policy.max_attempts else ""
         sentences.append(f"it is not replaced: its restart policy is {policy.condition}{attempts}")
-    sentences.append(f"made because {why_made(facts, task, history)}")
+    sentences.append(f"made because {why_made(facts, task, before.get(task.id))}")
     return Explanation(
         kind="task",
         id=task.id,
         name=task.name,
         facts=sentences,
         nodes=nodes,
-        story=[_step(facts, one, history) for one in reversed(history[-MAX_HISTORY:])],
+        story=_story(facts, history, before),
     )
 
 
@@ -132,10 +127,8 @@ def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
     return f"it comes up{where}: {state}{error or message}"
 
 
-def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
+def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
     """Describe why a task was created, including what happened to its predecessor."""
-    index = next((number for number, one in enumerate(history) if one.id == task.id), 0)
-    before = history[index - 1] if index else None
     node = facts.host(before.node_id) if before is not None else ""
     match task.cause:
         case Cause.SCALE:
@@ -160,13 +153,13 @@ def why_made(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> str:
     return task.cause or "of an unrecorded reason"
 
 
-def _newest_steps(facts: ClusterFacts, tasks: list[tuple[Task, list[Task]]]) -> list[HistoryStep]:
-    """The history steps of the newest tasks. Each task comes with the history of its slot."""
-    newest = sorted(tasks, key=lambda pair: age_order(pair[0]), reverse=True)[:MAX_HISTORY]
-    return [_step(facts, task, history) for task, history in newest]
+def _story(facts: ClusterFacts, tasks: Iterable[Task], before: dict[str, Task]) -> list[HistoryStep]:
+    """The history steps of the newest tasks. `before` has their predecessors."""
+    newest = sorted(tasks, key=age_order, reverse=True)[:MAX_HISTORY]
+    return [_step(facts, task, before.get(task.id)) for task in newest]
 
 
-def _step(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> HistoryStep:
+def _step(facts: ClusterFacts, task: Task, before: Task | None) -> HistoryStep:
     return HistoryStep(
         task_id=task.id,
         service_id=task.service_id,
@@ -178,7 +171,7 @@ def _step(facts: ClusterFacts, task: Task, history: Sequence[Task]) -> HistorySt
         state=task.status.state.value,
         since=task.status.timestamp,
         cause=task.cause,
-        why=why_made(facts, task, history),
+        why=why_made(facts, task, before),
     )
 
 
@@ -206,14 +199,14 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     for reason, count in reasons.most_common(WAITING_SHOWN):
         sentences.append(f"{count} {'tasks' if count > 1 else 'task'}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)
-    replaced = [(it, history) for history in slots.values() for it in history if it.cause not in ("", Cause.SCALE)]
+    replaced = [task for task in tasks if task.cause not in ("", Cause.SCALE)]
     return Explanation(
         kind="service",
         id=service.id,
         name=service.spec.name,
         facts=sentences,
         nodes=_verdicts(facts, sample) if sample is not None else [],
-        story=_newest_steps(facts, replaced),
+        story=_story(facts, replaced, predecessors(slots.values())),
     )
 
 
@@ -265,13 +258,14 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
         sentences.append(f"nodes have {loads[0]} to {loads[-1]} tasks, {loads[len(loads) // 2]} in the middle")
-    moved: list[tuple[Task, list[Task]]] = []
-    for service_id in {task.service_id for task in here}:
-        for history in facts.of_service(service_id).values():
-            for before, task in itertools.pairwise(history):
-                if node.id in (before.node_id, task.node_id) and before.node_id != task.node_id:
-                    moved.append((task, history))
-    steps = _newest_steps(facts, moved)
+    services = {task.service_id for task in here}
+    before = predecessors(history for id_ in services for history in facts.of_service(id_).values())
+    moved = []
+    for task in facts.tasks:
+        old = before.get(task.id)
+        if old is not None and old.node_id != task.node_id and node.id in (old.node_id, task.node_id):
+            moved.append(task)
+    steps = _story(facts, moved, before)
     return Explanation(kind="node", id=node.id, name=node.description.hostname, facts=sentences, story=steps)
 
 

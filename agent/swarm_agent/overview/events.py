@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.manager.events import Event
-from swarm_agent.manager.orchestrator.tasks import Cause, SlotKey, age_order, slot_of
-from swarm_agent.manager.predicates import mode_of
+from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, predecessors
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
@@ -97,30 +96,18 @@ def rows_of_node(node: Node) -> list[EventRow]:
 
 def rows_of_tasks(view: Reader, tasks: Iterable[Task]) -> list[EventRow]:
     """The rows for replacement tasks: one for each service, cause, host and minute, oldest first."""
+    replacements = sorted((task for task in tasks if task.cause in _REPORTED), key=age_order)
+    before: dict[str, Task] = {}
+    for service_id in {task.service_id for task in replacements}:
+        service = view.get(Service, service_id)
+        if service is not None:
+            before |= predecessors(histories(service, view.find(Task, service_id=service_id)).values())
     groups: dict[tuple[str, str, str, str], list[tuple[Task, Task]]] = {}
-    before: dict[str, dict[str, Task]] = {}  # by service
-    for task in sorted((task for task in tasks if task.cause in _REPORTED), key=age_order):
-        if task.service_id not in before:
-            before[task.service_id] = _predecessors(view, task.service_id)
-        old = before[task.service_id].get(task.id)
+    for task in replacements:
+        old = before.get(task.id)
         if old is not None and (task.cause in _MOVES or old.status.err):
             groups.setdefault((task.service_id, task.cause, old.node_id, task.created_at[:16]), []).append((task, old))
     return [_of_group(view, *group[0], len(group)) for group in groups.values()]
-
-
-def _predecessors(view: Reader, service_id: str) -> dict[str, Task]:
-    """Map each task's id to the task that it replaced."""
-    service = view.get(Service, service_id)
-    if service is None:
-        return {}
-    last: dict[SlotKey, Task] = {}
-    found: dict[str, Task] = {}
-    for task in sorted(view.find(Task, service_id=service_id), key=age_order):
-        slot = slot_of(task, mode_of(service.spec))
-        if slot in last:
-            found[task.id] = last[slot]
-        last[slot] = task
-    return found
 
 
 def _of_group(view: Reader, first: Task, replaced: Task, count: int) -> EventRow:

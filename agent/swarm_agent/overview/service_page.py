@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from msgspec.structs import asdict
 
 from swarm_agent.manager.explain import ClusterFacts, state_of, why_made
-from swarm_agent.manager.orchestrator.tasks import age_order, is_dirty
+from swarm_agent.manager.orchestrator.tasks import age_order, is_dirty, predecessors
 from swarm_agent.manager.predicates import ACTIVE, is_live, is_running, mode_of
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
@@ -39,7 +39,8 @@ def service_page(
 
 def _slot(facts: ClusterFacts, history: list[Task], *, per_node: bool) -> Slot:
     newest = history[::-1][:HISTORY]
-    tasks = [TaskStory(**asdict(block(task)), cause=why_made(facts, task, history)) for task in newest]
+    before = predecessors([history])
+    tasks = [TaskStory(**asdict(block(task)), cause=why_made(facts, task, before.get(task.id))) for task in newest]
     return Slot(slot=newest[0].slot, node=newest[0].node_id if per_node else "", tasks=tasks)
 
 

@@ -8,6 +8,7 @@ COMPLETE for jobs, READY for waiting replacements). The others have ended or are
 from __future__ import annotations
 
 import enum
+import itertools
 from collections.abc import Iterable
 
 import msgspec
@@ -86,6 +87,20 @@ def by_slot(tasks: Iterable[Task], mode: Mode) -> dict[SlotKey, list[Task]]:
         if len(found) > 1:
             found.sort(key=age_order)
     return slots
+
+
+def histories(service: Service | None, tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
+    """All tasks of each slot, oldest first. `service` is None if it was removed."""
+    slots: dict[SlotKey, list[Task]] = {}
+    for task in sorted(tasks, key=age_order):
+        key = slot_of(task, mode_of(service.spec)) if service is not None else task.slot or task.node_id
+        slots.setdefault(key, []).append(task)
+    return slots
+
+
+def predecessors(slots: Iterable[list[Task]]) -> dict[str, Task]:
+    """Map each task's id to the task that it replaced. `slots`: the history of each slot."""
+    return {task.id: before for history in slots for before, task in itertools.pairwise(history)}
 
 
 _WAITING = frozenset(state for state in TaskState if state.rank < TaskState.RUNNING.rank)

@@ -154,7 +154,7 @@ class Rebalancer(SingleLoop):
         if not start_first:
             plan.desire(task, TaskState.SHUTDOWN)
         state = TaskState.RUNNING if start_first else TaskState.READY
-        return plan.create(Cause.REBALANCE, slot=task.slot, desired_state=state).id
+        return plan.create_after(task, Cause.REBALANCE, desired_state=state).id
 
 
 def _forget_requests(tx: Tx, service_ids: list[str]) -> None:

@@ -195,7 +195,7 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         if not any(map(was_assigned, successors)) and plan.is_due(max(map(created_ns, successors)) + STOP_TIMEOUT):
             plan.desire(task, TaskState.SHUTDOWN)
     elif not _siblings(plan, task, tasks):  # `_replace_ended` handles one that just ended, with the usual delay
-        plan.create(Cause.DRAIN, slot=task.slot, restart_after=plan.now_text, update=task.update)
+        plan.create_after(task, Cause.DRAIN, restart_after=plan.now_text, update=task.update)
 
 
 def _give_up_move(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
@@ -210,14 +210,8 @@ def _replacement(plan: ServicePlan, task: Task, cause: Cause, delay: int) -> Non
     due = plan.now + delay
     if is_waiting(task) and not has_ended(task):
         due = max(due, restart_ns(task))
-    plan.create(
-        cause,
-        slot=task.slot,
-        node_id=task.node_id if plan.mode.is_per_node else "",
-        desired_state=TaskState.READY,
-        restart_after=rfc3339(due),
-        update="" if cause is Cause.RESTART else task.update,
-    )
+    update = "" if cause is Cause.RESTART else task.update
+    plan.create_after(task, cause, desired_state=TaskState.READY, restart_after=rfc3339(due), update=update)
 
 
 def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:

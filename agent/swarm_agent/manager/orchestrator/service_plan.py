@@ -102,6 +102,10 @@ class ServicePlan:
         self._touch(task.id)
         return task
 
+    def create_after(self, task: Task, cause: Cause, **fields: Any) -> Task:
+        """Add a task in the slot of this one."""
+        return self.create(cause, slot=task.slot, node_id=task.node_id if self.mode.is_per_node else "", **fields)
+
     def change(self, task: Task, **fields: Any) -> None:
         self.tasks[task.id] = self.tx.update(replace(self.tasks[task.id], **fields))
         self._touch(task.id)

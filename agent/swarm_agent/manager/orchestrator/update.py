@@ -31,7 +31,6 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import (
     ACTIVE,
     PAUSED_STATES,
-    Mode,
     UpdatePhase,
     has_ended,
     is_live,
@@ -245,13 +244,8 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id)
     else:
-        plan.create(
-            Cause.UPDATE,
-            slot=tasks[-1].slot,
-            node_id=tasks[-1].node_id if plan.mode is Mode.GLOBAL else "",
-            desired_state=TaskState.READY if stop_first else TaskState.RUNNING,
-            update=update_id,
-        )
+        state = TaskState.READY if stop_first else TaskState.RUNNING
+        plan.create_after(tasks[-1], Cause.UPDATE, desired_state=state, update=update_id)
     for task in outdated:
         if is_live(task) and (stop_first or not is_running(task)):
             plan.desire(task, TaskState.SHUTDOWN)

@@ -134,15 +134,12 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         return False
     wanted = service.spec.task_template
     if node is not None and may_run_on(service, node):
-        differs = _without_placement(wanted) != _without_placement(task.spec)
-    else:
-        differs = wanted != task.spec
-    if differs or (service.registry_auth != task.registry_auth and not _has_image(task)):
+        wanted = msgspec.structs.replace(wanted, placement=task.spec.placement)
+    if wanted != task.spec or (service.registry_auth != task.registry_auth and not _has_image(task)):
         return True
-    if task_options(task.service_labels) != task_options(service.spec.labels):
-        return True
-    if any(each(task.service_labels) != each(service.spec.labels) for each in (publish_addresses, publish_nodes)):
-        return True
+    for read in (task_options, publish_addresses, publish_nodes):
+        if read(task.service_labels) != read(service.spec.labels):
+            return True
     there = task.endpoint.spec if task.endpoint is not None else None
     return _published(there) != _published(service.spec.endpoint_spec)
 
@@ -155,10 +152,6 @@ def _has_image(task: Task) -> bool:
 def _published(spec: EndpointSpec | None) -> tuple[str, list[PortConfig]]:
     """The endpoint mode and ports, with the same defaults that the allocator fills in."""
     return ("vip", []) if spec is None else (spec.mode or "vip", [complete(port) for port in spec.ports])
-
-
-def _without_placement(spec: TaskSpec) -> TaskSpec:
-    return spec if spec.placement is None else msgspec.structs.replace(spec, placement=None)
 
 
 def created_ns(task: Task) -> int:

@@ -12,17 +12,15 @@ from __future__ import annotations
 import asyncio
 import time
 
-from msgspec.structs import replace
-
 from swarm_agent.manager.control import page_tokens
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.rebalance import simulate_moves
+from swarm_agent.manager.orchestrator.rebalancer import set_requests
 from swarm_agent.manager.orchestrator.tasks import age_order
 from swarm_agent.model.errors import BadRequest, NotFound
 from swarm_agent.model.explanation import LeftAlone, PlannedMove, RebalanceAnswer, RebalanceRequest
 from swarm_agent.model.objects import Node, PageToken, Service, Task
-from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import View
 
 from .context import Context
@@ -68,7 +66,7 @@ async def rebalance(context: Context) -> Response:
     names = {service.id: service.spec.name for service in services}
     hosts = {node.id: node.description.hostname or node.id for node in nodes}
     if moves and not wanted.dry_run:
-        await context.store.update(lambda tx: _mark(tx, {move.service_id for move in moves}))
+        await context.store.update(lambda tx: set_requests(tx, sorted({move.service_id for move in moves}), tx.now))
     answer = RebalanceAnswer(
         moves=[
             PlannedMove(
@@ -84,13 +82,6 @@ async def rebalance(context: Context) -> Response:
         left_alone=[LeftAlone(service=names[id_], reason=reason) for id_, reason in left.items()],
     )
     return json_response(answer)
-
-
-def _mark(tx: Tx, service_ids: set[str]) -> None:
-    for service_id in sorted(service_ids):
-        service = tx.get(Service, service_id)
-        if service is not None:
-            tx.update(replace(service, rebalance=tx.now))
 
 
 async def list_tokens(context: Context) -> Response:

@@ -12,7 +12,7 @@ moves only if the user names it or labels it `swarm.rebalance=on`.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -77,11 +77,8 @@ def _keeps_data(service: Service) -> bool:
     )
 
 
-def find_move(
-    nodes: NodeSet, service: Service, tasks: Iterable[Task], *, now: int, moved: Collection[int] = ()
-) -> Move | None:
-    """The best move for the service, or None if it is balanced. `moved`: slots that were already moved and are skipped.
-    `nodes` has its original load again on return."""
+def find_move(nodes: NodeSet, service: Service, tasks: Iterable[Task], *, now: int) -> Move | None:
+    """The best move of one of these tasks, or None if no move helps. `nodes` has its original load again on return."""
     template = service.spec.task_template
     preferences = template.placement.preferences if template.placement is not None else []
     labels = descriptors(preferences)
@@ -96,7 +93,7 @@ def find_move(
         info = nodes.nodes[task.node_id]
         return [counts[part] for part in parts[info.id]], info.by_service.get(service.id, 0), info.active
 
-    movable = [task for task in tasks if is_live(task) and task.slot not in moved and task.node_id in parts]
+    movable = [task for task in tasks if is_live(task) and task.node_id in parts]
     movable.sort(key=lambda task: (weight(task), task.created_at), reverse=True)
     heaviest: dict[tuple[Part, ...], Task] = {}
     for task in movable:
@@ -171,6 +168,7 @@ def simulate_moves(
     return moves, skipped
 
 
-def moved_since(tasks: Iterable[Task], since: int) -> set[int]:
-    """Slots with a completed or attempted move since this time (ns)."""
-    return {task.slot for task in tasks if task.cause == Cause.REBALANCE and created_ns(task) >= since}
+def not_moved_since(tasks: Sequence[Task], since: int) -> list[Task]:
+    """The tasks of the slots without a completed or attempted move since this time (ns)."""
+    moved = {task.slot for task in tasks if task.cause == Cause.REBALANCE and created_ns(task) >= since}
+    return [task for task in tasks if task.slot not in moved]

@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from collections.abc import Iterable
 
 import msgspec
 
@@ -29,7 +30,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, View
 
 from .defaults import update_config
-from .rebalance import Move, find_move, moved_since, why_not
+from .rebalance import Move, find_move, not_moved_since, why_not
 from .service_plan import ServicePlan
 from .tasks import Cause
 
@@ -102,8 +103,8 @@ class Rebalancer(SingleLoop):
                 moving |= any(it.cause == Cause.REBALANCE and is_live(it) and not is_running(it) for it in tasks)
         nodes = await self._load_node_set(view) if ready else NodeSet()
         for service, tasks in ready:
-            moved = moved_since(tasks, parse_rfc3339(service.rebalance))
-            move = find_move(nodes, service, tasks, now=self._clock(), moved=moved)
+            movable = not_moved_since(tasks, parse_rfc3339(service.rebalance))
+            move = find_move(nodes, service, movable, now=self._clock())
             if move is None:
                 balanced.append(service.id)
             else:
@@ -111,7 +112,7 @@ class Rebalancer(SingleLoop):
                 moving = True
         # Clear requests only when nothing is moving: one service's move may enable another's.
         if balanced and not moving:
-            await self._store.update(lambda tx: _forget_requests(tx, balanced))
+            await self._store.update(lambda tx: set_requests(tx, balanced, ""))
             log.info("balanced services: %s", ", ".join(balanced))
 
     async def _run_automatic(self, view: View) -> None:
@@ -129,7 +130,7 @@ class Rebalancer(SingleLoop):
             tasks = view.find(Task, service_id=service.id)
             if why_not(service, tasks, explicit=False):
                 continue
-            move = find_move(nodes, service, tasks, now=now, moved=moved_since(tasks, now - COOLDOWN))
+            move = find_move(nodes, service, not_moved_since(tasks, now - COOLDOWN), now=now)
             if move is not None:
                 self._replacement_id = await self._move(move)
                 break
@@ -157,8 +158,9 @@ class Rebalancer(SingleLoop):
         return plan.create_after(task, Cause.REBALANCE, desired_state=state).id
 
 
-def _forget_requests(tx: Tx, service_ids: list[str]) -> None:
+def set_requests(tx: Tx, service_ids: Iterable[str], when: str) -> None:
+    """Record when a user asked to rebalance these services (RFC 3339). An empty time clears the requests."""
     for service_id in service_ids:
         service = tx.get(Service, service_id)
-        if service is not None and service.rebalance:
-            tx.update(msgspec.structs.replace(service, rebalance=""))
+        if service is not None and service.rebalance != when:
+            tx.update(msgspec.structs.replace(service, rebalance=when))

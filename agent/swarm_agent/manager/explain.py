@@ -20,9 +20,8 @@ from .orchestrator.defaults import restart_policy
 from .orchestrator.restart import should_restart
 from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
 from .predicates import has_ended, is_drained, is_live, is_paused, is_running, mode_of, node_is_lost, was_assigned
-from .scheduler.filters import Demand
+from .scheduler.filters import Demand, objections
 from .scheduler.node_set import NodeSet
-from .scheduler.objections import objections
 
 MAX_HISTORY = 20
 """Maximum number of tasks in an explanation's history."""

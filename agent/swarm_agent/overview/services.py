@@ -154,9 +154,8 @@ def _problem(
         return count, _lost(view, service, coming)
     if any(task.cause == Cause.RESTART for task in coming) and error:
         return count, error
-    ended = next((task for task in live if has_ended(task) and ended_by_itself(task)), None)
-    if ended is not None or (len(live) < replicas_of(service) and failed is not None):
-        return count, f"{error or 'its tasks ended'}; the restart policy allows no further attempt" if error else ""
+    if any(map(ended_by_itself, live)) or (len(live) < replicas_of(service) and failed is not None):
+        return count, f"{error}; the restart policy allows no further attempt" if error else ""
     return "", ""
 
 

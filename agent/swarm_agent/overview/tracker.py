@@ -122,7 +122,7 @@ class OverviewTracker:
         """Record the events for these changes and return them, newest first."""
         rows: list[EventRow] = []
         for change in changes:
-            event = event_of(change, now) if change.kind is not Task else None
+            event = event_of(change, now)
             rows += rows_of_event(event) if event is not None else []
             if change.kind is Node and change.new is not None and change.old is not None:
                 rows += rows_of_node(change.new) if change.new.renewed_at != change.old.renewed_at else []

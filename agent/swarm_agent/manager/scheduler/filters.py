@@ -79,7 +79,7 @@ class Demand:
         cache_key = expressions, self._platforms, self._volumes, self._networks, self._log_driver, self._encrypted
         if len(known) >= MAX_REQUIREMENT_SETS:
             known.clear()
-        self.verdicts = known.setdefault(cache_key, {})
+        self.verdicts: dict[NodeInfo, Filter | None] = known.setdefault(cache_key, {})
 
     def refuses(self, info: NodeInfo) -> Filter | None:
         """The first filter that rejects this node, or None if the node can take another task of the group."""

@@ -11,7 +11,7 @@ import itertools
 import operator
 from collections import Counter
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import Any
 
 from swarm_agent.manager.predicates import accepts_tasks, is_live, occupies_node
 from swarm_agent.model.constraints import ENGINE_LABEL, NODE_LABEL
@@ -21,9 +21,6 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Change
 
 from . import generic_resources
-
-if TYPE_CHECKING:
-    from .filters import Filter
 
 MAX_FAILURES = 5
 """A node ranks last for a service version after this many failures of it within FAILURE_WINDOW."""
@@ -126,7 +123,7 @@ class NodeInfo:
                 del self.ports[port]
 
 
-Verdicts = dict[tuple[object, ...], "dict[NodeInfo, Filter | None]"]
+Verdicts = dict[tuple[object, ...], dict[NodeInfo, Any]]
 """Cache of the filter verdicts that depend only on the node object, by requirement set and node (filters.py)."""
 
 

@@ -91,3 +91,9 @@ def test_the_first_endpoint_of_a_udp_port_or_vip_drops_earlier_connections() -> 
         SentTo("udp", ip="10.0.0.9"),
     ]
     assert stale([], [("a", row("t", protocol="tcp"))]) == []
+
+
+def test_a_row_without_addresses_drops_no_connections() -> None:
+    """Such a row needs no signature. With a port that does not exist, it made every round fail on every host."""
+    ports = (PortRow("udp", 53, 53, "ingress"), PortRow("udp", 53, 70000, "ingress"))
+    assert stale([], [("a", EndpointRow("t", "s", "dns", 1, "c", (), ports))]) == []

@@ -94,7 +94,7 @@ class _Served:
         for _, row in rows:
             for address in row.addresses:
                 self.tasks[address.ip].add(row.task_id)
-            if row.active:
+            if row.active and row.addresses:  # a row without addresses is not signed, and its ports lead nowhere
                 self.active.update(address.ip for address in row.addresses)
                 self.vips.update(address.vip for address in row.addresses if address.vip)
                 for port in row.ports:

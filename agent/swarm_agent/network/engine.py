@@ -23,17 +23,11 @@ NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
 _BRIDGE_NAME = "com.docker.network.bridge.name"
 
 
-class EngineNetworks:
+class EngineNetworks(EngineHttp):
     """Cluster networks on one engine. All calls raise `EngineError`."""
 
-    def __init__(self, socket_path: str) -> None:
-        self._engine = EngineHttp(socket_path)
-
-    async def close(self) -> None:
-        await self._engine.close()
-
     async def _all(self) -> list[dict[str, Any]]:
-        return await self._engine.get(list[dict[str, Any]], "/networks", timeout=LIST_TIMEOUT)
+        return await self.get(list[dict[str, Any]], "/networks", timeout=LIST_TIMEOUT)
 
     async def list(self) -> dict[str, EngineNetwork]:
         """Our networks in the engine, by network id."""
@@ -44,7 +38,7 @@ class EngineNetworks:
         """Create the network. Returns it with its actual name and id."""
         names = {entry["Name"] for entry in await self._all()}
         name = network.name if network.name not in names else network.network_id
-        made = await self._engine.ask("POST", "/networks/create", body=creation_request(network, name), timeout=TIMEOUT)
+        made = await self.ask("POST", "/networks/create", body=creation_request(network, name), timeout=TIMEOUT)
         return replace(network, name=name, engine_id=decoded(dict[str, Any], made)["Id"])
 
     async def remove(self, network: EngineNetwork, force: bool) -> None:
@@ -52,13 +46,13 @@ class EngineNetworks:
         network stays and the call raises EngineRefusal."""
         path = f"/networks/{network.engine_id}"
         try:
-            containers = (await self._engine.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
+            containers = (await self.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
             if containers and not force:
                 raise EngineRefusal(403, f"network {network.name} stays while {len(containers)} containers are on it")
             for container in containers:
                 body = {"Container": container, "Force": True}
-                await self._engine.ask("POST", f"{path}/disconnect", body=body, timeout=TIMEOUT)
-            await self._engine.ask("DELETE", path, timeout=TIMEOUT)
+                await self.ask("POST", f"{path}/disconnect", body=body, timeout=TIMEOUT)
+            await self.ask("DELETE", path, timeout=TIMEOUT)
         except EngineRefusal as error:
             if error.status != 404:
                 raise

@@ -13,7 +13,7 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Callable
 
 from swarm_agent.netlink import NESTED, Attributes, Fields, Message, NetfilterSocket, attributes, ip_bytes, pack
 from swarm_agent.network.plan.state import RepliesFrom, Selection
@@ -44,7 +44,8 @@ def drop(selections: list[Selection]) -> list[str]:
             errors.append(f"conntrack entries of {selection}: {error}")
     if six := [one for one in selections if ":" in one.ip]:
         try:
-            _drop_six(six)
+            # We filter here, because Linux 6.18 inverts CTA_FILTER for IPv6 addresses (ctnetlink_filter_match_tuple).
+            _drop_listed(_HEAD6, lambda entry: any(matches(one, entry) for one in six))
         except OSError as error:
             errors.append(f"conntrack entries of IPv6: {error}")
     return errors
@@ -61,21 +62,15 @@ def _drop_at_once(selection: Selection) -> bool:
 
 def drop_each(selection: Selection) -> None:
     """List the selected IPv4 entries and delete them one by one. Raises OSError."""
+    _drop_listed(selected(selection), lambda entry: _state_fits(selection, entry))
+
+
+def _drop_listed(request: bytes, is_stale: Callable[[bytes], bool]) -> None:
+    """List the entries that `request` selects, and delete the stale ones. Raises OSError."""
     with NetfilterSocket() as link:
-        _delete(link, [body for body in link.dump(_GET, selected(selection)) if _state_fits(selection, body)])
-
-
-def _drop_six(selections: list[Selection]) -> None:
-    """Delete IPv6 entries. We filter them here, because Linux 6.18 inverts CTA_FILTER for IPv6 addresses
-    (ctnetlink_filter_match_tuple). Raises OSError."""
-    with NetfilterSocket() as link:
-        _delete(link, [body for body in link.dump(_GET, _HEAD6) if any(matches(one, body) for one in selections)])
-
-
-def _delete(link: NetfilterSocket, entries: Iterable[bytes]) -> None:
-    for error in link.send([deletion(entry) for entry in entries]):
-        if error and error.errno != errno.ENOENT:
-            raise error
+        for error in link.send([deletion(entry) for entry in link.dump(_GET, request) if is_stale(entry)]):
+            if error and error.errno != errno.ENOENT:
+                raise error
 
 
 def selected(selection: Selection) -> bytes:

@@ -30,7 +30,7 @@ from functools import lru_cache
 
 from .frontends import Backends, FrontendPort, Vip, cached
 from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, refusals, spread
-from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE
+from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE, numbered
 from .state import Chain, ChainKey, Destination, Jump, KernelState, Rule, Timeouts
 
 SCHEDULER = "rr"
@@ -77,15 +77,7 @@ def numbers(keys: Iterable[str], highest: int) -> dict[str, int]:
 
     Connection marks store these numbers, so a key's number rarely changes when other keys are added or removed.
     """
-    taken: dict[int, str] = {}
-    for key in sorted(set(keys)):
-        if len(taken) == highest:
-            break
-        number = _first_choice(key, highest)
-        while number in taken:
-            number = number % highest + 1
-        taken[number] = key
-    return {key: number for number, key in taken.items()}
+    return numbered(((key, _first_choice(key, highest)) for key in sorted(set(keys))), highest)
 
 
 @lru_cache(maxsize=1 << 13)

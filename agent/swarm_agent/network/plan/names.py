@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 from collections.abc import Iterable
+from itertools import islice
 
 MESH_LINK = "swmesh"
 MESH_ADDRESS = "169.254.77.1/32"  # on every host; see rules.py
@@ -69,10 +70,15 @@ def host_indexes(underlays: Iterable[str]) -> dict[str, int]:
 
     Connection marks store this number, so it should stay the same when other hosts join or leave.
     """
+    addresses = sorted((int(ipaddress.IPv4Address(address)), address) for address in set(underlays))
+    return numbered(((address, value & 0xFFFF or 1) for value, address in addresses), 0xFFFF)
+
+
+def numbered(first_choices: Iterable[tuple[str, int]], highest: int) -> dict[str, int]:
+    """Give each key its first choice from 1 to `highest`, or the next free number, until the numbers run out."""
     taken: dict[int, str] = {}
-    for address in sorted(set(underlays), key=lambda item: int(ipaddress.IPv4Address(item))):
-        index = int(ipaddress.IPv4Address(address)) & 0xFFFF
-        while index == 0 or index in taken:
-            index = (index + 1) & 0xFFFF
-        taken[index] = address
-    return {address: index for index, address in taken.items()}
+    for key, number in islice(first_choices, highest):
+        while number in taken:
+            number = number % highest + 1
+        taken[number] = key
+    return {key: number for number, key in taken.items()}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from swarm_agent.raft.core import RaftCore, Ready
+from swarm_agent.raft.core import RaftCore
 from swarm_agent.raft.errors import FatalError, NotLeader, RaftError
 from swarm_agent.raft.log import RaftLog
 from swarm_agent.raft.messages import (
@@ -28,6 +28,7 @@ from swarm_agent.raft.messages import (
     encode_membership,
     encode_message,
 )
+from swarm_agent.raft.ready import Ready
 from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.raft.storage import Storage
 from swarm_agent.raft.transfer import Incoming, Outgoing

@@ -47,8 +47,7 @@ from .settings import Settings
 from .state import SavedState, StateFolder, state_at
 
 if TYPE_CHECKING:
-    from .manager_role import ManagerRole
-    from .server.manager_routes import ApiHandler
+    from .manager_role import ApiHandler, ManagerRole
 
 log = logging.getLogger(__name__)
 

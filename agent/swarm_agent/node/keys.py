@@ -4,50 +4,28 @@ With autolock, both are encrypted with the cluster's unlock key (pki/locking.py)
 the TLS key under both locks, the raft keys under the new one, the TLS key under the new one. After a crash in between,
 either the old or the new unlock key opens all files.
 
-The unlock key is in the cluster object, so every manager learns of a new one through the log. `Autolock` encrypts the
-keys with it. It then rotates the raft key, because the old one was stored under another unlock key or in clear. It also
-rotates the raft key after KEY_LIFE.
-
-A rotation stores the new key before the old one, re-encrypts all data with RaftNode.rotate_keys, and removes the old
-key. If a start finds two keys, the rotation resumes.
+autolock.py decides when locks and raft keys change.
 
 The methods of NodeKeys block. Several threads may call them.
 """
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import hashlib
-import logging
 import secrets
 import threading
-import time
-from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import msgspec
 
-from swarm_agent.manager.reconcile.single_loop import SingleLoop
 from swarm_agent.model import times
-from swarm_agent.model.objects import Cluster
 from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate, write_private
-from swarm_agent.store.store import Store
 
 from .state import StateFolder
 
-if TYPE_CHECKING:
-    from swarm_agent.raft.driver import RaftNode
-
-    from .certificates import CertificateHolder
-
-log = logging.getLogger(__name__)
-
 KEY_SIZE = 32
 KEY_LIFE = 7 * 24 * 3600 * times.SECOND  # far below the 2³² records that one key can safely encrypt
-CHECK_INTERVAL = 3600.0  # seconds between checks of the raft key's age
-RETRY = 5.0  # seconds
 
 
 class RaftKeys(msgspec.Struct, frozen=True):
@@ -138,33 +116,3 @@ def load_certificate(folder: StateFolder, lock: bytes | None) -> NodeCertificate
     with contextlib.suppress(FileNotFoundError):
         locking.unwrap(folder.raft_key.read_bytes(), lock)
     return NodeCertificate.load(folder.certificates, lock)
-
-
-class Autolock(SingleLoop):
-    """Runs on every manager. Calls `relocked()` when a new unlock key applies, so that the TLS key is renewed too."""
-
-    NAME = "autolock"
-    KINDS = (Cluster,)
-
-    def __init__(
-        self, store: Store, raft: RaftNode, certificates: CertificateHolder, *, relocked: Callable[[], None]
-    ) -> None:
-        super().__init__(store, every=CHECK_INTERVAL, retry=RETRY)
-        self._raft = raft
-        self._certificates = certificates
-        self._relocked = relocked
-
-    async def reconcile(self) -> None:
-        cluster = self._store.view().cluster()
-        if cluster is None:
-            return
-        keys, wanted = self._certificates.keys, locking.parse_unlock_key(cluster.unlock_key)
-        if wanted != keys.lock:
-            await self._certificates.change_lock(wanted)
-            log.info("this manager's keys are %s", "locked" if wanted is not None else "no longer locked")
-            if wanted is not None:
-                self._relocked()
-        if rotation_is_due(await asyncio.to_thread(keys.raft_keys), wanted, time.time_ns()):
-            turning = await asyncio.to_thread(keys.begin_rotation)
-            await self._raft.rotate_keys(turning.raw)
-            await asyncio.to_thread(keys.end_rotation, turning, lock_name(wanted))

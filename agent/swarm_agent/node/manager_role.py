@@ -11,7 +11,7 @@ import logging
 import random
 import secrets
 import ssl
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import TypeVar
@@ -31,12 +31,11 @@ from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 
+from .autolock import Autolock
 from .certificates import CertificateHolder
 from .gossip_keys import GossipKeys
-from .keys import Autolock
 from .raft_transport import PeerTransport
 from .role_manager import UNREACHABLE, RoleManager, can_remove
-from .server.manager_routes import ApiHandler
 from .server.server import ManagementServer
 from .server.signing import reaches
 from .state import SavedState, StateFolder
@@ -49,6 +48,10 @@ GC_THRESHOLDS = (5000, 10, 40)
 """A full garbage collection visits the whole store. With Python's defaults, each plan of a large service causes one."""
 
 HAND_OVER_TIMEOUT = 3.0  # seconds that an orderly stop waits for a successor
+
+ApiHandler = Callable[["ManagerRole", bytes, str], Awaitable[bytes]]
+"""Executes an encoded API request on a manager's store. The string names the node that sent it. The API is a higher
+layer, so the handler is passed in as an argument."""
 
 
 def raft_settings(spec: RaftConfig) -> RaftSettings:
@@ -161,6 +164,10 @@ class ManagerRole:
     async def stop(self) -> None:
         """Stop all parts in reverse dependency order. A leader first transfers leadership."""
         await self._started.aclose()
+
+    async def execute(self, request: bytes, sender: str) -> bytes:
+        """Execute an encoded API request that another node forwarded, and return the encoded response."""
+        return await self.api(self, request, sender)
 
     def external_context(self, root: str) -> ssl.SSLContext:
         """The TLS context for connections to an external CA with that root."""

@@ -45,8 +45,7 @@ if TYPE_CHECKING:
     from swarm_agent.store.tx import Tx
 
     from .bootstrap import NewCluster
-    from .manager_role import ManagerRole
-    from .server.manager_routes import ApiHandler
+    from .manager_role import ApiHandler, ManagerRole
 
 log = logging.getLogger(__name__)
 
@@ -100,7 +99,7 @@ class Membership:
         )
         self.samples = Samples(self.worker.statuses)
         self.attachments = Attachments(engine, self.data_plane, self.leader.post, self.session.report)
-        self.role = OwnRole(self)
+        self.role = OwnRole(self, folder)
         self.welcomed = asyncio.Event()
         self._running: set[asyncio.Task[None]] = set()
 
@@ -108,6 +107,23 @@ class Membership:
     def manager(self) -> ManagerRole | None:
         """None on workers."""
         return self.role.manager
+
+    def new_manager_role(self, relocked: Callable[[], None]) -> ManagerRole:
+        """A manager role for the saved state, not yet started."""
+        # Imported lazily: the manager's code takes some MiB of memory, and workers do not need it.
+        from .manager_role import ManagerRole
+
+        return ManagerRole(
+            self.host.folder,
+            self.state,
+            self.certificates,
+            liveness=self.data_plane.liveness,
+            on_fatal=self.host.on_fatal,
+            relocked=relocked,
+            keys_settled=self.data_plane.all_hold,
+            api=self.host.api,
+            gossip_port=self.host.settings.gossip_port,
+        )
 
     def leader_by_raft(self) -> str:
         """host:port of the leader according to the local raft member; "" when unknown, and on workers."""

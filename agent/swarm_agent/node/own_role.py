@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
@@ -19,11 +20,12 @@ from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
 
-from .state import new_raft_id
+from .certificates import CertificateHolder
+from .management_client import LeaderClient
+from .state import SavedState, StateFolder, new_raft_id
 
 if TYPE_CHECKING:
     from .manager_role import ManagerRole
-    from .membership import Membership
 
 log = logging.getLogger(__name__)
 
@@ -33,12 +35,24 @@ REMOVAL_GRACE = 1.5  # seconds that a manager's node object may lag behind raft
 LEAVE_RAFT_TIMEOUT = 8.0  # seconds that a leaving manager waits for its removal
 
 
+class RoleOwner(Protocol):
+    """The part of `Membership` that a change of role uses."""
+
+    state: SavedState
+    certificates: CertificateHolder
+    leader: LeaderClient
+
+    def save_state(self, **changes: object) -> None: ...
+    def certificate_changed(self) -> None: ...
+    def new_manager_role(self, relocked: Callable[[], None]) -> ManagerRole: ...
+
+
 class OwnRole:
     """Keeps this node in the role that the leader assigns. `manager` is None on workers."""
 
-    def __init__(self, member: Membership) -> None:
+    def __init__(self, member: RoleOwner, folder: StateFolder) -> None:
         self._member = member
-        self._folder = member.host.folder
+        self._folder = folder
         self.manager: ManagerRole | None = None
         self._joined_raft = False
         self._mismatch_since: float | None = None
@@ -46,27 +60,11 @@ class OwnRole:
         self._wake = asyncio.Event()
         self._ending: set[asyncio.Task[None]] = set()
 
-    def _manager_role(self) -> ManagerRole:
-        # Imported lazily: the manager's code takes some MiB of memory, and workers do not need it.
-        from .manager_role import ManagerRole
-
-        return ManagerRole(
-            self._folder,
-            self._member.state,
-            self._member.certificates,
-            liveness=self._member.data_plane.liveness,
-            on_fatal=self._member.host.on_fatal,
-            relocked=self._wake.set,
-            keys_settled=self._member.data_plane.all_hold,
-            api=self._member.host.api,
-            gossip_port=self._member.host.settings.gossip_port,
-        )
-
     # --- the manager role --------------------------------------------------------------------------------------------
 
     async def start_manager(self, *, bootstrap: bool = False) -> ManagerRole:
         """Start the manager role of a node whose saved role is manager."""
-        manager = self.manager = self._manager_role()
+        manager = self.manager = self._member.new_manager_role(self._wake.set)
         await manager.start(bootstrap=bootstrap)
         self._joined_raft = manager.is_member
         return manager
@@ -109,7 +107,7 @@ class OwnRole:
         # A raft id is used once, so nothing of an earlier membership may remain on disk.
         await asyncio.to_thread(self._folder.forget_raft)
         self._member.save_state(role="manager", raft_id=new_raft_id())
-        role = self._manager_role()
+        role = self._member.new_manager_role(self._wake.set)
         try:
             await role.start(bootstrap=False)
         except BaseException:

@@ -15,14 +15,15 @@ import logging
 import random
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import aiohttp
 import msgspec
 
 from swarm_agent.background import is_set_within, race
+from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.errors import ClusterError, reason_of
-from swarm_agent.model.objects import TaskStatus
+from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import (
     MAX_MESSAGE,
     Assignments,
@@ -41,10 +42,11 @@ from swarm_agent.model.session import (
 from swarm_agent.model.states import TaskState
 
 from .addresses import join_host_port, split_host_port
+from .certificates import CertificateHolder
+from .data_plane import DataPlane
+from .engine_streams import EngineStreams
 from .management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
-
-if TYPE_CHECKING:
-    from .membership import Membership
+from .state import SavedState
 
 log = logging.getLogger(__name__)
 
@@ -67,11 +69,26 @@ def build() -> str:
     return name.removeprefix("swarm-agent-")[:12] if name.startswith("swarm-agent-") else ""
 
 
+class SessionOwner(Protocol):
+    """The part of `Membership` that a session uses."""
+
+    state: SavedState
+    description: NodeDescription
+    certificates: CertificateHolder
+    data_plane: DataPlane
+    streams: EngineStreams
+    images: ImageSharing
+
+    def leader_by_raft(self) -> str: ...
+    def welcome(self, message: Welcome) -> None: ...
+    def assign(self, message: Assignments) -> None: ...
+
+
 class SessionClient:
     """Runs a node's session. It reads the address, managers and description from `node`, and passes the leader's
     messages to it."""
 
-    def __init__(self, node: Membership, rng: random.Random) -> None:
+    def __init__(self, node: SessionOwner, rng: random.Random) -> None:
         self._node = node
         self._rng = rng
         self._latest: dict[str, TaskStatus] = {}

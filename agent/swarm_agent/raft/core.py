@@ -2,12 +2,7 @@
 
     tick() step(message) propose(data) …  →  ready() → Ready  →  the driver writes, sends, applies  →  advance(ready)
 
-The driver must do the following with each `Ready`:
-
-1. Send `messages` at once.
-2. Write `snapshot`, `hard_state` and `entries` to disk, in the order of the Readys. Several writes may be under way.
-3. When they are synced, send `after_persist` and call `advance`.
-4. Apply `committed`, in order. They are on this member's disk already.
+ready.py says what the driver must do with a `Ready`.
 
 The core has no clock, socket, thread or randomness of its own. The same calls give the same results, so tests/sim can
 simulate it. A member has one of three roles. A candidate has a `Candidacy`, a leader has a `Leadership` (leader.py), a
@@ -38,7 +33,6 @@ from .messages import (
     FromLeader,
     HardState,
     HeartbeatReply,
-    LogEntry,
     Message,
     RaftHeartbeat,
     ReadReply,
@@ -51,6 +45,7 @@ from .messages import (
     VoteRequest,
 )
 from .progress import tally
+from .ready import Ready
 
 MAX_APPEND_BYTES = 512 * 1024
 """Bytes of entries in one append. Larger appends would delay the heartbeats behind them in the same stream."""
@@ -68,27 +63,6 @@ class Candidacy:
 
     pre: bool
     votes: dict[int, bool] = field(default_factory=dict)
-
-
-@dataclass(slots=True)
-class Ready:
-    """Work for the driver; see the module docstring. `number` increases by one with each Ready."""
-
-    number: int = 0
-    hard_state: HardState | None = None
-    entries: list[LogEntry] = field(default_factory=list)
-    snapshot: SnapshotMeta | None = None
-    messages: list[Message] = field(default_factory=list)
-    after_persist: list[Message] = field(default_factory=list)
-    committed: list[LogEntry] = field(default_factory=list)
-    reads: list[tuple[int, int]] = field(default_factory=list)  # local reads: (id, index to apply first)
-    snapshots_wanted: list[int] = field(default_factory=list)  # members that need one
-    chunks: list[SnapshotChunk] = field(default_factory=list)  # from the leader
-    snapshot_replies: list[SnapshotReply] = field(default_factory=list)  # to chunks that this member sent
-
-    @property
-    def persists(self) -> bool:
-        return self.hard_state is not None or bool(self.entries) or self.snapshot is not None
 
 
 @dataclass(eq=False, repr=False)

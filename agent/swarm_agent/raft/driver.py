@@ -23,13 +23,14 @@ from typing import Any, Protocol, TypeVar
 from swarm_agent import background
 from swarm_agent.model.errors import NoLeader
 
-from .core import RaftCore, Ready
+from .core import RaftCore
 from .errors import FatalError, InvariantBroken, LeadershipLost, NotLeader, Stopped
 from .files import OsFiles
 from .leader import Leadership
 from .log import RaftLog, entry_size
 from .members import MemberChanges
 from .messages import NOBODY, EntryKind, LogEntry, Message, RaftMembership, decode_message, encode_message
+from .ready import Ready
 from .settings import RaftSettings, Status
 from .snapshotting import SnapshotWork
 from .storage import StateMachine, Storage

@@ -20,10 +20,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from .errors import ChangeRefused, ProposalDropped
-from .log import entry_size
+from .log import RaftLog, entry_size
 from .messages import (
     NOBODY,
     Append,
@@ -31,6 +31,7 @@ from .messages import (
     EntryKind,
     HeartbeatReply,
     LogEntry,
+    Message,
     RaftHeartbeat,
     RaftMembership,
     ReadReply,
@@ -40,9 +41,7 @@ from .messages import (
     encode_membership,
 )
 from .progress import Progress, SendState, agreed, majority
-
-if TYPE_CHECKING:
-    from .core import RaftCore
+from .ready import Ready
 
 MAX_UNCOMMITTED_BYTES = 16 * 1024 * 1024
 """Proposals beyond this size are dropped. Otherwise a leader without a quorum would fill its memory."""
@@ -85,10 +84,26 @@ class Reads:
         return done
 
 
+class LeadingMember(Protocol):
+    """The part of `RaftCore` that a leader uses. A leader never touches votes or election timers."""
+
+    id: int
+    term: int
+    log: RaftLog
+    next: Ready
+    leadership: Leadership | None
+    election_ticks: int
+    heartbeat_ticks: int
+    max_append_bytes: int
+
+    def send(self, message: Message) -> None: ...
+    def become_follower(self, term: int, leader: int) -> None: ...
+
+
 class Leadership:
     """The leader's state for one term. `start`: index of its first entry, an empty one."""
 
-    def __init__(self, core: RaftCore) -> None:
+    def __init__(self, core: LeadingMember) -> None:
         """Append the first entry of the term: older entries can only be committed with it."""
         self._core = core
         self._heartbeat_elapsed = 0

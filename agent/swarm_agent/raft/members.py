@@ -9,15 +9,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
+from .core import RaftCore
 from .errors import ChangeRefused, RequestTimeout
 from .leader import Leadership
 from .messages import NOBODY, RaftMember, RaftMembership
-from .settings import MemberStatus
+from .settings import MemberStatus, RaftSettings
 
-if TYPE_CHECKING:
-    from .driver import RaftNode
+
+class MembershipDriver(Protocol):
+    """The part of `RaftNode` that membership changes use."""
+
+    core: RaftCore
+    settings: RaftSettings
+
+    @property
+    def membership(self) -> RaftMembership: ...
+    def input(self, call: Callable[..., object], *arguments: Any) -> None: ...
+    async def until(self, condition: Callable[[], bool]) -> None: ...
+    async def proposed(self, append: Callable[[Leadership, RaftMembership], int], content: RaftMembership) -> int: ...
 
 
 @dataclass(eq=False, repr=False)
@@ -25,7 +36,7 @@ class MemberChanges:
     """Only the leader can make changes. The methods raise NotLeader on other members, ChangeRefused if the change is
     invalid or not possible now, and LeadershipLost if the outcome is unknown."""
 
-    _node: RaftNode
+    _node: MembershipDriver
 
     def status(self) -> tuple[MemberStatus, ...]:
         """The members as this one sees them. Any member can call this."""

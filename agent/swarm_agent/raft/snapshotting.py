@@ -11,17 +11,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Protocol
 
-from .messages import SnapshotChunk, SnapshotMeta, SnapshotReply
+from .core import RaftCore
+from .messages import Message, SnapshotChunk, SnapshotMeta, SnapshotReply
 from .sealing import RecordSealer
+from .settings import RaftSettings
 from .snapshots import SnapshotReader
-from .storage import load_state
+from .storage import StateMachine, Storage, load_state
 from .transfer import WINDOW, Incoming, Outgoing
-
-if TYPE_CHECKING:
-    from .driver import RaftNode
+from .writing import DiskThread
 
 log = logging.getLogger(__name__)
 
@@ -32,10 +32,27 @@ IDLE = 30.0
 """Seconds without a part until a half-received snapshot is deleted."""
 
 
+class SnapshotDriver(Protocol):
+    """The part of `RaftNode` that snapshot work uses."""
+
+    id: int
+    core: RaftCore
+    storage: Storage
+    machine: StateMachine
+    settings: RaftSettings
+    disk: DiskThread
+    files: DiskThread
+    changed: asyncio.Event
+
+    def input(self, call: Callable[..., object], *arguments: Any) -> None: ...
+    def send(self, message: Message) -> None: ...
+    def spawn(self, coroutine: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]: ...
+
+
 class SnapshotWork:
     """All snapshot work of one node."""
 
-    def __init__(self, node: RaftNode) -> None:
+    def __init__(self, node: SnapshotDriver) -> None:
         self._node = node
         self._snapshots = node.storage.snapshots
         self._index = node.core.log.applied  # of the newest snapshot

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from queue import SimpleQueue
 from typing import Any, TypeVar, TypeVarTuple
 
-from .core import Ready
+from .ready import Ready
 from .storage import Storage
 from .wal import WriteBatch
 

@@ -54,7 +54,7 @@ class Manager:
     folder: object = None
     cluster_id: str = "cluster1"
     external_context: object = None
-    api: object = None
+    execute: object = None
 
     @property
     def cluster(self):
@@ -229,10 +229,10 @@ async def test_the_old_certificate_of_a_demoted_manager_is_refused(manager):
         ):
             return response.status, (await response.json(content_type=None))["message"]
 
-    async def api(role, data, via):
+    async def execute(data, via):
         return msgspec.json.encode({"message": via})
 
-    manager.api = api
+    manager.execute = execute
     assert await ask("/v1/api") == (200, f"node {found.identity.node_id}")
 
     def demote(tx):

@@ -36,7 +36,6 @@ class World:
         self.store = memory_store()
         self.cluster_id = "cluster1"
         self.leader_addr = ""
-        self.api = None
         self.dispatcher = self
         self.server = ManagementServer(self)
         self.address = ""

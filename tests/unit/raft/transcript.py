@@ -31,7 +31,7 @@ import random
 from collections import deque
 from typing import Any
 
-from swarm_agent.raft.core import RaftCore, Ready
+from swarm_agent.raft.core import RaftCore
 from swarm_agent.raft.errors import RaftError
 from swarm_agent.raft.log import RaftLog
 from swarm_agent.raft.messages import (
@@ -56,6 +56,7 @@ from swarm_agent.raft.messages import (
     decode_membership,
     encode_membership,
 )
+from swarm_agent.raft.ready import Ready
 
 
 class Node:

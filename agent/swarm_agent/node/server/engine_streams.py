@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
-from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -23,10 +22,7 @@ from swarm_agent.model.errors import Forbidden, NotFound
 from swarm_agent.model.session import OpenStream
 from swarm_agent.node.engine_streams import MAX_CHUNK, OPEN_TIMEOUT, pump, socket_pair, unavailable
 
-from .peers import manager_of_leader, member_of, websocket
-
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
+from .peers import ServedManager, manager_of_leader, member_of, websocket
 
 SESSION_RETRY = 0.1  # seconds between checks for the node's session, which may be reconnecting to a new leader
 
@@ -34,7 +30,7 @@ SESSION_RETRY = 0.1  # seconds between checks for the node's session, which may 
 class StreamBroker:
     """The leader's end: requests streams from nodes, and accepts the connections that they open."""
 
-    def __init__(self, manager: ManagerRole) -> None:
+    def __init__(self, manager: ServedManager) -> None:
         self._manager = manager
         self._waiting: dict[str, tuple[str, asyncio.Future[socket.socket]]] = {}
 

@@ -12,7 +12,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from aiohttp import web
 
@@ -25,12 +25,8 @@ from swarm_agent.model.session import GetImage
 from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.pki.row_signatures import sign_ticket
 
-from .peers import answer, body_of, leading, member_of_leader
-
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
-
-    from .engine_streams import StreamBroker
+from .engine_streams import StreamBroker
+from .peers import ServedManager, answer, body_of, leading, member_of_leader
 
 log = logging.getLogger(__name__)
 
@@ -47,7 +43,7 @@ class Lookup(NamedTuple):
 class ImageRoutes:
     """Tracks which nodes have which images, and issues tickets for transfers."""
 
-    def __init__(self, manager: ManagerRole, streams: StreamBroker) -> None:
+    def __init__(self, manager: ServedManager, streams: StreamBroker) -> None:
         self._manager = manager
         self._streams = streams
         self._sources = ImageSources()

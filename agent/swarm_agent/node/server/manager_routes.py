@@ -12,8 +12,6 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from aiohttp import WSMsgType, web
 from msgspec.structs import replace
@@ -28,19 +26,11 @@ from swarm_agent.store.tx import Tx
 
 from .peers import MANAGER, answer, body_of, manager_of, manager_of_leader, peer_certificate, refusal, websocket
 
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
-
 log = logging.getLogger(__name__)
 
 API = "/v1/api"
 MAX_API_REQUEST = 32 * 1024 * 1024
 CATCH_UP_TIMEOUT = 15.0  # seconds for a new member to get the log before it may vote
-
-ApiHandler = Callable[["ManagerRole", bytes, str], Awaitable[bytes]]
-"""Executes an encoded API request on a manager's store. The string names the node that sent it. The API is a higher
-layer, so the handler is passed in as an argument."""
-
 
 routes = web.RouteTableDef()
 
@@ -116,7 +106,7 @@ async def _leave(request: web.Request) -> web.Response:
 @routes.post(API)
 async def _api(request: web.Request) -> web.Response:
     manager, identity = request.app[MANAGER], manager_of_leader(request)
-    found = await manager.api(manager, await request.read(), f"node {identity.node_id}")
+    found = await manager.execute(await request.read(), f"node {identity.node_id}")
     return web.Response(body=found, content_type="application/octet-stream")
 
 

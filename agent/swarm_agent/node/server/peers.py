@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import datetime
+import ssl
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import Protocol, TypeVar
 from weakref import WeakSet
 
 import msgspec
@@ -15,13 +16,31 @@ from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, N
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.node.management_client import REDIRECT
+from swarm_agent.node.raft_transport import PeerTransport
 from swarm_agent.pki.authority import Identity, identity_of_der
+from swarm_agent.raft.driver import RaftNode
+from swarm_agent.store.store import Store
 
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
+
+class ServedManager(Protocol):
+    """The part of `ManagerRole` that the management plane uses."""
+
+    cluster_id: str
+    store: Store
+    transport: PeerTransport
+
+    @property
+    def raft(self) -> RaftNode: ...
+    @property
+    def dispatcher(self) -> Dispatcher | None: ...
+    @property
+    def leader_addr(self) -> str: ...
+    def external_context(self, root: str) -> ssl.SSLContext: ...
+    async def execute(self, request: bytes, sender: str) -> bytes: ...
+
 
 MAX_REQUEST = 64 * 1024  # bytes; a signing request has less than 1 KiB
-MANAGER: web.AppKey[ManagerRole] = web.AppKey("manager")
+MANAGER: web.AppKey[ServedManager] = web.AppKey("manager")
 SOCKETS: web.AppKey[WeakSet[web.WebSocketResponse]] = web.AppKey("sockets")
 """The open WebSockets. A stopping server closes them."""
 
@@ -81,7 +100,7 @@ def manager_of_leader(request: web.Request) -> Identity:
     return identity
 
 
-def leading(manager: ManagerRole) -> Dispatcher:
+def leading(manager: ServedManager) -> Dispatcher:
     """The leader's dispatcher. Raises LeaderRedirect or NoLeader when this manager does not lead."""
     if manager.dispatcher is not None:
         return manager.dispatcher

@@ -26,7 +26,7 @@ import ssl
 import weakref
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from aiohttp import WSMsgType, web
 from aiohttp.typedefs import Handler
@@ -49,11 +49,19 @@ from . import attachment_routes, manager_routes
 from .engine_streams import StreamBroker
 from .image_routes import ImageRoutes
 from .manager_routes import API, MAX_API_REQUEST
-from .peers import MANAGER, SOCKETS, answer, body_of, leading, member_of, member_of_leader, peer_certificate, websocket
+from .peers import (
+    MANAGER,
+    SOCKETS,
+    ServedManager,
+    answer,
+    body_of,
+    leading,
+    member_of,
+    member_of_leader,
+    peer_certificate,
+    websocket,
+)
 from .signing import sign
-
-if TYPE_CHECKING:
-    from swarm_agent.node.manager_role import ManagerRole
 
 log = logging.getLogger(__name__)
 
@@ -81,7 +89,7 @@ class _SocketChannel:
 class ManagementServer:
     """Serves the management plane until `stop`."""
 
-    def __init__(self, manager: ManagerRole) -> None:
+    def __init__(self, manager: ServedManager) -> None:
         self._server: asyncio.Server | None = None
         self._used: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()  # connections that carried a request
         self.streams = StreamBroker(manager)
@@ -186,7 +194,7 @@ async def _session(request: web.Request) -> web.WebSocketResponse:
     return socket
 
 
-def _cluster(manager: ManagerRole) -> Cluster:
+def _cluster(manager: ServedManager) -> Cluster:
     cluster = manager.store.view().cluster()
     if cluster is None:
         raise NoLeader

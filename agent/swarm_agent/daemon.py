@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from swarm_agent import audit
-from swarm_agent.api.engine import EngineClient
+from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor, listen
 from swarm_agent.api.message import Request
 from swarm_agent.api.metrics_port import serve_metrics
@@ -25,7 +25,7 @@ from swarm_agent.node import settings as node_settings
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.settings import DEFAULT_FILE, Settings, SettingsError
 from swarm_agent.node.state import StateError
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 
 if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole

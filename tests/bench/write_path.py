@@ -43,7 +43,7 @@ def serve(folder: Path, removed: list[str]) -> None:
     """Run an agent without the functions in `removed`."""
     for name in ("node.data_plane.DataPlane.welcome", *removed):
         patch(f"swarm_agent.{name}", lambda *_, **__: None).start()
-    patch("swarm_agent.worker.engine.Engine.network_subnets", AsyncMock(return_value=[])).start()
+    patch("swarm_agent.worker.engine_calls.Engine.network_subnets", AsyncMock(return_value=[])).start()
     logging.basicConfig(handlers=[JournalHandler((folder / "log").open("w"))])
     settings = Settings(
         socket=folder / "api", engine_socket=folder / "none", state_dir=folder / "state", run_dir=folder, dns_port=0

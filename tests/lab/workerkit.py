@@ -16,7 +16,7 @@ from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.worker import Worker
 from tests.lab.private_engine import IMAGE, PrivateEngine
 from tests.unit.worker.standalone import standalone_worker

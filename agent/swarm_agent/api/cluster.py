@@ -24,7 +24,7 @@ from swarm_agent.node.manager_role import ManagerRole
 
 from . import images, objects, operations
 from .context import Context, Handler, LocalContext, match
-from .engine import EngineClient
+from .engine_queries import EngineClient
 from .message import EMPTY, Request, Response, error_response, failure
 from .objects import change, inspect
 

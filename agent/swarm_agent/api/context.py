@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from swarm_agent.node.manager_role import ManagerRole
     from swarm_agent.store.store import Store
 
-    from .engine import EngineClient
+    from .engine_queries import EngineClient
 
 H = TypeVar("H")
 

@@ -27,7 +27,7 @@ from swarm_agent.node.cluster_node import ClusterNode
 
 from . import http1, local
 from .context import LocalContext, LocalHandler
-from .engine import EngineClient
+from .engine_queries import EngineClient
 from .http1 import RequestHead
 from .message import Request, Response, Stream, error_response, failure, parse_query
 from .proxy import hang_up, linger, splice

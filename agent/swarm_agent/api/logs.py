@@ -30,7 +30,7 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 
 from .context import LocalContext
-from .engine import engine_of
+from .engine_queries import engine_of
 from .message import Request, Stream
 
 log = logging.getLogger(__name__)

@@ -25,7 +25,7 @@ from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.store.view import View
 
 from .context import LocalContext
-from .engine import EngineNetwork, overlay_of
+from .engine_queries import EngineNetwork, overlay_of
 from .filters import PRUNE_FILTERS, Filters, has_labels, is_in, parse_filters
 from .message import Response, json_response
 from .plain_containers import balancer

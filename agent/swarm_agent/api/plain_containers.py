@@ -20,7 +20,7 @@ from swarm_agent.node.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 
 from .context import LocalContext
-from .engine import overlay_of
+from .engine_queries import overlay_of
 from .filters import parse_filters
 from .message import EMPTY, Response, json_response
 

@@ -30,7 +30,7 @@ from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.store.view import Reader
 
 from .context import LocalContext, LocalHandler
-from .engine import EngineClient, engine_of
+from .engine_queries import EngineClient, engine_of
 from .message import Response
 
 MAX_EXECS = 10_000  # cached exec locations; the oldest are evicted first

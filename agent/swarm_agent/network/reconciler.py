@@ -23,8 +23,8 @@ from swarm_agent.background import end
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.encryption import is_encrypted
 
+from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6
-from .engine import BridgeNetworks, EngineNetworks
 from .kernel import conntrack, ipvs, rtnetlink, wireguard
 from .kernel.host import HostKernel
 from .plan.diff import Operation, summary

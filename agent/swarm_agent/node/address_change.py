@@ -28,7 +28,7 @@ from swarm_agent.engine import EngineError
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 
 from . import addresses
 from .addresses import Resolved, Subnet, is_here, source_address

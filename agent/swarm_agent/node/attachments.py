@@ -28,7 +28,7 @@ from swarm_agent.model.objects import Network, Task, TaskStatus
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
-from swarm_agent.worker.engine import Container, Engine
+from swarm_agent.worker.engine_calls import Container, Engine
 
 from . import container_names
 from .data_plane import DataPlane

@@ -34,7 +34,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 
 from . import address_change, addresses, bootstrap
 from .addresses import Resolved

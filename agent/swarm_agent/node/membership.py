@@ -25,7 +25,7 @@ from swarm_agent.model.objects import NodeDescription
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.samples import Samples
 from swarm_agent.worker.worker import Worker
 

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from swarm_agent.model import objects, specs
 from swarm_agent.model.rows import EndpointRow, PortRow, row_of_task
 
-from . import engine
 from .container_config import host_ports
+from .engine_calls import Container
 
 
 class Life(enum.Enum):
@@ -64,7 +64,7 @@ class ContainerView:
 _HEALTH = {state.name.lower(): state for state in HealthState}
 
 
-def view_of(container: engine.Container) -> ContainerView:
+def view_of(container: Container) -> ContainerView:
     state = container.state
     # "restarting" cannot occur: task containers have no restart policy. A paused container counts as running.
     if state.running or state.paused:
@@ -92,7 +92,7 @@ def view_of(container: engine.Container) -> ContainerView:
     )
 
 
-def _bound_ports(container: engine.Container) -> tuple[specs.PortConfig, ...]:
+def _bound_ports(container: Container) -> tuple[specs.PortConfig, ...]:
     """The bound host ports, without the duplicates that the engine lists for IPv4 and IPv6."""
     found = []
     for key, bindings in sorted((container.network_settings.ports or {}).items()):

@@ -17,7 +17,7 @@ from swarm_agent.images.references import is_digest, registry_host
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer
 
-from .engine import Engine
+from .engine_calls import Engine
 
 log = logging.getLogger(__name__)
 

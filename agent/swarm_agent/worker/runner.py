@@ -30,7 +30,7 @@ from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
 
 from . import container_config, task_state, templates
-from .engine import Container, Engine
+from .engine_calls import Container, Engine
 from .files import FilesError, FileStore, MissingDependency, plan_files
 from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of

@@ -28,7 +28,7 @@ from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
-from .engine import Container, Engine, Event
+from .engine_calls import Container, Engine, Event
 from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller

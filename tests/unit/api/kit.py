@@ -17,7 +17,7 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from swarm_agent.api.engine import EngineClient
+from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor, listen
 from swarm_agent.api.message import Request, Response
 from swarm_agent.manager.control.cluster import complete_spec

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from swarm_agent.api import local
-from swarm_agent.api.engine import INFO_TTL
+from swarm_agent.api.engine_queries import INFO_TTL
 from swarm_agent.api.system import limit_version
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Endpoint, EndpointVirtualIP, Network, NetworkAttachment, Service, Task, TaskStatus
@@ -165,7 +165,7 @@ def asked_for_info(engine: HttpEngine) -> int:
 def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """The time of the /info cache. It stands still unless a test changes it."""
     now = [100.0]
-    monkeypatch.setattr("swarm_agent.api.engine.time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr("swarm_agent.api.engine_queries.time", SimpleNamespace(monotonic=lambda: now[0]))
     return now
 
 

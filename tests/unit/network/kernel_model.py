@@ -10,7 +10,7 @@ import asyncio
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from swarm_agent.network.engine import BridgeNetworks
+from swarm_agent.network.bridge_networks import BridgeNetworks
 from swarm_agent.network.plan.diff import Operation, Remove, Restore, Set, kernel_operations, link_of_sysctl
 from swarm_agent.network.plan.state import (
     Bridge,

@@ -10,8 +10,8 @@ from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
+from swarm_agent.network.bridge_networks import creation_request, read_network
 from swarm_agent.network.choice import lacking_for_ipv6
-from swarm_agent.network.engine import creation_request, read_network
 from swarm_agent.network.plan.drain import stale_connections
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.state import KernelState, RepliesFrom, SentTo

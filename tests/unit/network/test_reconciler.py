@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent.model.objects import Network, NetworkDriverState
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.network.engine import NAME_TIMEOUT, BridgeNetworks
+from swarm_agent.network.bridge_networks import NAME_TIMEOUT, BridgeNetworks
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, NetworkUnavailable
 from swarm_agent.network.reconciler import NetworkManager

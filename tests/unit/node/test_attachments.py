@@ -17,7 +17,7 @@ from swarm_agent.model.specs import NetworkAttachmentSpec, NetworkSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.attachments import Attachments
 from swarm_agent.node.server import attachment_routes
-from swarm_agent.worker.engine import Container, ListedContainer
+from swarm_agent.worker.engine_calls import Container, ListedContainer
 from tests.memory_store import memory_store
 
 replace = msgspec.structs.replace

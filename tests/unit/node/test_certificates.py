@@ -23,7 +23,7 @@ from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 from tests.memory_store import memory_store
 from tests.unit.node.two_managers import listen
 

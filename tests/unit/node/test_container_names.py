@@ -20,7 +20,7 @@ from swarm_agent.dns.messages import read_question
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
 from swarm_agent.node.container_names import MARK, configure_container, configure_task, with_servers
-from swarm_agent.worker.engine import Container
+from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.sockets import socket_inside
 
 ENGINES = "search example.com\nnameserver 127.0.0.11\noptions ndots:0\n"

@@ -12,7 +12,7 @@ from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 
 NOW = datetime.datetime.now(datetime.UTC)
 

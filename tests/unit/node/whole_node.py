@@ -8,7 +8,7 @@ from swarm_agent.model.requests import InitRequest
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.data_plane import DataPlane
 from swarm_agent.node.settings import Settings
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 from tests.unit.ports import free_port
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.engine import EngineGone, EngineRefusal
-from swarm_agent.worker import engine as api
+from swarm_agent.worker import engine_calls as api
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 
 STARTED = "2026-01-01T00:00:00Z"
@@ -31,7 +31,7 @@ class Box:
 
 @dataclass
 class ModelEngine:
-    """Implements `worker.engine.Engine`.
+    """Implements `worker.engine_calls.Engine`.
 
     Each call takes a random number of loop iterations. If the engine goes down during a call, the call fails, either
     before or after it takes effect.

@@ -21,7 +21,7 @@ from swarm_agent.model.specs import (
     TaskSpec,
     VolumeOptions,
 )
-from swarm_agent.worker.engine import Container, Engine
+from swarm_agent.worker.engine_calls import Container, Engine
 from swarm_agent.worker.observe import (
     ContainerView,
     HealthState,

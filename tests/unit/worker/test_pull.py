@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.engine import EngineGone, EngineRefusal
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer, ImageTicket
-from swarm_agent.worker.engine import Engine
+from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.pull import FORGET_SECONDS, Puller, unreachable
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from aiohttp import web
 
-from swarm_agent.network.engine import BridgeNetworks, EngineNetworks
+from swarm_agent.network.bridge_networks import BridgeNetworks, EngineNetworks
 from swarm_agent.network.plan.state import EngineNetwork
 
 BACK = EngineNetwork("n1", "back", "swb-n1", "10.0.1.0/24", "10.0.1.2", "10.0.1.252/30", 1450)

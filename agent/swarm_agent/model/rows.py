@@ -6,6 +6,8 @@ cluster network. Only the owner writes its rows; those of a dead owner are hidde
 
 from __future__ import annotations
 
+from typing import Annotated
+
 import msgspec
 
 from .addresses import ip_of, mac_of
@@ -16,11 +18,13 @@ from .specs import NetworkAttachmentConfig
 ENDPOINTS = "endpoint"
 PEERS = "peer"
 
+PortNumber = Annotated[int, msgspec.Meta(ge=0, le=65535)]  # checked when a row is decoded
+
 
 class PortRow(msgspec.Struct, frozen=True, array_like=True):
     protocol: str  # tcp, udp, sctp
-    target: int
-    published: int  # 0: not published
+    target: PortNumber
+    published: PortNumber  # 0: not published
     mode: str  # ingress or host
     name: str = ""
     addresses: tuple[str, ...] = ()  # subnets of the host addresses on which the port is open; empty: all

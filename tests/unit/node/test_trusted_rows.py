@@ -119,6 +119,14 @@ async def test_a_node_cannot_claim_services_or_ports(lie: dict[str, object]) -> 
     assert believed(msgspec.structs.replace(await honest(), **lie)) == []
 
 
+@pytest.mark.parametrize(("target", "published"), [(70000, 80), (-1, 80), (80, 70000)])
+async def test_a_row_with_a_port_out_of_range_is_ignored(target: int, published: int) -> None:
+    """Host-mode ports are not signed. Such a number would break the SRV answers for all tasks of the service."""
+    row = await honest()
+    forged = msgspec.structs.replace(row, ports=(*row.ports, PortRow("tcp", target, published, "host", "http")))
+    assert believed(forged) == []
+
+
 async def test_a_node_cannot_claim_addresses_vips_or_names() -> None:
     row = await honest()
     (address,) = row.addresses

@@ -82,8 +82,9 @@ class Cluster:
         for _ in member._cache.prepare(self.image):
             pass
         member._cache = disturb(member._cache)
-        streams = StreamServer(Keyring(b"cluster1", [bytes(32)]), lambda message: b"", Counter())
-        streams.guests[GREETING] = member.serve
+        streams = StreamServer(
+            Keyring(b"cluster1", [bytes(32)]), lambda message: b"", Counter(), {GREETING: member.serve}
+        )
         server = await asyncio.start_server(streams.handle, address, self.port)
         self.port = server.sockets[0].getsockname()[1]
         self.sources.append(ImageSource(name, name, address))

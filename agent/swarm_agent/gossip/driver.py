@@ -21,7 +21,7 @@ import logging
 import random
 import socket
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -32,7 +32,7 @@ from .context import GossipContext
 from .core import GossipCore
 from .messages import Alive, Malformed
 from .seal import Keyring, Refused
-from .streams import StreamServer, connect
+from .streams import Guest, StreamServer, connect
 from .types import Address, Changed, Member, MemberChanged, OpenExchange, Row, RowTooLarge, RowVersion, SendPacket
 
 log = logging.getLogger("swarm.gossip")
@@ -47,7 +47,7 @@ class GossipNode:
     """Runs the gossip core on real sockets and timers.
 
     Port 0 in `bind` picks a free port. Port 0 in `advertise` means the bound port (for tests). `admit` decides whether
-    an announced member belongs to the cluster."""
+    an announced member belongs to the cluster. `guests`: other protocols on the TCP port; see streams.py."""
 
     def __init__(
         self,
@@ -60,6 +60,7 @@ class GossipNode:
         meta: bytes = b"",
         config: GossipConfig | None = None,
         admit: Callable[[Alive], bool] = lambda fact: True,
+        guests: Mapping[bytes, Guest] = {},
     ) -> None:
         self._bind = bind
         self._ring = Keyring(label.encode(), keys)
@@ -67,7 +68,7 @@ class GossipNode:
         info = Alive(node_id, epoch, *advertise, epoch, meta)
         self._context = GossipContext(info, self._ring, config or GossipConfig(), random.Random(), time.monotonic())
         self.core = GossipCore(self._context, admit)
-        self.streams = StreamServer(self._ring, self._serve, self._context.counters)
+        self.streams = StreamServer(self._ring, self._serve, self._context.counters, guests)
         self._socket: socket.socket | None = None  # None: not started, or stopped
         self._server: asyncio.Server | None = None
         self._timer: asyncio.TimerHandle | None = None

@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import cast
 
@@ -82,7 +82,7 @@ class StreamServer:
     ring: Keyring
     serve: Callable[[bytes], bytes]
     counters: Counter[str]
-    guests: dict[bytes, Guest] = field(default_factory=dict)  # by the first HELLO_SIZE bytes
+    guests: Mapping[bytes, Guest] = field(default_factory=dict)  # by the first HELLO_SIZE bytes
     _open: set[asyncio.Task[None]] = field(default_factory=set)
     _unauthenticated: dict[asyncio.Task[None], str] = field(default_factory=dict)  # their sources, oldest first
 

@@ -14,7 +14,7 @@ import asyncio
 import base64
 import logging
 from collections import deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Generic, TypeVar
@@ -71,9 +71,14 @@ class DataPlane:
     """The worker's `TaskNetworks`, and the manager's liveness oracle."""
 
     def __init__(
-        self, state: SavedState, settings: Settings, *, on_data_path: Callable[[], None] = lambda: None
+        self,
+        state: SavedState,
+        settings: Settings,
+        *,
+        on_data_path: Callable[[], None] = lambda: None,
+        guests: Mapping[bytes, Guest] = {},
     ) -> None:
-        """`on_data_path`: called when `data_path` has changed."""
+        """`on_data_path`: called when `data_path` has changed. `guests`: other protocols on the gossip port."""
         self._state = state
         self._settings = settings
         self._on_data_path = on_data_path
@@ -83,7 +88,7 @@ class DataPlane:
         self._welcome = _NO_WELCOME
         self._endpoints = TrustedRows(ENDPOINTS, decode_endpoint)
         self._peers = TrustedRows(PEERS, decode_peer)
-        self.guests: dict[bytes, Guest] = {}  # other protocols that share the gossip port
+        self._guests = guests
         self._meta = b""
         self._signatures: dict[str, bytes] = {}  # by task
         self._published: dict[str, PeerRow] = {}
@@ -155,8 +160,8 @@ class DataPlane:
                 self._keys(),
                 meta=self._own_meta(),
                 admit=self._admits,
+                guests=self._guests,
             )
-            gossip.streams.guests = self.guests
             network = self._network_part()
             try:
                 await gossip.start()

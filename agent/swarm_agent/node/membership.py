@@ -71,7 +71,6 @@ class Membership:
         self.state = state
         self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
         self.session = SessionClient(self, random.SystemRandom())
-        self.data_plane = DataPlane(state, settings, on_data_path=self.session.description_changed)
         self.description = NodeDescription()
         self.streams = EngineStreams(settings.engine_socket, settings.socket, self.certificates.client_context)
         self.leader = LeaderClient(self.certificates.client_context, self._likely_leaders, state.reach)
@@ -84,7 +83,9 @@ class Membership:
             settings.gossip_port,
             settings.unused_image_days * DAY,
         )
-        self.data_plane.guests[GREETING] = self.images.serve
+        self.data_plane: DataPlane = DataPlane(
+            state, settings, on_data_path=self.session.description_changed, guests={GREETING: self.images.serve}
+        )
         self.worker = Worker(
             engine=engine,
             node_id=state.node_id,

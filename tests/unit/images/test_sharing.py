@@ -73,8 +73,9 @@ class Cluster:
             (entry.folder / file_name(file.layer.digest)).write_bytes(blob)
             file.fail()  # no more bytes will come
         entry.fill(Contents([CONFIGURATION], LAYERS), files)
-        streams = StreamServer(Keyring(b"cluster", [bytes(32)]), lambda message: b"", Counter())
-        streams.guests[GREETING] = member.serve
+        streams = StreamServer(
+            Keyring(b"cluster", [bytes(32)]), lambda message: b"", Counter(), {GREETING: member.serve}
+        )
         server = await asyncio.start_server(streams.handle, address, self.port)
         self.stack.callback(server.close)
         self.stack.push_async_callback(streams.close)

@@ -13,11 +13,11 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.networks import LOCAL_DRIVERS, OVERLAY, is_swarm_scoped
+from swarm_agent.manager.control.networks import LOCAL_DRIVERS, is_swarm_scoped
 from swarm_agent.model import predefined
 from swarm_agent.model.addresses import ip_of, mac_of
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Forbidden, InvalidArgument, NotFound
-from swarm_agent.model.objects import Network, Node, Service, Task
+from swarm_agent.model.objects import OVERLAY, Network, Node, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
@@ -194,7 +194,7 @@ def _matches(network: Network, filters: Filters, view: View | None) -> bool:
     return (
         any(part in network.spec.name for part in filters.get("name") or [""])
         and any(part in network.id for part in filters.get("id") or [""])
-        and is_in("overlay", filters.get("driver"))
+        and is_in(OVERLAY, filters.get("driver"))
         and is_in("swarm", filters.get("scope"))
         and is_in("custom", filters.get("type"))
         and has_labels(network.spec.labels, filters.get("label"))

@@ -63,6 +63,9 @@ class NetworkDriverState(Object, frozen=True):
     options: dict[str, str] = {}
 
 
+OVERLAY = "overlay"  # the driver of networks that span hosts
+
+
 class Network(Stored, frozen=True):
     """A cluster network (API: swarm.Network). Its VNI is in the driver state's vxlanid_list option, as in Swarm."""
 
@@ -76,7 +79,7 @@ class Network(Stored, frozen=True):
     def is_overlay(self) -> bool:
         """Whether the network spans hosts. Others (host, bridge, macvlan) are local to each engine, found by name."""
         driver = self.spec.driver_configuration
-        return ((driver.name if driver else "") or self.driver_state.name) in ("", "overlay")
+        return ((driver.name if driver else "") or self.driver_state.name) in ("", OVERLAY)
 
 
 class NetworkAttachment(Object, frozen=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from swarm_agent.model.dualstack import DualStack, dual_stack, ipv4_config, ipv6_config, own_subnet6
-from swarm_agent.model.objects import Network, NetworkDriverState
+from swarm_agent.model.objects import OVERLAY, Network, NetworkDriverState
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions
 
 from .pools import LAST_VNI, MESH_VNI, AddressPool, NumberPool, SubnetPool, to_text
@@ -59,7 +59,7 @@ def allocated(network: Network, subnets: SubnetPool, vnis: NumberPool) -> Networ
         return replace(network, driver_state=NetworkDriverState(name=driver.name, options=driver.options))
     options = complete_ipam(network, subnets)
     number = vni(network) or _choose_vni(network, vnis)
-    state = NetworkDriverState(name="overlay", options={**driver.options, VXLAN_OPTION: str(number)})
+    state = NetworkDriverState(name=OVERLAY, options={**driver.options, VXLAN_OPTION: str(number)})
     return replace(network, ipam_options=options, driver_state=state)
 
 

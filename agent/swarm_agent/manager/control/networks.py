@@ -20,7 +20,7 @@ from swarm_agent.model.errors import (
     Unimplemented,
 )
 from swarm_agent.model.ids import new_id
-from swarm_agent.model.objects import Cluster, Network, Node, Service, Task
+from swarm_agent.model.objects import OVERLAY, Cluster, Network, Node, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
@@ -29,7 +29,6 @@ from swarm_agent.store.tx import Tx
 from .lookup import find
 from .names import validate_name
 
-OVERLAY = "overlay"
 LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's drivers for single-host networks
 NO_IPV4 = "networks without IPv4 are not supported: IPv6 addresses are derived from IPv4 addresses"
 NO_ENCRYPTION = "encrypted networks need hosts with WireGuard in their kernel, and no node of this cluster has it"

@@ -15,6 +15,7 @@ import enum
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from swarm_agent.manager.predicates import is_active
 from swarm_agent.model import constraints
 from swarm_agent.model.encryption import can_encrypt, is_encrypted
 from swarm_agent.model.objects import Node, PluginDescription, Task
@@ -73,7 +74,7 @@ class Demand:
         self._platforms = tuple(placement.platforms)
         self._volumes = frozenset(map(volume_plugin, container.mounts if container else ())) - {""}
         # The agent implements overlays itself, so the engine needs no plugin for them.
-        self._networks = frozenset(network.driver_state.name for network in networks) - {"", "overlay"}
+        self._networks = frozenset(network.driver_state.name for network in networks if not network.is_overlay) - {""}
         self._log_driver = log.name if log is not None and log.name != "none" else ""
         self._encrypted = any(is_encrypted(network) for network in networks)
         cache_key = expressions, self._platforms, self._volumes, self._networks, self._log_driver, self._encrypted
@@ -167,7 +168,7 @@ def _not_available(node: Node) -> Iterator[str]:
     if node.status.state != "ready":
         why = f" ({node.status.message})" if node.status.message else ""
         yield f"the node is {node.status.state or 'unknown'}{why}"
-    if node.spec.availability not in ("active", ""):
+    if not is_active(node):
         words = {"drain": "the node is drained", "pause": "the node is paused"}
         yield words.get(node.spec.availability, f"availability is {node.spec.availability}")
 

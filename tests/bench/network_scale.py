@@ -33,7 +33,7 @@ from swarm_agent.network.plan.tables import (  # noqa: E402
     HostFacts,
     NetworkTables,
 )
-from swarm_agent.network.reconciler import NetworkManager  # noqa: E402
+from swarm_agent.network.reconciler import NetworkReconciler  # noqa: E402
 
 HOSTS = {"n1": "10.99.0.1", "n2": "10.99.0.2", "n3": "10.99.0.3"}
 NETWORK = Network(
@@ -90,12 +90,12 @@ async def main(services: int = 1000, tasks: int = 10, balancer: str = "auto") ->
     )
 
     folder = Path(tempfile.mkdtemp())
-    manager = NetworkManager(
+    manager = NetworkReconciler(
         node_id="n1",
         underlay="10.99.0.1",
         balancer=balancing,
         engine=BridgeMaker(folder / "networks"),
-        memory=folder / "tables",
+        tables_file=folder / "tables",
     )
     await manager.start()
     started = time.perf_counter()

@@ -135,7 +135,7 @@ class Container:
 
 @dataclass
 class Host:
-    """A host: a namespace with an underlay address and a NetworkManager."""
+    """A host: a namespace with an underlay address and a NetworkReconciler."""
 
     bed: Bed
     name: str
@@ -293,7 +293,7 @@ class Bed:
         return process
 
     def restart_agent(self, host: Host) -> None:
-        """Kill a host's NetworkManager and start a new one."""
+        """Kill a host's NetworkReconciler and start a new one."""
         host.process.kill()
         host.process.wait()
         host.process = self._agent(host.name, host.address)

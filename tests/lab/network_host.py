@@ -1,4 +1,4 @@
-"""One host of the network test bed: a NetworkManager in the network namespace that it is started in.
+"""One host of the network test bed: a NetworkReconciler in the network namespace that it is started in.
 
 It reads one command per line from standard input and answers each with one line on standard output. Without an engine
 socket, it creates engine networks as an engine would: a bridge with the gateway address, and firewall rules that
@@ -23,7 +23,7 @@ from swarm_agent.network import reconciler as driver
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import NetworkTables
-from swarm_agent.network.reconciler import NetworkManager
+from swarm_agent.network.reconciler import NetworkReconciler
 
 
 class BridgeMaker:
@@ -79,12 +79,12 @@ def firewall(network: EngineNetwork) -> list[str]:
 async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str = "", balancer: str = "auto") -> None:
     engine = None if engine_socket else BridgeMaker(Path(f"{memory}.networks"))
     scratch = tempfile.TemporaryDirectory()
-    manager = NetworkManager(
+    manager = NetworkReconciler(
         node_id=node_id,
         underlay=underlay,
         engine=engine,
         engine_socket=engine_socket,
-        memory=Path(memory or f"{scratch.name}/tables"),
+        tables_file=Path(memory or f"{scratch.name}/tables"),
         balancer=balancer,
     )
     await manager.start()

@@ -30,7 +30,7 @@ CLIENT_NAMESPACE = f"swe-client{os.getpid()}"
 
 @dataclass
 class EngineHost:
-    """A namespace with a real engine and a NetworkManager."""
+    """A namespace with a real engine and a NetworkReconciler."""
 
     engine: PrivateEngine
     agent: subprocess.Popen[str]

@@ -173,7 +173,7 @@ async def _bridge(context: LocalContext, on: Collection[str]) -> str:
     return next((name for name in found if name in on), found[0] if found else "")
 
 
-class _Endpoint(msgspec.Struct):
+class _RequestedEndpoint(msgspec.Struct):
     ipam: dict[str, Any] | None = msgspec.field(default=None, name="IPAMConfig")
     aliases: list[str] | None = msgspec.field(default=None, name="Aliases")
 
@@ -182,11 +182,11 @@ class _Connect(msgspec.Struct):
     """The body fields that the agent reads. The engine validates the rest."""
 
     container: str | None = msgspec.field(default=None, name="Container")
-    config: _Endpoint | None = msgspec.field(default=None, name="EndpointConfig")
+    config: _RequestedEndpoint | None = msgspec.field(default=None, name="EndpointConfig")
 
 
 class _Networking(msgspec.Struct):
-    endpoints: dict[str, _Endpoint | None] | None = msgspec.field(default=None, name="EndpointsConfig")
+    endpoints: dict[str, _RequestedEndpoint | None] | None = msgspec.field(default=None, name="EndpointsConfig")
 
 
 class _Create(msgspec.Struct):

@@ -125,7 +125,7 @@ class PacketSealer:
 
 
 @dataclass(slots=True)
-class _Session:
+class _ReplayWindow:
     sender: str
     highest: int = 0
     seen: int = 0  # bit i: highest - i was received
@@ -135,7 +135,7 @@ class ReplayGuard:
     """Accepts each packet only once."""
 
     def __init__(self) -> None:
-        self._sessions: dict[bytes, _Session] = {}
+        self._sessions: dict[bytes, _ReplayWindow] = {}
         self._of: OrderedDict[str, tuple[bytes, ...]] = OrderedDict()  # sender: its last sessions, the newest last
 
     def check(self, session: bytes, sequence: int, sender: str) -> None:
@@ -147,7 +147,7 @@ class ReplayGuard:
             self._of[sender] = known[-SESSIONS_EACH:]
             if len(self._of) > MAX_SENDERS:
                 self._forget(self._of.popitem(last=False)[1])
-            window = self._sessions[session] = _Session(sender)
+            window = self._sessions[session] = _ReplayWindow(sender)
         elif window.sender != sender:
             raise Refused("impostor")
         ahead = sequence - window.highest

@@ -154,3 +154,25 @@ def message_of(body: bytes) -> str:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):
         return body.decode("utf-8", "replace")[:500]
+
+
+def leave_warning(reachable: int, unreachable: int) -> str:
+    """Swarm's warning for a manager that leaves without --force.
+
+    The counts include this manager. Both are 0 if it is not ready and does not know them."""
+    text = "You are attempting to leave the swarm on a node that is participating as a manager. "
+    if not reachable + unreachable:
+        text += "Doing so may lose the consensus of your cluster. "
+    elif reachable + unreachable == 1:
+        return text + (
+            "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. "
+        )
+    elif reachable - 2 <= unreachable:  # Swarm's rule: a leaving manager still counts among those that must agree
+        text += (
+            f"Removing this node leaves {reachable - 1} managers out of {reachable + unreachable}. "
+            "Without a Raft quorum your swarm will be inaccessible. "
+        )
+    return text + (
+        "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
+        "Use `--force` to suppress this message."
+    )

@@ -20,7 +20,7 @@ T = TypeVar("T")
 MAX_MESSAGE = 64 * 1024 * 1024  # bytes; fits the complete assignment of a busy node, with a margin
 
 
-class _Message(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
+class _SessionMessage(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
     def __repr__(self) -> str:
         return redacted_repr(self)
 
@@ -34,7 +34,7 @@ class DataPath(msgspec.Struct, frozen=True, array_like=True):
     source: str = ""
 
 
-class Hello(_Message, frozen=True, tag="hello"):
+class Hello(_SessionMessage, frozen=True, tag="hello"):
     """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its agent build.
     Agents before 0.4 send no data path."""
 
@@ -44,11 +44,11 @@ class Hello(_Message, frozen=True, tag="hello"):
     agent: str = ""
 
 
-class Heartbeat(_Message, frozen=True, tag="beat"):
+class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
     pass
 
 
-class Describe(_Message, frozen=True, tag="describe"):
+class Describe(_SessionMessage, frozen=True, tag="describe"):
     """The node's description changed (resources, labels, plugins, certificate), or its data path."""
 
     description: NodeDescription
@@ -60,7 +60,7 @@ class TaskStatusUpdate(msgspec.Struct, frozen=True, array_like=True):
     status: TaskStatus
 
 
-class Statuses(_Message, frozen=True, tag="statuses"):
+class Statuses(_SessionMessage, frozen=True, tag="statuses"):
     """New observed states of tasks."""
 
     updates: list[TaskStatusUpdate]
@@ -71,7 +71,7 @@ class ManagerPeer(msgspec.Struct, frozen=True, array_like=True):
     addr: str  # host:port of the management plane
 
 
-class Welcome(_Message, frozen=True, tag="welcome"):
+class Welcome(_SessionMessage, frozen=True, tag="welcome"):
     """The cluster information that a node needs. It is sent again in full when any part changes."""
 
     node: Node
@@ -89,7 +89,7 @@ class Welcome(_Message, frozen=True, tag="welcome"):
     row_key: str = ""  # public key that verifies other nodes' rows; "": rows need no signature
 
 
-class Assignments(_Message, frozen=True, tag="assignments"):
+class Assignments(_SessionMessage, frozen=True, tag="assignments"):
     """The tasks that the node must run. With `complete`, the lists replace its state; otherwise they are changes.
 
     A task stays assigned while the node may hold its resources. It appears in `gone_tasks` when the store drops it.
@@ -113,7 +113,7 @@ class Assignments(_Message, frozen=True, tag="assignments"):
         known.update(news)
 
 
-class OpenStream(_Message, frozen=True, tag="open-stream"):
+class OpenStream(_SessionMessage, frozen=True, tag="open-stream"):
     """Open a byte stream from this node's engine to the requesting manager (GET /v1/stream/ID). With `agent`, use the
     agent's socket instead. Agents before 0.5 ignore that and connect their engine, which lacks our paths."""
 
@@ -121,7 +121,7 @@ class OpenStream(_Message, frozen=True, tag="open-stream"):
     agent: bool = False
 
 
-class GetImage(_Message, frozen=True, tag="get-image"):
+class GetImage(_SessionMessage, frozen=True, tag="get-image"):
     """Download this image from another host before any task needs it."""
 
     reference: str

@@ -46,7 +46,7 @@ REMOVE_TIMEOUT = 20.0  # seconds that a leaving node waits for the cleanup
 ATTACH_TIMEOUT = 20.0  # seconds that a task waits for its network
 
 
-class NetworkManager:
+class NetworkReconciler:
     """The data plane of one host while it is in a cluster."""
 
     def __init__(
@@ -60,19 +60,19 @@ class NetworkManager:
         engine: EngineNetworks | None = None,
         balancer: str = AUTO,
         on_applied: Callable[[int], None] = lambda generation: None,
-        memory: Path,
+        tables_file: Path,
     ) -> None:
         """`on_applied(generation)` is called in the event loop each time a newer generation is applied.
 
         `balancer`: "ipvs", "iptables", or "auto": IPVS where the kernel has it (choice.py).
-        `memory`: a file below /run for the tables (saved_tables.py). The host's WireGuard key is kept beside it.
+        `tables_file`: a file below /run for the tables (saved_tables.py). The host's WireGuard key is kept beside it.
         """
         self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat)
         self._wanted_balancer = balancer
         self._reason = ""  # why `start` chose the balancer
         self._on_applied = on_applied
-        self._key_file = memory.with_suffix(".key")
-        self._memory = SavedTables(memory)
+        self._key_file = tables_file.with_suffix(".key")
+        self._saved_tables = SavedTables(tables_file)
         self._engine = engine or EngineNetworks(engine_socket)
         self._bridges = BridgeNetworks(self._engine, time.monotonic)
         self._kernel = HostKernel()
@@ -139,7 +139,7 @@ class NetworkManager:
         else:
             self._kernel.private_key = await asyncio.to_thread(wireguard.own_key, self._key_file)
             self._facts = replace(self._facts, key=wireguard.public_key(self._kernel.private_key))
-        await asyncio.to_thread(self._memory.load)
+        await asyncio.to_thread(self._saved_tables.load)
         self._task = asyncio.create_task(self._run(), name="network")
         self._task.add_done_callback(lambda _: self._wake.set())  # ends a thread that still waits
 
@@ -190,7 +190,7 @@ class NetworkManager:
         """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected."""
         self._bridges.paused_until = 0.0
         generation = self.update(NetworkTables())
-        self._memory.remove()
+        self._saved_tables.remove()
         self._key_file.unlink(missing_ok=True)
         if self._task is None:
             await self._round()
@@ -234,7 +234,7 @@ class NetworkManager:
         """
         if time.monotonic() - self._checked > BUSY_PERIODS * CHECK_PERIOD and self._disturbed():
             return
-        due = min(self._draining.next_wake(), self._memory.due)
+        due = min(self._draining.next_wake(), self._saved_tables.due)
         while not self._wake.wait(min(CHECK_PERIOD, max(0.0, due - time.monotonic()))):
             if due <= time.monotonic() or self._disturbed():
                 return
@@ -250,7 +250,7 @@ class NetworkManager:
     async def _round(self) -> tuple[str, ...]:
         """Plan and apply once. Returns the failures."""
         self._wake.clear()
-        generation, tables = self._generation, self._memory.completed(self._tables)
+        generation, tables = self._generation, self._saved_tables.completed(self._tables)
         looking = self._kernel.known is None
         used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
         wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
@@ -273,7 +273,7 @@ class NetworkManager:
             operations, kernel_failures, damaged = operations + more, kernel_failures + left, damaged or lost
 
         failures = (*engine_failures, *kernel_failures, *stale_failures)
-        await asyncio.to_thread(self._memory.save, tables)
+        await asyncio.to_thread(self._saved_tables.save, tables)
         repaired = damaged or (looking and generation == self.applied_generation)
         self._record(operations, failures, wanted.problems, repaired=repaired)
         self._used, self._planned, self.failures = used, wanted, failures

@@ -394,7 +394,7 @@ class ClusterNode:
             membership = self._membership
             if membership is not None and membership.manager is not None:
                 if not force:
-                    raise Unavailable(leave_warning(*membership.manager.count_managers()))
+                    raise Unavailable(errors.leave_warning(*membership.manager.count_managers()))
                 await membership.role.leave_raft()
             saved = await asyncio.to_thread(self._folder.load) if membership is None else None
             if saved is not None:  # locked, or without a certificate
@@ -423,28 +423,6 @@ class ClusterNode:
             await membership.stop(leave=True)
             await asyncio.to_thread(self._folder.forget)
             _fail(error, membership.state)
-
-
-def leave_warning(reachable: int, unreachable: int) -> str:
-    """Swarm's warning for a manager that leaves without --force.
-
-    The counts include this manager. Both are 0 if it is not ready and does not know them."""
-    text = "You are attempting to leave the swarm on a node that is participating as a manager. "
-    if not reachable + unreachable:
-        text += "Doing so may lose the consensus of your cluster. "
-    elif reachable + unreachable == 1:
-        return text + (
-            "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. "
-        )
-    elif reachable - 2 <= unreachable:  # Swarm's rule: a leaving manager still counts among those that must agree
-        text += (
-            f"Removing this node leaves {reachable - 1} managers out of {reachable + unreachable}. "
-            "Without a Raft quorum your swarm will be inaccessible. "
-        )
-    return text + (
-        "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. "
-        "Use `--force` to suppress this message."
-    )
 
 
 def _fail(error: BaseException, state: SavedState) -> NoReturn:

@@ -31,7 +31,7 @@ from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
-from swarm_agent.network.reconciler import NetworkManager
+from swarm_agent.network.reconciler import NetworkReconciler
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
@@ -63,7 +63,7 @@ class Parts:
     """The components that start with the first Welcome."""
 
     gossip: GossipNode
-    network: NetworkManager
+    network: NetworkReconciler
     dns: DnsService
 
 
@@ -148,7 +148,7 @@ class DataPlane:
             await gossip.join(seeds)
         await dns.open()  # only after the other hosts' rows arrive, or it would deny names that exist
 
-    async def _bring_up(self) -> tuple[GossipNode, NetworkManager]:
+    async def _bring_up(self) -> tuple[GossipNode, NetworkReconciler]:
         """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
         and no further Welcome may arrive."""
         while True:
@@ -175,8 +175,8 @@ class DataPlane:
                 log.error("cannot start the data plane; retrying: %s", error)
             await asyncio.sleep(START_RETRY)
 
-    def _network_part(self) -> NetworkManager:
-        return NetworkManager(
+    def _network_part(self) -> NetworkReconciler:
+        return NetworkReconciler(
             node_id=self._state.node_id,
             underlay=self._state.data_path,
             behind_nat=self.behind_nat,
@@ -184,7 +184,7 @@ class DataPlane:
             engine_socket=str(self._settings.engine_socket),
             balancer=self._settings.balancer,
             on_applied=self._applied,
-            memory=self._settings.run_dir / "network.tables",
+            tables_file=self._settings.run_dir / "network.tables",
         )
 
     async def stop(self, *, leave: bool) -> None:

@@ -18,7 +18,7 @@ from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
 from swarm_agent.model.states import TaskState
-from swarm_agent.network.reconciler import NetworkManager
+from swarm_agent.network.reconciler import NetworkReconciler
 from swarm_agent.raft.settings import Status
 from swarm_agent.store.store import Store
 from swarm_agent.worker.worker import Worker
@@ -174,7 +174,7 @@ _GOSSIP_HELP = {
 }
 
 
-def network(manager: NetworkManager) -> list[str]:
+def network(manager: NetworkReconciler) -> list[str]:
     counts = manager.counters
     return [
         counter("swarm_network_rounds_total", "Comparisons of the kernel with the plan.", counts["rounds"]),

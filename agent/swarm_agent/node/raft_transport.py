@@ -44,13 +44,13 @@ class PeerTransport:
         self._announced: dict[int, tuple[str, str]] = {}  # member → (address it sent, address in the log then)
         self._address_of = address_of
         self._context = context
-        self._peers: dict[int, _Peer] = {}
+        self._peers: dict[int, _PeerConnection] = {}
 
     def send(self, member: int, data: bytes) -> None:
         """Queue a message; drops it when the peer is unknown or its queue is full."""
         peer = self._peers.get(member)
         if peer is None:
-            peer = self._peers[member] = _Peer(self, member)
+            peer = self._peers[member] = _PeerConnection(self, member)
         peer.push(data)
 
     def keep(self, members: set[int]) -> None:
@@ -82,7 +82,7 @@ class PeerTransport:
         return await open_websocket(address, self._path, self._context(), CONNECT_TIMEOUT, max_msg_size=MAX_MESSAGE)
 
 
-class _Peer:
+class _PeerConnection:
     """One peer's queue and the task that empties it."""
 
     def __init__(self, transport: PeerTransport, member: int) -> None:

@@ -299,10 +299,10 @@ def test_automatic_rebalancing_waits_for_a_stable_cluster_and_moves_one_task_at_
             await asyncio.sleep(28)
             assert all(spread_of(w, service) == [0, 4] for service in services)
             await w.until(lambda: all(spread_of(w, service) == [2, 2] for service in services), 120)
-            index, looks = w.store.view().index, count_looks(w)
+            index, rounds = w.store.view().index, count_rounds(w)
             await asyncio.sleep(600)
             assert w.store.view().index == index, "it never comes to rest"
-            assert len(looks) <= 600 / 5 + 2, "wake-ups add up"
+            assert len(rounds) <= 600 / 5 + 2, "wake-ups add up"
 
     run(main())
 
@@ -332,17 +332,17 @@ def test_a_move_that_finds_no_node_is_given_up_and_the_old_task_stays() -> None:
     run(main())
 
 
-def count_looks(w: World) -> list[None]:
+def count_rounds(w: World) -> list[None]:
     """Return a list that gets an entry for each automatic pass of the rebalancer from now on."""
     rebalancer = next(part for part in w.leader if isinstance(part, Rebalancer))
-    look, looks = rebalancer._run_automatic, []
+    run, rounds = rebalancer._run_automatic, []
 
     async def counted(core: Any) -> None:
-        looks.append(None)
-        await look(core)
+        rounds.append(None)
+        await run(core)
 
     rebalancer._run_automatic = counted  # type: ignore[method-assign]
-    return looks
+    return rounds
 
 
 def test_nothing_is_moved_unless_asked_for() -> None:

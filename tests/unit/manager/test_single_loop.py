@@ -9,19 +9,19 @@ from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from tests.memory_store import memory_store
 
 
-class Looks(SingleLoop):
+class CountingLoop(SingleLoop):
     """Counts its reconcile passes and raises the errors in `failures`."""
 
-    NAME = "looks"
+    NAME = "counting"
     KINDS = (Config,)
 
     def __init__(self, store, **options):
         super().__init__(store, **options)
-        self.looks = 0
+        self.rounds = 0
         self.failures = []
 
     async def reconcile(self):
-        self.looks += 1
+        self.rounds += 1
         if self.failures:
             raise self.failures.pop(0)
 
@@ -31,33 +31,33 @@ async def settle():
         await asyncio.sleep(0)
 
 
-async def until(keeper, looks):
+async def until(control, rounds):
     async with asyncio.timeout(5):
-        while keeper.looks < looks:  # noqa: ASYNC110 (polls the test's own counter)
+        while control.rounds < rounds:  # noqa: ASYNC110 (polls the test's own counter)
             await asyncio.sleep(0.001)
 
 
 async def test_it_reconciles_at_the_start_on_changes_of_its_kinds_and_when_woken():
     store = memory_store()
-    keeper = Looks(store)
-    await keeper.start()
-    await until(keeper, 1)
+    control = CountingLoop(store)
+    await control.start()
+    await until(control, 1)
     await store.update(lambda tx: tx.create(Secret(id="s", spec=SecretSpec(name="s"))))
     await settle()
-    assert keeper.looks == 1
+    assert control.rounds == 1
     await store.update(lambda tx: tx.create(Config(id="c", spec=ConfigSpec(name="c"))))
-    await until(keeper, 2)
-    keeper.wake()
-    await until(keeper, 3)
-    await keeper.stop()
-    keeper.wake()
+    await until(control, 2)
+    control.wake()
+    await until(control, 3)
+    await control.stop()
+    control.wake()
     await settle()
-    assert keeper.looks == 3
+    assert control.rounds == 3
 
 
 async def test_it_reconciles_periodically_and_after_any_failure():
-    keeper = Looks(memory_store(), every=0.001, retry=0.001)
-    keeper.failures = [NoLeader(), OSError("disk full"), KeyError("a defect")]
-    await keeper.start()
-    await until(keeper, 6)
-    await keeper.stop()
+    control = CountingLoop(memory_store(), every=0.001, retry=0.001)
+    control.failures = [NoLeader(), OSError("disk full"), KeyError("a defect")]
+    await control.start()
+    await until(control, 6)
+    await control.stop()

@@ -20,7 +20,7 @@ from swarm_agent.network.plan.names import MESH_LINK, WIREGUARD_LINK, WIREGUARD_
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.state import KernelState, Rule, WireGuard
 from swarm_agent.network.plan.tables import VNI_OPTION, HostFacts, NetworkTables, NetworkUnavailable, own_peer_rows
-from swarm_agent.network.reconciler import NetworkManager
+from swarm_agent.network.reconciler import NetworkReconciler
 
 
 def key(number: int) -> str:
@@ -144,11 +144,11 @@ def test_own_peer_rows_carry_the_key() -> None:
 
 
 async def test_attach_fails_at_once_on_a_host_that_cannot_encrypt() -> None:
-    manager = NetworkManager(
+    manager = NetworkReconciler(
         node_id="me",
         underlay="192.168.7.1",
         engine_socket="/nonexistent/docker.sock",
-        memory=Path("/nonexistent/tables"),
+        tables_file=Path("/nonexistent/tables"),
     )
     manager.update(NetworkTables(networks=[SECRET], own={"secret": "10.0.2.2/24"}))
     with pytest.raises(NetworkUnavailable) as caught:

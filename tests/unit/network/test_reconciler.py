@@ -11,7 +11,7 @@ from swarm_agent.model.specs import NetworkSpec
 from swarm_agent.network.bridge_networks import NAME_TIMEOUT, BridgeNetworks
 from swarm_agent.network.plan.state import EngineNetwork
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, NetworkUnavailable
-from swarm_agent.network.reconciler import NetworkManager
+from swarm_agent.network.reconciler import NetworkReconciler
 
 OVERLAY = Network(
     id="n1", spec=NetworkSpec(name="back"), driver_state=NetworkDriverState("overlay", {VNI_OPTION: "5000"})
@@ -36,9 +36,12 @@ class Engine:
     async def close(self) -> None: ...
 
 
-def manager() -> NetworkManager:
-    return NetworkManager(
-        node_id="a", underlay="192.0.2.1", engine_socket="/nonexistent/docker.sock", memory=Path("/nonexistent/tables")
+def manager() -> NetworkReconciler:
+    return NetworkReconciler(
+        node_id="a",
+        underlay="192.0.2.1",
+        engine_socket="/nonexistent/docker.sock",
+        tables_file=Path("/nonexistent/tables"),
     )
 
 

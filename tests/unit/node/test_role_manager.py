@@ -3,9 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.model.errors import leave_warning
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node.cluster_node import leave_warning
 from swarm_agent.node.role_manager import RoleManager, plan
 from swarm_agent.raft.settings import MemberStatus, Status
 from tests.memory_store import memory_store
@@ -94,10 +94,10 @@ async def test_stopping_the_role_manager_removes_its_listener():
     """A manager may gain and lose leadership many times over the years."""
     store, raft = memory_store(), Listening()
     for _ in range(3):
-        keeper = RoleManager(store, raft)
-        await keeper.start()
+        control = RoleManager(store, raft)
+        await control.start()
         assert len(raft.listeners) == 1
-        await keeper.stop()
+        await control.stop()
     assert raft.listeners == []
     await store.close()
 

@@ -222,11 +222,11 @@ def _stop_surplus(plan: ServicePlan, tasks: Sequence[Task]) -> None:
         return
     fresh = [task for task in live if not plan.is_outdated(task)]
     serving = [task for task in live if _serves(plan, task)]
-    keepers = [task for task in fresh if task in serving and not is_drained(plan.node_of(task))]
-    if keepers:
+    candidates = [task for task in fresh if task in serving and not is_drained(plan.node_of(task))]
+    if candidates:
         # A rebalancing move starts next to a healthy task and takes over once it runs.
         arriving = [it for it in live if it.cause == Cause.REBALANCE and not it.update and not has_ended(it)]
-        kept = [*keepers[-1:], *(it for it in arriving[-1:] if it is live[-1] and not _serves(plan, it))]
+        kept = [*candidates[-1:], *(it for it in arriving[-1:] if it is live[-1] and not _serves(plan, it))]
     else:
         stale = [task for task in live if task not in fresh]
         # Prefer a running task, then one on a node that is not drained, then the newest.

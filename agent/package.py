@@ -41,6 +41,7 @@ def sources() -> list[Path]:
     package = HERE / "swarm_agent"
     return sorted(
         [
+            HERE / "LICENSE",
             HERE / "pyproject.toml",
             HERE / "requirements.txt",
             *(path for path in package.rglob("*") if path.suffix in PACKAGED),

@@ -21,6 +21,7 @@ import tempfile
 from collections.abc import Iterable
 from importlib.metadata import Distribution, distributions
 from pathlib import Path
+from urllib.parse import quote
 
 import yaml
 from cyclonedx.factory.license import LicenseFactory
@@ -106,11 +107,27 @@ def component(found: Distribution) -> Component:
     )
 
 
+def web_components() -> list[Component]:
+    """Describe the npm packages that the web page bundles."""
+    packages = json.loads((ROOT / "web" / "package-lock.json").read_text())["packages"]
+    return [
+        Component(
+            name=path.removeprefix("node_modules/"),
+            version=about["version"],
+            type=ComponentType.LIBRARY,
+            purl=PackageURL.from_string(f"pkg:npm/{quote(path.removeprefix('node_modules/'))}@{about['version']}"),
+            licenses=[LicenseFactory().make_from_string(about["license"])],
+        )
+        for path, about in packages.items()
+        if path and not about.get("dev")
+    ]
+
+
 def bill_of_materials(version: str, dependencies: Path) -> str:
     """Return CycloneDX JSON that lists the packages in the agent's archives."""
     bom = Bom()
     bom.metadata.component = root = Component(name="swarm.cluster", version=version, type=ComponentType.APPLICATION)
-    parts = [component(found) for found in distributions(path=[str(dependencies)])]
+    parts = [component(found) for found in distributions(path=[str(dependencies)])] + web_components()
     bom.components.update(parts)
     bom.register_dependency(root, parts)
     return JsonV1Dot6(bom).output_as_string(indent=1)

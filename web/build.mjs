@@ -1,10 +1,10 @@
 // Builds the page into the agent's package. The same sources and packages give the same bytes.
 import { build } from "esbuild";
-import { copyFile } from "node:fs/promises";
+import { appendFile, copyFile, readFile } from "node:fs/promises";
 
 const target = "../agent/swarm_agent/gateway/static";
 
-await build({
+const { metafile } = await build({
   entryPoints: { app: "src/main.tsx", terminal: "src/terminal.ts" },
   outdir: target,
   bundle: true,
@@ -15,6 +15,16 @@ await build({
   legalComments: "none",
   jsx: "automatic",
   jsxImportSource: "preact",
+  metafile: true,
   logLevel: "warning",
 });
 for (const name of ["index.html", "terminal.html", "icon.svg"]) await copyFile(`src/${name}`, `${target}/${name}`);
+
+// Each bundle ends with the licences of the packages in it, as those licences require.
+for (const [file, { inputs }] of Object.entries(metafile.outputs)) {
+  const folders = Object.keys(inputs).flatMap((path) => path.match(/^node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []);
+  for (const folder of [...new Set(folders)].sort()) {
+    const licence = await readFile(`${folder}/LICENSE`, "utf8");
+    await appendFile(file, `/*! ${folder.replace("node_modules/", "")}\n\n${licence.trim()}\n*/\n`);
+  }
+}

@@ -61,8 +61,8 @@ def test_the_tarball_is_complete_and_has_no_lab_files(tree: Path) -> None:
 def test_the_bill_of_materials_is_valid_and_names_every_pinned_package(tree: Path) -> None:
     text = (tree / "sbom.cdx.json").read_text()
     assert JsonStrictValidator(SchemaVersion.V1_6).validate_str(text) is None
-    parts = {part["purl"].split("/")[1].split("@")[0]: part for part in json.loads(text)["components"]}
-    assert {"aiohttp", "msgspec", "cryptography", "dnslib", "rich"} <= set(parts)
+    parts = {part["purl"].rpartition("/")[2].split("@")[0]: part for part in json.loads(text)["components"]}
+    assert {"aiohttp", "msgspec", "cryptography", "dnslib", "rich", "preact"} <= set(parts)
     assert [name for name, part in parts.items() if not part.get("licenses")] == []
 
 

@@ -3,3 +3,27 @@ var x,st,an,O,De,_e,at,fe,it,Ae,Me,ln,re=Symbol.for("pv"),ve={},be=[],cn=/^m(i|n
 
 `);r=[l.pop()];for(let i of l){let p="message",d="";for(let u of i.split(`
 `))u.startsWith("event:")?p=u.slice(6).trim():u.startsWith("data:")&&(d+=u.slice(5).trimStart());d&&(yield[p,d])}}}function on(){let[e="",t=""]=location.hash.slice(1).split("?"),[,n="",r=""]=e.split("/");return{page:n,name:decodeURIComponent(r),query:new URLSearchParams(t).get("q")??""}}var rn=(e,t)=>`#/${e}${t&&`?${new URLSearchParams({q:t}).toString()}`}`,Ye=document.getElementById("first"),Qe=Ye?JSON.parse(Ye.textContent):void 0;Ye?.remove();function Zn(e,t){let[n,r]=b(()=>Qe&&Je(Qe.state,Date.now())),[a,s]=b("");return T(()=>{if(!e)return;let l=new AbortController;return nn("/api/swarm-agent/v1/ui/stream",{event(i,p){s(""),i==="state"?r(d=>Je(p,Date.now(),d)):i==="change"&&r(d=>d&&zt(d,p,Date.now()))},lost:s,refused:t},l.signal),()=>l.abort()},[e]),[n,a]}function Xn(){let[,e]=b(0);T(()=>{let t=setInterval(()=>e(n=>n+1),1e4);return()=>clearInterval(t)},[])}function Yn(){let[e,t]=b(Qe?.session),[n,r]=b(!0),a=Tt(()=>{t(void 0),r(!1)},[]),[s,l]=Zn(n,a),[i,p]=b(on),[d,u]=b(),f=P(null),m=P(null);Xn(),T(()=>{n&&!e&&G("/session").then(t,()=>{})},[n]),T(()=>{let v=()=>{let $=on();p(z=>((z.page!==$.page||z.name!==$.name)&&(scrollTo(0,0),m.current?.focus({preventScroll:!0})),$))},w=$=>{let z=$.target;$.ctrlKey||$.metaKey||$.altKey||$.key.length!==1||$.key===" "||z.closest("input, textarea, select, dialog")||($.key==="/"&&$.preventDefault(),f.current?.focus())};return addEventListener("hashchange",v),addEventListener("keydown",w),()=>{removeEventListener("hashchange",v),removeEventListener("keydown",w)}},[]);let c=i.page==="events"?"events":"",g=v=>{i.page===c?history.replaceState(null,"",rn(c,v)):history.pushState(null,"",rn(c,v)),p({page:c,name:"",query:v})},y=l?"lost":s?.summary.state??"busy",_=i.name||(c?"Events":s?.summary.text??"Cluster");if(T(()=>{document.title=i.name||c?`${_} · Cluster`:_},[_]),!n)return o(Qt,{done:()=>r(!0)});let k=s&&{cluster:s,now:Date.now()-s.skew,act:e?.role==="operate"?u:void 0};return o(S,{children:[o("a",{class:"skip",href:"#main",onClick:v=>(v.preventDefault(),m.current?.focus()),children:"Skip to the content"}),o("nav",{class:"bar","aria-label":"Main",children:[o("a",{href:"#/",class:"home","aria-current":i.page===""?"page":void 0,children:["Cluster",o(L,{level:y})]}),o("a",{href:"#/events","aria-current":i.page==="events"?"page":void 0,children:"Events"}),o("input",{ref:f,type:"search",placeholder:c?"Filter events":"Search","aria-label":c?"Filter events":"Search services and hosts",value:i.query,onInput:v=>g(v.currentTarget.value),onKeyDown:v=>{v.key==="Escape"&&(g(""),v.currentTarget.blur()),v.key==="Enter"&&document.querySelector("main .services a")?.focus()}}),e&&e.name&&o("button",{class:"quiet session",title:`Signed in as ${e.name}`,onClick:()=>{h()},children:"Sign out"})]}),o("div",{class:"trouble",role:"status",children:l&&s&&`${l} This is the state of ${te(s.now).slice(11)}. Connecting again …`}),o("main",{id:"main",ref:m,tabIndex:-1,class:l?"old":"",children:k?o(Qn,{...k,at:i}):o("h1",{class:"state connecting",children:l||"Connecting …"})}),d&&o(Ot,{action:d,close:()=>u(void 0)})]});async function h(){await j("/sign-out").catch(()=>{}),a()}}function Qn({at:e,...t}){let{services:n,nodes:r}=t.cluster;if(e.page==="events")return o(jt,{...t,query:e.query});if(e.page==="services"){let a=Ke(n,e.name);return a?o(Vt,{...t,service:a},a.id):o(sn,{what:"service",name:e.name})}if(e.page==="hosts"){let a=Ke(r,e.name);return a?o(Kt,{...t,host:a},a.id):o(sn,{what:"host",name:e.name})}return o(Yt,{...t,query:e.query})}var sn=({what:e,name:t})=>o(S,{children:[o("h1",{children:["The ",e," ",t," does not exist"]}),o("p",{children:["It may have been removed. ",o("a",{href:"#/events",children:"Events"})," tell when."]})]});gt(o(Yn,{}),document.body);
+/*! preact
+
+The MIT License (MIT)
+
+Copyright (c) 2015-present Jason Miller
+
+Permission is hereby granted, free of charge, to any person obtaining a copy
+of this software and associated documentation files (the "Software"), to deal
+in the Software without restriction, including without limitation the rights
+to use, copy, modify, merge, publish, distribute, sublicense, and/or sell
+copies of the Software, and to permit persons to whom the Software is
+furnished to do so, subject to the following conditions:
+
+The above copyright notice and this permission notice shall be included in all
+copies or substantial portions of the Software.
+
+THE SOFTWARE IS PROVIDED "AS IS", WITHOUT WARRANTY OF ANY KIND, EXPRESS OR
+IMPLIED, INCLUDING BUT NOT LIMITED TO THE WARRANTIES OF MERCHANTABILITY,
+FITNESS FOR A PARTICULAR PURPOSE AND NONINFRINGEMENT. IN NO EVENT SHALL THE
+AUTHORS OR COPYRIGHT HOLDERS BE LIABLE FOR ANY CLAIM, DAMAGES OR OTHER
+LIABILITY, WHETHER IN AN ACTION OF CONTRACT, TORT OR OTHERWISE, ARISING FROM,
+OUT OF OR IN CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE
+SOFTWARE.
+*/

@@ -180,7 +180,7 @@ How to read it:
 - Services restart without delay, update two tasks at a time with the default monitor, and use an image that stops at
   once.
 - For names, traffic and web requests, both systems run at once on three hosts each. Short measurements take turns.
-- The client is on one host and the servers are on another. Published ports are asked at the third. "Host to host" uses
+- The client is on one host and the servers are on another. Published ports are used at a third one. "Host to host" uses
   no cluster network. Swarm's VIPs and published ports need IPVS; `make bench-vm` compares them on virtual machines.
 - Both systems start with bridge netfilter off, as on a freshly booted host. Swarm's engine turns it on.
 - A power failure first cuts the host's link. The time to kill the host is part of both figures.

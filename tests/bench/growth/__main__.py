@@ -215,8 +215,8 @@ def exponent(rows: list[Row], of: Callable[[Row], float], by: Callable[[Row], fl
 
 def table(rows: list[Row]) -> str:
     head = (
-        "| nodes | tasks | join | idle leader | B/s a node | leader's memory idle, full | placed | all RUNNING "
-        "| leader's processor for it | B a task | leader at rest, full | node lost → tasks RUNNING | removed |"
+        "| nodes | tasks | join | idle leader | B/s per node | leader's memory idle, full | placed | all RUNNING "
+        "| leader's CPU time | bytes per task | leader at rest, full | node lost → tasks RUNNING | removed |"
     )
     lines = [head, "|" + " --- |" * 13]
     for row in rows:
@@ -264,11 +264,11 @@ def document(rows: list[Row], date: str) -> str:
     fits = [
         ("time to place", "tasks", exponent(rows, lambda row: row.placed, by_tasks)),
         ("time to all RUNNING", "tasks", exponent(rows, lambda row: row.running, by_tasks)),
-        ("leader's processor to get there", "tasks", exponent(rows, lambda row: row.processor, by_tasks)),
+        ("leader's CPU time to all RUNNING", "tasks", exponent(rows, lambda row: row.processor, by_tasks)),
         ("memory that tasks add", "tasks", exponent(rows, lambda row: row.memory - row.idle_memory, by_tasks)),
         ("removal", "tasks", exponent(rows, lambda row: row.removed, by_tasks)),
-        ("idle leader's processor", "nodes", exponent(rows, lambda row: row.idle_processor, by_nodes)),
-        ("bytes a node and second", "nodes", exponent(rows, lambda row: row.idle_bytes, by_nodes)),
+        ("idle leader's CPU share", "nodes", exponent(rows, lambda row: row.idle_processor, by_nodes)),
+        ("bytes per node and second", "nodes", exponent(rows, lambda row: row.idle_bytes, by_nodes)),
         ("time to join all", "nodes", exponent(rows, lambda row: row.join, by_nodes)),
     ]
     fitted = "\n".join(f"| {what} | {by} | {k:.2f} |" for what, by, k in fits)
@@ -296,7 +296,7 @@ These sizes were not run. Each cost grows from the largest size by its fitted po
 by what each node and task added. The estimates assume a whole core for the leader, a disk that keeps up, and two
 reports per task until it runs (real nodes send up to six).
 
-| nodes | tasks | join | idle leader | all sessions | leader's memory | its processor to place all | removal |
+| nodes | tasks | join | idle leader | all sessions | leader's memory | its CPU time to place all | removal |
 | --- | --- | --- | --- | --- | --- | --- | --- |
 {estimates}
 

@@ -128,7 +128,7 @@ async def run(settings: Settings) -> int:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="swarm-agent", description="Runs this host's part of the cluster.")
+    parser = argparse.ArgumentParser(prog="swarm-agent", description="Run the cluster agent on this host.")
     parser.add_argument("--config", type=Path, default=DEFAULT_FILE, help="settings file (default: %(default)s)")
     arguments = parser.parse_args()
     try:

@@ -105,7 +105,7 @@ def body_length(head: RequestHead) -> int:
     lengths = set(head.headers.get("content-length", ()))
     if encodings:
         if lengths:
-            raise ProtocolError(400, "a request has either a Content-Length or a Transfer-Encoding")
+            raise ProtocolError(400, "a request must not have both Content-Length and Transfer-Encoding")
         if ",".join(encodings).strip().lower() != "chunked":
             raise ProtocolError(501, "unsupported transfer encoding")
         return CHUNKED
@@ -139,7 +139,7 @@ async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
             left = 0
         except asyncio.IncompleteReadError as error:
             if lines or error.partial.strip(b"\r"):
-                raise ProtocolError(400, "the request ends within its head") from None
+                raise ProtocolError(400, "the request headers are incomplete") from None
             return None
         else:
             left -= len(line)
@@ -161,7 +161,7 @@ async def read_body(head: RequestHead, reader: asyncio.StreamReader, writer: asy
     try:
         return await (_read_chunks(reader) if length == CHUNKED else reader.readexactly(length))
     except asyncio.IncompleteReadError:
-        raise ProtocolError(400, "the request ends within its body") from None
+        raise ProtocolError(400, "the request body is incomplete") from None
 
 
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:

@@ -125,7 +125,7 @@ async def pin(context: LocalContext) -> PushRequest:
     if not isinstance(found, ImageInfo):
         where = f"node {wanted.source}" if wanted.source else "a manager (or name another node as the source)"
         reason = f" ({found})" if found else ""
-        raise NotFound(f"image {reference} is not there{reason}; build, pull or load it on {where}")
+        raise NotFound(f"cannot find image {reference}{reason}; build, pull or load it on {where}")
     return replace(wanted, reference=f"{reference.partition('@')[0]}@{found.id}")
 
 

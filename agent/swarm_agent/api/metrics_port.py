@@ -20,7 +20,7 @@ async def serve_metrics(metrics: Metrics, address: str) -> asyncio.Server:
     """Serve the text of `metrics()` at HOST:PORT. Raises ValueError, or OSError if the address cannot be bound."""
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal() or not int(port) < 65536:
-        raise ValueError(f"metrics_addr must be HOST:PORT, as 127.0.0.1:9323, not {address!r}")
+        raise ValueError(f"metrics_addr must be HOST:PORT, such as 127.0.0.1:9323, not {address!r}")
     slots = asyncio.Semaphore(MAX_CONNECTIONS)
 
     async def connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

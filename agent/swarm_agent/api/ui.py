@@ -109,7 +109,7 @@ async def _subscribed(manager: ManagerRole, node: ClusterNode) -> AsyncIterator[
     try:
         await feed.ready.wait()
         if feed.task.done():
-            raise Unavailable("the state cannot be shown now; see the agent's log")
+            raise Unavailable("cannot show the cluster's state now; see the agent's log")
         yield feed
     finally:
         feed.users -= 1

@@ -16,17 +16,17 @@ NODES = 20  # maximum number of nodes that `explain` shows
 
 
 def add_commands(commands: Commands) -> None:
-    add_command(commands, "status", status, "show this host's part, the nodes and the services")
+    add_command(commands, "status", status, "show this host's state, the nodes and the services")
 
     parser = add_command(commands, "explain", explain, "explain the state of a service, task or node")
     parser.add_argument("term", metavar="SERVICE|TASK|NODE", help="a name, an id, an id prefix, or SERVICE.SLOT")
-    parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="if a name is ambiguous")
-    parser.add_argument("--json", action="store_true", help="the agent's answer as it is")
+    parser.add_argument("--kind", choices=("service", "task", "node"), default="", help="kind of object to explain")
+    parser.add_argument("--json", action="store_true", help="print the agent's response as JSON")
 
     parser = add_command(commands, "rebalance", rebalance, "spread tasks over the nodes again")
-    parser.add_argument("service", metavar="SERVICE", nargs="?", default="", help="only this one")
-    parser.add_argument("--dry-run", action="store_true", help="only say what would be moved")
-    parser.add_argument("--auto", choices=("on", "off"), help="whether the cluster does it by itself")
+    parser.add_argument("service", metavar="SERVICE", nargs="?", default="", help="rebalance only this service")
+    parser.add_argument("--dry-run", action="store_true", help="show the planned moves; change nothing")
+    parser.add_argument("--auto", choices=("on", "off"), help="turn automatic rebalancing on or off")
 
     parser = add_command(commands, "update", update, "pause or continue the update of a service")
     parser.add_argument("action", choices=("pause", "continue"))
@@ -44,7 +44,7 @@ def status(agent: Agent, console: Console) -> None:
     console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
-        console.print(f"a worker; managers: {managers}")
+        console.print(f"role: worker; managers: {managers}")
         return
     console.print(nodes_table(agent))
     console.print(services_table(agent))
@@ -93,9 +93,9 @@ def explain(agent: Agent, console: Console, term: str, kind: str, json: bool) ->
         return
     lines = [f"{answer['Kind']} {answer['Name']} ({answer['ID'][:12]})", *(f"  {fact}" for fact in answer["Facts"])]
     if answer["Nodes"]:
-        lines.append("\nnodes for it:")
+        lines.append("\ncandidate nodes:")
         for node in answer["Nodes"][:NODES]:
-            lines.append(f"  {node['Hostname']}: {'; '.join(node['Objections']) or 'could take it'}")
+            lines.append(f"  {node['Hostname']}: {'; '.join(node['Objections']) or 'can run the task'}")
         if len(answer["Nodes"]) > NODES:
             lines.append(f"  and {len(answer['Nodes']) - NODES} more (--json shows all)")
     console.print("\n".join(lines), soft_wrap=True)
@@ -106,7 +106,7 @@ def explain(agent: Agent, console: Console, term: str, kind: str, json: bool) ->
 
 def history_table(steps: list[dict[str, Any]]) -> Table:
     """A table of tasks and why each was created, newest first."""
-    table = plain_table(*(Column(name, no_wrap=True) for name in ("MADE", "TASK", "NODE", "STATE")))
+    table = plain_table(*(Column(name, no_wrap=True) for name in ("CREATED", "TASK", "NODE", "STATE")))
     table.add_column("WHY", overflow="fold")
     for step in steps:
         name, _, task_id = step["Name"].rpartition(".")
@@ -129,18 +129,18 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
     """
     if auto is not None:
         if service or dry_run:
-            raise CommandError("--auto is a setting of the cluster; give neither a service nor --dry-run with it")
+            raise CommandError("--auto applies to the whole cluster; do not combine it with a service or --dry-run")
         agent.set_label(REBALANCE, "auto" if auto == "on" else "")
         console.print(f"automatic rebalancing is {auto}")
         return
     answer = agent.json("/swarm-agent/v1/rebalance", {"Service": service, "DryRun": dry_run})
     moves = answer["Moves"]
     if moves:
-        table = plain_table("SERVICE", "SLOT", "FROM", "TO", "BECAUSE")
+        table = plain_table("SERVICE", "SLOT", "FROM", "TO", "REASON")
         for move in moves:
             table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
         console.print(table)
-    word = "would be moved" if dry_run else "are being moved, one of a service at a time"
+    word = "would be moved" if dry_run else "are being moved, one at a time per service"
     nothing = "nothing to move now" if answer["LeftAlone"] else "all services are balanced"
     console.print(f"{len(moves)} tasks {word}" if moves else nothing)
     for left in answer["LeftAlone"]:

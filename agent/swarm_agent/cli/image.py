@@ -28,13 +28,13 @@ ID = 12  # characters of an image's id that are shown
 
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "image", "show and distribute images", __doc__)
-    parser = add_command(actions, "ls", ls, "which hosts have which images")
-    parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="only this one, host by host")
-    parser = add_command(actions, "push", push, "give an image to hosts")
-    parser.add_argument("image", metavar="IMAGE", help="an image of a manager")
+    parser = add_command(actions, "ls", ls, "list the images of all hosts")
+    parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="show only this image, for each host")
+    parser = add_command(actions, "push", push, "send an image to hosts")
+    parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
     parser.add_argument("nodes", metavar="NODE", nargs="*", help="names or ids (default: all hosts)")
-    parser.add_argument("--from", dest="source", metavar="NODE", default="", help="whose image (default: a manager's)")
-    parser = add_command(actions, "sharing", sharing, "whether hosts give images to each other")
+    parser.add_argument("--from", dest="source", metavar="NODE", default="", help="source node (default: a manager)")
+    parser = add_command(actions, "sharing", sharing, "turn image sharing between hosts on or off")
     parser.add_argument("state", choices=("on", "off"))
 
 

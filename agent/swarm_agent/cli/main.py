@@ -19,7 +19,7 @@ UNFOLDED = 400  # output width when not on a terminal: wider than any row
 
 def build_parser() -> argparse.ArgumentParser:
     """The command line: `swarmctl [--socket PATH] VERB …`."""
-    parser = argparse.ArgumentParser(prog="swarmctl", description="Asks the cluster agent on this host.")
+    parser = argparse.ArgumentParser(prog="swarmctl", description="Inspect and manage the cluster from this host.")
     parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
     commands = parser.add_subparsers(required=True, metavar="VERB")
     for module in (cluster, top, image, snapshot, network, ui):

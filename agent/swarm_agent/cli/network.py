@@ -25,10 +25,10 @@ DNS_TIMEOUT = 3.0  # seconds
 
 def add_commands(commands: Commands) -> None:
     parser = add_command(commands, "members", members, "show which hosts are alive according to gossip, and why")
-    parser.add_argument("--explain", metavar="NODE|TASK", help="say why that node or task is seen as it is")
+    parser.add_argument("--explain", metavar="NODE|TASK", help="explain the state of this node or task")
     parser.add_argument("--json", action="store_true", help="print everything as JSON")
     parser.add_argument(
-        "--seconds", type=float, default=1.0, help="measure rates over this time; 0: none (default: %(default)s)"
+        "--seconds", type=float, default=1.0, help="seconds to measure rates; 0 skips them (default: %(default)s)"
     )
 
     parser = add_command(commands, "dns", dns, "look up a name as containers see it")
@@ -36,7 +36,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--type", choices=DNS_TYPES, default="A", help="type of records (default: %(default)s)")
 
     parser = add_command(commands, "mesh", mesh, "show published ports and VIPs as this host has programmed them")
-    parser.add_argument("what", metavar="PORT|VIP|SERVICE", nargs="?", default="", help="show only this")
+    parser.add_argument("what", metavar="PORT|VIP|SERVICE", nargs="?", default="", help="show only this entry")
     parser.add_argument("--json", action="store_true", help="print JSON")
 
 
@@ -56,7 +56,7 @@ def members(agent: Agent, console: Console, explain: str | None, json: bool, sec
     """
     if explain is not None:
         if not explain.strip():
-            raise CommandError("--explain needs a node or a task: an id, its beginning, or a node's name")
+            raise CommandError("--explain needs a node or a task: an id, an id prefix, or a node's name")
         for line in agent.json(f"/swarm-agent/v1/explain?term={quote(explain.strip())}")["Lines"]:
             console.print(line, soft_wrap=True)
         return
@@ -103,7 +103,7 @@ def summary(view: Mapping[str, Any], rates: Mapping[str, float]) -> str:
         "deaths": "deaths declared",
         "deaths_averted": "averted",
         "refutations": "accusations refuted",
-        "pauses": "stops of this process",
+        "pauses": "pauses of this process",
     }
     lines.append("since start: " + ", ".join(f"{counters.get(name, 0)} {text}" for name, text in labels.items()))
     refused = {name.removeprefix("refused_"): n for name, n in counters.items() if name.startswith("refused_") and n}
@@ -168,7 +168,7 @@ def dns(agent: Agent, console: Console, name: str, type: str) -> None:
     except SettingsError as error:
         raise CommandError(str(error)) from None
     if not port:
-        raise CommandError("names are not served to this host: dns_port is 0 in the agent's settings")
+        raise CommandError("cannot look up names on this host: dns_port is 0 in the agent's settings")
     names, kind = questions(agent, name, type)
     records = [record for one in names for record in ask(one, kind, port)]
     if not records:
@@ -218,7 +218,7 @@ def mesh(agent: Agent, console: Console, what: str, json: bool) -> None:
     report = agent.json("/swarm-agent/v1/mesh")
     shown = [item for item in report["frontends"] if matches(item, what)]
     if what and not shown:
-        raise CommandError(f"no published port, VIP or service {what} is balanced on this host")
+        raise CommandError(f"this host balances no published port, VIP or service {what}")
     if json:
         console.print_json(data={**report, "frontends": shown})
         return

@@ -27,14 +27,14 @@ VARIABLE = "SWARMCTL_PASSPHRASE"
 
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "snapshot", "save, check and restore the cluster's state", __doc__)
-    saving = add_command(actions, "save", save, "save the state of the running cluster; on a manager")
+    saving = add_command(actions, "save", save, "save the state of the running cluster (managers only)")
     checking = add_command(actions, "check", check, "verify a file and show what it holds")
     restoring = add_command(actions, "restore", restore, "restore the cluster on a host that is in no cluster")
     for action in (saving, checking, restoring):
         action.add_argument("file", type=Path, metavar="FILE")
-        action.add_argument("--key-file", type=Path, help=f"file with the secret (else ${VARIABLE}, or you are asked)")
+        action.add_argument("--key-file", type=Path, help=f"file with the secret (default: ${VARIABLE} or a prompt)")
     for name in ("listen", "advertise", "data-path"):
-        restoring.add_argument(f"--{name}-addr", default="", help="as of `docker swarm init`")
+        restoring.add_argument(f"--{name}-addr", default="", help="same as for `docker swarm init`")
 
 
 def save(agent: Agent, console: Console, file: Path, key_file: Path | None) -> None:
@@ -84,7 +84,7 @@ def restore(
         }
         node_id = agent.json("/swarm-agent/v1/restore", request)
     console.print(f"The cluster is restored; this node ({node_id}) is its only manager.")
-    console.print("Let other hosts join with the tokens of `docker swarm join-token`.")
+    console.print("To add other hosts, get a token with `docker swarm join-token`.")
 
 
 def inspect(path: Path, secret: bytes) -> tuple[ArchiveHead, dict[str, int]]:

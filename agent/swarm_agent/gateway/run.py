@@ -36,7 +36,7 @@ async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> 
         say(f"http://127.0.0.1:{actual}/?token={token}")
 
     sign_in = LocalSignIn(User(name, Role.VIEW if view else Role.OPERATE), invite)
-    say("Open this address. It works once; then the next one is printed. Ctrl-C ends the page.")
+    say("Open this address. It works once; a new one then appears here. Ctrl-C stops the server.")
     invite(sign_in.invitation)
     await _serve(Gateway(Upstream(socket), sign_in), listener, None)
 
@@ -46,7 +46,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
     and key, else those of this host. Raises OSError and ValueError."""
     address, _, port = listen.rpartition(":")
     if not port.isdecimal():
-        raise ValueError("write [ADDRESS]:PORT, as :8443 or 10.0.0.5:8443")
+        raise ValueError("use the form [ADDRESS]:PORT, such as :8443 or 10.0.0.5:8443")
     cert, key = files or certificate.files()
     context = certificate.context(cert, key)
     address = address.strip("[]")
@@ -55,7 +55,7 @@ async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, 
     listener = sockets.create_server((address, int(port)), family=family, dualstack_ipv6=dual)
     say(f"The page is at https://{address or sockets.gethostname()}:{port}/ (tokens: swarmctl ui token create)")
     if (cert, key) not in (files, certificate.OPERATORS):
-        say(f"Its certificate is signed by itself: SHA-256 {certificate.fingerprint(cert)}")
+        say(f"Its certificate is self-signed: SHA-256 {certificate.fingerprint(cert)}")
     upstream = Upstream(socket)
     sign_in = ClusterTokens(lambda: upstream.call("GET", "/swarm-agent/v1/page-tokens", ITSELF))
     renewing = asyncio.create_task(_follow_renewals(context, cert, key), name="certificate")

@@ -191,7 +191,7 @@ class Gateway:
         if not is_allowed(user.role, request.method, path):
             if user.role is Role.VIEW and is_allowed(Role.OPERATE, request.method, path):
                 return refusal(403, "this token is read-only; changes need the role operate")
-            return refusal(403, "the page does not pass on this request")
+            return refusal(403, "the web page does not allow this request")
         return await self.upstream.forward(request, path, user)
 
     async def _terminal(self, request: web.Request, user: User) -> web.StreamResponse:

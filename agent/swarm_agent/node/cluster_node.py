@@ -276,7 +276,7 @@ class ClusterNode:
                         if self._membership is membership and not self._is_joining:
                             await self._move(membership, address)
             except Exception:  # keep watching
-                log.exception("cannot continue at a new address")
+                log.exception("cannot switch to this host's new address")
 
     async def _move(self, membership: Membership, address: str) -> None:
         state = address_change.moved(membership.state, address)
@@ -324,7 +324,7 @@ class ClusterNode:
         try:
             await manager.store.update(lambda tx: bootstrap.take_over(tx, request, state.node_id, self._rng))
         except ClusterError as error:
-            raise BadRequest(f"this manager is the only one now, but other settings are refused: {error}") from error
+            raise BadRequest(f"this node is now the only manager, but the new settings failed: {error}") from error
         return state.node_id
 
     async def restore(self, request: RestoreRequest, secret: bytes) -> str:

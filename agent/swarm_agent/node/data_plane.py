@@ -413,4 +413,4 @@ def _verified(decode: Callable[[bytes], R], value: bytes, owner: str, key: str) 
 @lru_cache(maxsize=1 << 10)
 def _warn_once(owner: str) -> None:
     """Log this once for each node."""
-    log.warning("ignoring announcements in the name of node %s: the leader did not sign them", owner)
+    log.warning("ignoring announcements for node %s: the leader did not sign them", owner)

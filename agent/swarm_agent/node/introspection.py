@@ -46,8 +46,8 @@ class Introspection:
         stored = [task.id for task in view.all(Task) if task.id.startswith(term)] if view is not None and term else []
         tasks = sorted({*known, *stored})[:MAX_MATCHES]
         if not tasks:
-            hint = "" if view is not None else "; this host is a worker, ask on a manager about other tasks"
-            raise NotFound(f"no node and no task {term!r} is known here{hint}")
+            hint = "" if view is not None else "; this host is a worker, so ask on a manager about other tasks"
+            raise NotFound(f"this host knows no node or task {term!r}{hint}")
         return [line for id in tasks for line in explain_task(gossip, view, id)]
 
     async def metrics(self) -> str:
@@ -104,7 +104,7 @@ def _explain_node(gossip: GossipNode, view: View | None, id: str) -> list[str]:
         message = f" ({node.status.message})" if node.status.message else ""
         lines.append(f"Its state is {node.status.state}{message}, its availability {node.spec.availability}.")
     elif view is not None:
-        lines.append("It was removed from the cluster. The next change of the gossip key shuts it out.")
+        lines.append("It was removed from the cluster. The next gossip key rotation excludes it.")
     return lines
 
 
@@ -122,7 +122,7 @@ def explain_task(gossip: GossipNode, view: View | None, id: str) -> list[str]:
     if rows:
         return [*lines, *rows]
     if task is not None and task.node_id and not attaches(task):
-        return [*lines, "It is on no cluster network, so other hosts need no row of it."]
+        return [*lines, "It is on no cluster network, so other hosts need no row for it."]
     if task is not None and task.node_id:
         return [*lines, inspect.explain_row(gossip.core, ENDPOINTS, id, task.node_id)]
-    return [*lines, f"No host has published a row of task {id}: only tasks that run have one."]
+    return [*lines, f"No host has published a row for task {id}: only running tasks have one."]

@@ -248,7 +248,7 @@ class ManagerRole:
         )
         await leader.start()
         self._leader = leader
-        log.info("this manager leads (raft member %d)", self.state.raft_id)
+        log.info("this manager is now the leader (raft member %d)", self.state.raft_id)
 
     def _all_hold(self, keys: Sequence[bytes]) -> bool:
         return self.keys_settled(keys, {node.id for node in self.store.view().all(Node)})
@@ -257,7 +257,7 @@ class ManagerRole:
         leader, self._leader = self._leader, None
         if leader is not None:
             await leader.stop()
-            log.info("this manager no longer leads")
+            log.info("this manager is no longer the leader")
 
     async def _retire(self, raft: RaftNode, following: asyncio.Task[None]) -> None:
         """Stop leading at shutdown. Transfer leadership first, so that the others need not wait for an election."""

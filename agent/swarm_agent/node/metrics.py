@@ -103,8 +103,8 @@ class LoopLag:
         """The histogram, and the longest delay since the start."""
         name = "swarm_loop_lag_seconds"
         return [
-            histogram(name, "Delay of what was due on the agent's event loop.", self.delays),
-            gauge(f"{name}_worst", "Longest such delay since the start.", self.worst),
+            histogram(name, "Delay of timers on the agent's event loop.", self.delays),
+            gauge(f"{name}_worst", "Longest event loop delay since the agent started.", self.worst),
         ]
 
 
@@ -115,7 +115,7 @@ def process() -> list[str]:
     return [
         gauge("process_resident_memory_bytes", "Resident memory.", pages * resource.getpagesize()),
         counter("process_cpu_seconds_total", "CPU time, user and system.", usage.ru_utime + usage.ru_stime),
-        gauge("process_start_time_seconds", "Start of this process, Unix time.", round(_started, 1)),
+        gauge("process_start_time_seconds", "Start time of this process, in Unix time.", round(_started, 1)),
     ]
 
 
@@ -140,7 +140,7 @@ def gossip(stats: Mapping[str, int]) -> list[str]:
     queues = {name: rest.pop(f"queue_{name}", 0) for name in QUEUES}
     families = [
         gauges("swarm_gossip_members", "Other members that this node knows, by state.", "state", take("members_")),
-        gauges("swarm_gossip_queue", "Facts that wait to be sent, by class.", "class", queues),
+        gauges("swarm_gossip_queue", "Messages in the gossip queue, by class.", "class", queues),
         counters("swarm_gossip_refused_total", "Packets refused, by reason.", "reason", take("refused_")),
         counters("swarm_gossip_streams_total", "TCP exchanges opened, failed or refused.", "kind", take("streams_")),
         *(gauge(f"swarm_gossip_{name}", _GOSSIP_HELP[name], rest.pop(name)) for name in GOSSIP_GAUGES),
@@ -152,24 +152,24 @@ def gossip(stats: Mapping[str, int]) -> list[str]:
 
 _GOSSIP_HELP = {
     "health": "Local health score, 0 (healthy) to 7. Timeouts are multiplied by the score + 1.",
-    "rows": "Rows held, of all owners.",
-    "owners": "Owners of rows held.",
+    "rows": "Rows stored on this host, from all owners.",
+    "owners": "Nodes whose rows this host stores.",
     "repairs": "Owners whose rows are being repaired now.",
-    "pulls_running": "Row exchanges over TCP under way.",
+    "pulls_running": "Row exchanges over TCP in progress.",
     "packets_sent": "Packets sent.",
-    "packets_received": "Packets received, refused ones too.",
+    "packets_received": "Packets received, including refused ones.",
     "bytes_sent": "Bytes of packets sent.",
     "bytes_received": "Bytes of packets received.",
-    "probes": "Probes begun.",
-    "probes_failed": "Probes without an answer by any way: each made a suspicion.",
-    "probes_tcp_only": "Probes answered by TCP only: UDP is blocked on the way.",
-    "suspicions": "Suspicions begun or heard of.",
+    "probes": "Probes started.",
+    "probes_failed": "Probes that got no answer on any path. Each started a suspicion.",
+    "probes_tcp_only": "Probes answered only over TCP, because UDP is blocked.",
+    "suspicions": "Suspicions that this node started or received.",
     "deaths": "Members declared dead.",
-    "deaths_averted": "Deaths not declared because the suspect spoke at the last moment.",
+    "deaths_averted": "Suspicions restarted because the suspect still sent packets.",
     "refutations": "Accusations against this node that it refuted.",
-    "unsigned_members": "Announcements of members that were ignored because the leader had not signed them.",
-    "pauses": "Stops of this process that were longer than 0.2 s.",
-    "pulls": "Repairs of rows asked for.",
+    "unsigned_members": "Member announcements ignored because the leader had not signed them.",
+    "pauses": "Pauses of this process longer than 0.2 s.",
+    "pulls": "Row repairs that this node requested.",
     "digest_syncs": "Full exchanges because digests differed.",
 }
 
@@ -179,8 +179,8 @@ def network(manager: NetworkReconciler) -> list[str]:
     return [
         counter("swarm_network_rounds_total", "Comparisons of the kernel with the plan.", counts["rounds"]),
         counter("swarm_network_operations_total", "Changes made to the kernel.", counts["operations"]),
-        counter("swarm_network_repairs_total", "Rounds that put back what others had changed.", counts["repairs"]),
-        gauge("swarm_network_failures", "What could not be applied in the last round.", len(manager.failures)),
+        counter("swarm_network_repairs_total", "Rounds that reverted external changes.", counts["repairs"]),
+        gauge("swarm_network_failures", "Changes that failed in the last round.", len(manager.failures)),
         gauge("swarm_network_generation", "Newest generation of tables in the kernel.", manager.applied_generation),
     ]
 
@@ -203,7 +203,7 @@ def raft(status: Status) -> list[str]:
     ]
     if status.leads:
         active = sum(member.active for member in status.members)
-        families.append(gauge("swarm_raft_members_active", "Members heard of lately, itself too (leader).", active))
+        families.append(gauge("swarm_raft_members_active", "Leader only: active members, including itself.", active))
     return families
 
 
@@ -211,17 +211,17 @@ def store(part: Store) -> list[str]:
     """The store's state on this manager, and its latencies."""
     return [
         gauge("swarm_store_index", "Log index of the store.", part.index),
-        gauge("swarm_store_queue", "Writes that wait for their turn.", part.queued),
-        histogram("swarm_store_read_tx_latency_seconds", "Wait for an up-to-date state to read.", part.read_times),
-        histogram("swarm_store_write_tx_latency_seconds", "Wait for a write, with its queue.", part.write_times),
-        histogram("swarm_raft_transaction_latency_seconds", "Commit of a log entry by a majority.", part.entry_times),
+        gauge("swarm_store_queue", "Writes waiting in the queue.", part.queued),
+        histogram("swarm_store_read_tx_latency_seconds", "Time a read waits for current state.", part.read_times),
+        histogram("swarm_store_write_tx_latency_seconds", "Write time, including queueing.", part.write_times),
+        histogram("swarm_raft_transaction_latency_seconds", "Time to commit a log entry.", part.entry_times),
     ]
 
 
 def node(cluster_id: str, node_id: str, manages: bool) -> list[str]:
     """This host's node id, cluster id and role."""
     return [
-        family("swarm_node_info", "gauge", "Ids.", {_labels(swarm_id=cluster_id, node_id=node_id): 1}),
+        family("swarm_node_info", "gauge", "Cluster and node id.", {_labels(swarm_id=cluster_id, node_id=node_id): 1}),
         gauge("swarm_node_manager", "1 on managers.", manages),
     ]
 
@@ -233,8 +233,8 @@ def cluster(objects: Mapping[str, int], counts: Counts, leads: bool) -> list[str
     return [
         gauge("swarm_manager_leader", "1 while this manager leads.", leads),
         gauges("swarm_manager_nodes", "Nodes, by state.", "state", nodes),
-        gauges("swarm_manager_tasks_total", "Tasks, also ended ones, by observed state.", "state", tasks),
+        gauges("swarm_manager_tasks_total", "Tasks by observed state, including ended tasks.", "state", tasks),
         *(gauge(f"swarm_manager_{kind}s_total", f"Number of {kind}s.", objects[kind]) for kind in COUNTED),
-        histogram("swarm_dispatcher_scheduling_delay_seconds", "From creating to running a task.", counts.start_times),
+        histogram("swarm_dispatcher_scheduling_delay_seconds", "Task creation to running state.", counts.start_times),
         counter("swarm_task_failures_total", "Tasks that failed or were rejected.", counts.failures),
     ]

@@ -235,7 +235,7 @@ class SessionClient:
                 log.info("closing the session with %s: gossip reports it as dead", address)
                 return
             if (leader := self._node.leader_by_raft()) not in ("", led, address):
-                log.info("closing the session with %s: %s leads now", address, leader)
+                log.info("closing the session with %s: %s is now the leader", address, leader)
                 return
             if self._new_description:
                 self._new_description = False

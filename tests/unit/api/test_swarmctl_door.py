@@ -142,7 +142,7 @@ async def test_rebalance_spreads_tasks_and_explain_reports_the_reason(led: Door)
     plan = await ctl(led, "rebalance", "--dry-run")
     assert "2 tasks would be moved" in plan and "node first has 4 tasks of the service, node second has 0" in plan
     printed = await ctl(led, "rebalance")
-    assert "2 tasks are being moved, one of a service at a time" in printed
+    assert "2 tasks are being moved, one at a time per service" in printed
     await shows(led, "all services are balanced", "rebalance", "--dry-run")
     there = Counter(task.node_id for task in led.store.view().all(Task) if is_live(task))
     assert sorted(there.values()) == [2, 2]

@@ -137,7 +137,7 @@ def test_auto_changes_only_the_rebalance_label(agent, word, labels):
 
 
 def test_auto_cannot_be_combined_with_a_service(agent):
-    with pytest.raises(SystemExit, match="--auto is a setting of the cluster"):
+    with pytest.raises(SystemExit, match="--auto applies to the whole cluster"):
         main(["--socket", str(agent), "rebalance", "web", "--auto", "on"])
 
 

@@ -295,7 +295,7 @@ def test_certificates_from_an_external_authority_are_checked(old, new):
         (old.issue(csr, IDENTITY, NOW, YEAR), "not signed by the cluster's root"),
         (_member(new, "").cert, "key that was not requested"),
         ("nonsense", "cannot be used"),
-        (nameless(new, csr), "left out the host name swarm-"),
+        (nameless(new, csr), "left out the requested host name swarm-"),
     ]:
         with pytest.raises(signing.SigningFailed, match=text):
             signing.check_external(bad, new.cert, csr, IDENTITY)

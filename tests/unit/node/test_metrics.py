@@ -177,7 +177,7 @@ async def test_the_port_serves_metrics_and_nothing_else() -> None:
 
 @pytest.mark.parametrize("address", ["9323", "host:", ":1", "host:99999"])
 async def test_an_invalid_address_is_refused_with_an_example(address: str) -> None:
-    with pytest.raises(ValueError, match=r"HOST:PORT, as 127\.0\.0\.1:9323"):
+    with pytest.raises(ValueError, match=r"HOST:PORT, such as 127\.0\.0\.1:9323"):
         await serve_metrics(lambda: asyncio.sleep(0, ""), address)
 
 
@@ -205,7 +205,7 @@ async def test_a_task_is_explained_by_its_state_and_its_row() -> None:
         assert "n9 is no known member" in explain_task(gossip, view, "there")[1]
         assert "on no cluster network" in explain_task(gossip, view, "alone")[1]
         assert "on no node yet" in explain_task(gossip, view, "waits")[0]
-        assert "only tasks that run have one" in explain_task(gossip, None, "nothing")[0]
+        assert "only running tasks have one" in explain_task(gossip, None, "nothing")[0]
     finally:
         await gossip.stop()
 

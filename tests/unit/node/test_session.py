@@ -81,7 +81,7 @@ async def test_a_session_is_closed_when_raft_has_another_leader(two, session, kn
     assert known.states == [True]
     known.leader = two[1].address
     await until(lambda: known.states[:3] == [True, False, True])
-    assert f"closing the session with {two[0].address}: {two[1].address} leads now" in caplog.text
+    assert f"closing the session with {two[0].address}: {two[1].address} is now the leader" in caplog.text
 
 
 async def test_dead_managers_are_tried_last_and_the_raft_leader_first(two, session, known):

@@ -163,7 +163,7 @@ def _explain_missing(reference: str, nodes: Iterable[Node], found: Iterable[str]
     holders = [_name(node) for node in nodes if node.id in found]
     if holders:
         return (
-            f"only {', '.join(holders)} has it, which is a worker; if that copy is right, "
+            f"only workers have it ({', '.join(holders)}); if you trust that copy, "
             f"run: swarmctl image push {reference} --from {holders[0]}"
         )
     down = [_name(node) for node in nodes if node.status.state != "ready"]

@@ -121,7 +121,7 @@ async def _raft_member_in(request: web.Request) -> RaftJoin:
     try:
         split_host_port(asked.address)
     except ValueError as error:
-        raise InvalidArgument(f"the address of a raft member is wrong: {error}") from None
+        raise InvalidArgument(f"invalid raft member address: {error}") from None
     return asked
 
 

@@ -59,7 +59,7 @@ def peer_certificate(request: web.Request) -> bytes:
     connection = transport.get_extra_info("ssl_object") if transport is not None else None
     der: bytes | None = connection.getpeercert(binary_form=True) if connection is not None else None
     if not der:
-        raise Forbidden("a node certificate of this cluster is needed here")
+        raise Forbidden("this request needs a node certificate of this cluster")
     return der
 
 

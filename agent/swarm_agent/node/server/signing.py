@@ -113,7 +113,7 @@ def check_external(cert: str, root: str, csr: str, identity: Identity) -> str:
         raise SigningFailed("it signed a key that was not requested")
     unit = ROLE_UNITS[identity.role]
     if not authority.has_name(leaf, unit):  # clients recognize a manager by it
-        raise SigningFailed(f"it left out the host name {unit} that it was asked for")
+        raise SigningFailed(f"it left out the requested host name {unit}")
     if not authority.trusted(cert, root):
         raise SigningFailed("its certificate is not signed by the cluster's root")
     return "".join(authority.certificates_in(cert))

@@ -1,4 +1,4 @@
-"""The audit log: one line of JSON for each change, with who asked for it.
+"""The audit log: one line of JSON for each change, including who requested it.
 
 It is part of the agent's log: `journalctl -u swarm-agent -o cat | sed -n 's/^INFO swarm_agent.audit: //p'`. The host
 that receives a command logs the user. The leader also logs the forwarding node, identified by its certificate. Bodies

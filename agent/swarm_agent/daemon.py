@@ -105,7 +105,7 @@ async def run(settings: Settings) -> int:
     door = FrontDoor(node, front_engine, listen(settings.socket, settings.socket_group))
     await node.start()
     metrics = await open_metrics(node, settings.metrics_addr)
-    # As with dockerd, requests and systemd wait until the node takes part in its cluster.
+    # As with dockerd, requests and systemd wait until the node is active in its cluster.
     settling = asyncio.create_task(node.settled(), name="settling")
     await asyncio.wait((settling, ended), return_when=asyncio.FIRST_COMPLETED)
     settling.cancel()

@@ -34,7 +34,7 @@ class EngineError(ClusterError):
 
 
 class EngineRefusal(EngineError):
-    """The engine answered with an error. `str()` is its own message, which Swarm shows to users as it is."""
+    """The engine answered with an error. `str()` is its message, which Swarm shows to users unchanged."""
 
     def __init__(self, status: int, message: str) -> None:
         self.status = status
@@ -48,7 +48,7 @@ class EngineGone(EngineError):
 
 
 class _Connector(aiohttp.BaseConnector):
-    """Takes a new connection from `connect` for each request."""
+    """Calls `connect` to open a new connection for each request."""
 
     def __init__(self, connect: Connect) -> None:
         super().__init__(limit=0, force_close=True)

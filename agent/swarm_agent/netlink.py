@@ -26,7 +26,7 @@ _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 
 Fields = Mapping[int, "bytes | int | str | Fields | None"]
-"""Attributes to send, by kind. A number has 32 bits in host byte order, a text ends in NUL, and None is left out."""
+"""Attributes to send, by kind. A number has 32 bits in host byte order, a string ends in NUL, and None is left out."""
 
 
 class Attributes(dict[int, bytes]):

@@ -1,4 +1,4 @@
-"""What handlers get with a request, and how a routing table selects a handler.
+"""Request contexts for handlers, and route matching.
 
 In a context, `term` is the {id} of the route: an id, a name or an id prefix.
 """
@@ -26,7 +26,7 @@ H = TypeVar("H")
 
 class Context(msgspec.Struct, frozen=True):
     """A request about the cluster's state. If this node is not a manager, `role` is the error to report. Handlers
-    meet it only when they need the store, so an invalid request is reported first, as in Swarm."""
+    raise it only when they need the store, so they report an invalid request first, as in Swarm."""
 
     request: Request
     term: str

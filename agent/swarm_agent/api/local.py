@@ -1,6 +1,6 @@
-"""The routing tables of the calls that the front door does not pass on to the engine, and the calls about this node.
+"""Routing tables for the calls that the agent answers itself, and handlers for the calls about this node.
 
-Other calls add the cluster's part to the engine's answer (/info, /networks). Calls about the cluster's state go to
+Other calls add cluster data to the engine's response (/info, /networks). Calls about the cluster's state go to
 cluster.py, here or on the leader.
 """
 

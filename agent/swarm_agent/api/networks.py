@@ -245,12 +245,12 @@ def _pool(config: IPAMConfig) -> dict[str, Any]:
 
 
 def _peers(network: Network, view: View) -> list[dict[str, str]]:
-    """The hosts that have the network, that is, their own address on it."""
+    """The hosts that have their own address on the network."""
     return [{"Name": node.id[:12], "IP": node.status.addr} for node in view.all(Node) if network.id in node.attachments]
 
 
 def _services(network: Network, view: View) -> dict[str, Any]:
-    """What `docker network inspect --verbose` shows: the network's services with their running tasks."""
+    """The network's services with their running tasks, for `docker network inspect --verbose`."""
     if network.spec.ingress:
         found = [service for service in view.all(Service) if _vip(network, service)]
     else:

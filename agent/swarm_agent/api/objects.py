@@ -112,7 +112,7 @@ async def unlock_key(context: Context) -> Response:
 async def list_nodes(context: Context) -> Response:
     filters = parse_filters(context.request, NODE_FILTERS)
     roles = check_words(filters, "role", nodes.ROLES)
-    # Swarm's nodes are always accepted; the filter remains from a plan to accept them manually.
+    # Swarm always accepts nodes. The filter is left over from a planned manual approval step.
     membership = check_words(filters, "membership", ("accepted", "pending"))
     view = await context.store.read()
     found = [

@@ -25,7 +25,7 @@ from .filters import parse_filters
 from .message import EMPTY, Response, json_response
 
 _MODES = ("", "default", "bridge", "host", "none", "nat", "private")
-MAC_IN_ENDPOINT = (1, 44)  # older engines take one MAC for the whole container
+MAC_IN_ENDPOINT = (1, 44)  # older engines accept only one MAC for the whole container
 _WORDS = {"true": True, "1": True, "false": False, "0": False}
 
 
@@ -190,7 +190,7 @@ class _Networking(msgspec.Struct):
 
 
 class _Create(msgspec.Struct):
-    """As `_Connect`."""
+    """The fields of a create request that the agent reads."""
 
     host: dict[str, Any] | None = msgspec.field(default=None, name="HostConfig")
     networking: _Networking | None = msgspec.field(default=None, name="NetworkingConfig")

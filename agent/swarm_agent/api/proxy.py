@@ -21,7 +21,7 @@ from swarm_agent.engine import gone, hung_up
 from .http1 import CHUNKED, ProtocolError, RequestHead, body_length
 
 BUFFER = 128 * 1024
-SHORT = 4096  # body bytes sent with the head; the engine's first read takes no more
+SHORT = 4096  # body bytes sent with the head; the size of the engine's first read
 POLL = 1.0  # seconds between checks of a half-closed client
 LINGER = 2.0  # seconds a client gets to notice the end of the response before its connection is closed
 

@@ -69,7 +69,7 @@ def shown(cluster: Cluster) -> Cluster:
 
 
 async def _swarm_section(node: ClusterNode) -> dict[str, Any]:
-    """What /info shows under "Swarm". Without a quorum, it has this manager's local view and the error."""
+    """The "Swarm" section of /info. Without a quorum, it has this manager's local view and the error."""
     peers = [{"NodeID": peer.node_id, "Addr": peer.addr} for peer in node.remote_managers()]
     section: dict[str, Any] = {
         "NodeID": node.node_id,

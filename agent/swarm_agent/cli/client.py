@@ -1,4 +1,4 @@
-"""What all commands share: their declaration, the table style, and HTTP over the agent's unix socket."""
+"""Shared helpers for commands: declaration, table style, and HTTP over the agent's unix socket."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 
 
 def add_command(commands: Commands, name: str, run: Callable[..., None], summary: str) -> argparse.ArgumentParser:
-    """Declare a command. The docstring of `run` is its help text. `run` raises CommandError on failure, and names as
-    its parameters what it needs: `agent`, `console`, and the arguments that the caller adds to the returned parser."""
+    """Declare a command. The docstring of `run` is its help text. `run` raises CommandError on failure, and its
+    parameters can be `agent`, `console`, and any argument that the caller adds to the returned parser."""
     parser = commands.add_parser(name, help=summary, description=inspect.getdoc(run), formatter_class=_AS_WRITTEN)
     parser.set_defaults(run=run)
     return parser
@@ -46,7 +46,7 @@ class CommandError(Exception):
 
 
 class NoAnswer(CommandError):
-    """The agent cannot be reached, or its response broke off."""
+    """The agent cannot be reached, or its response is incomplete."""
 
 
 @dataclass

@@ -250,7 +250,7 @@ def heading(report: dict[str, Any]) -> str:
 
 
 def mesh_table(frontends: list[dict[str, Any]], balancer: str) -> Table:
-    """A line for each task; ports and VIPs are named once."""
+    """A table with one row per task. Each port or VIP appears only in its first row."""
     found = Table("port / VIP", "network", "programmed", "task", "address", "on", "state")
     if balancer == "ipvs":
         found.add_column("connections", justify="right")

@@ -38,7 +38,7 @@ class TaskCell(NamedTuple):
     state: str
 
     def text(self) -> Text:
-        """Its name, and its state if it does not run yet."""
+        """The task's name, and its state if it is not running yet."""
         text = Text(self.name, self.style)
         return text if self.state == "running" else text.append(f"({self.state})", "yellow")
 
@@ -92,7 +92,7 @@ def head(state: State, error: str = "") -> list[Text]:
 
 
 def problems(state: State, width: int = ALL, height: int = ALL) -> list[Text]:
-    """What needs attention and why, the worst first. A reason that is too long for its line gets lines of its own."""
+    """Render the problems and their reasons, worst first. A long reason continues on separate lines."""
     lines: list[Text] = []
     found = state["summary"]["problems"]
     for number, problem in enumerate(found):
@@ -227,7 +227,7 @@ def side_by_side(parts: Iterable[Text], widths: Iterable[int]) -> Text:
 
 
 def services(state: State, now: int, width: int = ALL, height: int = ALL) -> list[Text]:
-    """A heading and a line for each service, first those that need attention."""
+    """A heading and a line for each service, starting with those that need attention."""
     troubled = {problem["id"] for problem in state["summary"]["problems"]}
     found = sorted(state["services"].values(), key=lambda one: (one["id"] not in troubled, natural(one["name"])))
     hidden = len(found) + 1 - height

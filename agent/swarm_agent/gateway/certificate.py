@@ -39,7 +39,7 @@ def files() -> tuple[Path, Path]:
     """
     if all(file.exists() for file in OPERATORS):
         return OPERATORS
-    folder = Path(os.environ.get("STATE_DIRECTORY", "/var/lib/swarm-agent/page"))  # systemd's, else the agent's
+    folder = Path(os.environ.get("STATE_DIRECTORY", "/var/lib/swarm-agent/page"))  # systemd sets this variable
     cert, key = folder / "page.crt", folder / "page.key"
     now = datetime.datetime.now(datetime.UTC)
     if not cert.exists() or x509.load_pem_x509_certificate(cert.read_bytes()).not_valid_after_utc < now + RENEW:

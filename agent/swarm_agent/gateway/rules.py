@@ -55,7 +55,7 @@ def host_name(host: str) -> str:
 
 
 def is_same_origin(host: str, origin: str, site: str) -> bool:
-    """Whether a request comes from our own page, by its headers Host, Origin and Sec-Fetch-Site ("": not sent)."""
+    """Whether the Host, Origin and Sec-Fetch-Site headers show a request from our page. A missing header is ""."""
     if site not in ("", "same-origin", "none"):
         return False
     return not origin or (origin.partition("://")[2] == host and bool(host))

@@ -43,7 +43,7 @@ async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> 
 
 async def serve_all(socket: Path, listen: str, files: tuple[Path, Path] | None, *, say: Say) -> None:
     """Serve the page with TLS for everybody with a token, until stopped. `listen`: [ADDRESS]:PORT; `files`: certificate
-    and key, else those of this host. Raises OSError and ValueError."""
+    and key, or None to use this host's. Raises OSError and ValueError."""
     address, _, port = listen.rpartition(":")
     if not port.isdecimal():
         raise ValueError("use the form [ADDRESS]:PORT, such as :8443 or 10.0.0.5:8443")

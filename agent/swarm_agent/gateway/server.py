@@ -64,7 +64,7 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Gateway:
-    """Serves the page. With a local sign-in, only this host can reach it: it takes only loopback names, without TLS."""
+    """Serves the page. With a local sign-in, it accepts only loopback host names and uses no TLS."""
 
     def __init__(self, upstream: Upstream, sign_in: LocalSignIn | ClusterTokens) -> None:
         self.upstream = upstream

@@ -1,7 +1,7 @@
 """Chooses this host's addresses and handles address changes.
 
-A host may get another address when it starts or while it runs (DHCP, a move to another rack). Its node continues under
-the new one, without leaving and rejoining:
+A host may get another address when it starts or while it runs (DHCP, a move to another rack). Its node switches to
+the new address, without leaving and rejoining:
 
 - When the host loses its advertised address, it uses the source address of its route to the other managers. A sole
   manager uses the host's only address.
@@ -13,7 +13,7 @@ the new one, without leaving and rejoining:
 
 A majority of the managers must still find each other, so not all of them can move at once.
 
-An address that was not the host's own when the user chose it (NAT) is never changed.
+The agent never changes an address that did not belong to the host when the user chose it (NAT).
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ async def readdressed(state: SavedState, request: InitRequest, engine: Engine, d
 
 
 def moved(state: SavedState, address: str) -> SavedState:
-    """The state with a new advertise address. Data path and listen address follow if they were the old one. Pure."""
+    """The state with a new advertise address. Data path and listen address change too if they matched it. Pure."""
     old = state.advertise
     fresh = replace(
         state,

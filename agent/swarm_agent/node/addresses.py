@@ -65,7 +65,7 @@ def resolve(
 ) -> Resolved:
     """Apply Swarm's rules. Raises BadRequest with Swarm's messages.
 
-    `engine_subnets` are those of the engine's own networks: their addresses are never candidates.
+    `engine_subnets` are the subnets of the engine's own networks. Their addresses are never candidates.
     """
     listen_host, listen_port = _split(listen or DEFAULT_LISTEN, default_port, _BAD_LISTEN)
     listen_ip = _lookup(listen_host, interfaces, _BAD_LISTEN)
@@ -75,7 +75,8 @@ def resolve(
         if ip.is_unspecified:
             raise BadRequest(_BAD_ADVERTISE)
         if listen_ip.is_unspecified and not any(ip in interface.addresses for interface in interfaces):
-            # Behind NAT, the advertised address is not the host's. Without a listen address, it must have only one.
+            # Behind NAT, the advertised address is not the host's. Without a listen address, the host must
+            # have exactly one address.
             try:
                 system_address(interfaces, engine_subnets)
             except BadRequest:
@@ -93,7 +94,7 @@ def resolve(
 
 
 def system_address(interfaces: Sequence[Interface], engine_subnets: Sequence[Subnet]) -> Address:
-    """The one address of this host, IPv4 before IPv6. Raises BadRequest when there is none, or more than one."""
+    """The only address of this host, IPv4 before IPv6. Raises BadRequest when there is none, or more than one."""
     found: dict[int, tuple[str, Address]] = {}
     for interface in interfaces:
         if interface.loopback:
@@ -123,7 +124,7 @@ def _is_usable(address: Address) -> bool:
 
 
 def _lookup(host: str, interfaces: Sequence[Interface], bad: str) -> Address:
-    """The address itself, or the one address of the interface with that name."""
+    """The address itself, or the only address of the interface with that name."""
     with contextlib.suppress(ValueError):
         return ipaddress.ip_address(host)
     for interface in interfaces:

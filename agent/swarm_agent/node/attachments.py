@@ -1,7 +1,7 @@
 """Plain containers on cluster networks: `docker run --network NET`, `docker network connect`.
 
 As in Swarm, an attachment is a task with the runtime "attachment" and no service. It holds the address, blocks removal
-of the network and makes the managers bring the network to this host. The managers keep all state. This module
+of the network and makes the managers extend the network to this host. The managers keep all state. This module
 reconciles the tasks with the engine whenever a container changes. It gossips the row of a running container, so that
 others reach it by address and name. It releases the task when the container is removed or disconnected."""
 
@@ -114,7 +114,7 @@ class Attachments(BackgroundLoop):
         return msgspec.structs.replace(message, tasks=[task for task in message.tasks if not is_attachment(task)])
 
     async def changed(self, container_id: str) -> None:
-        """Give a container that was connected or disconnected the right DNS server."""
+        """Update a container's DNS server after it was connected or disconnected."""
         with contextlib.suppress(EngineError):
             await container_names.configure_container(await self._engine.inspect(container_id), self._plane.names)
         self.wake()

@@ -1,11 +1,11 @@
 """Applies the cluster's unlock key to this manager's keys on disk, and rotates its raft key.
 
 The unlock key is in the cluster object, so every manager learns of a new one through the log. `Autolock` encrypts the
-keys with it. It then rotates the raft key, because the old one was stored under another unlock key or in clear. It also
-rotates the raft key after KEY_LIFE.
+keys with it. It then rotates the raft key, because the old one was stored under another unlock key or unencrypted. It
+also rotates the raft key after KEY_LIFE.
 
 A rotation stores the new key before the old one, re-encrypts all data with RaftNode.rotate_keys, and removes the old
-key. If a start finds two keys, the rotation resumes.
+key. If the agent finds two keys at startup, it resumes the rotation.
 """
 
 from __future__ import annotations

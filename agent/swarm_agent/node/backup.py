@@ -41,7 +41,7 @@ from .manager_role import ManagerRole
 from .server.signing import sign
 from .state import SavedState, StateFolder, first_manager
 
-MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a word of four letters
+MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 
 
 async def save(manager: ManagerRole, secret: bytes) -> AsyncGenerator[bytes, None]:
@@ -110,7 +110,7 @@ def write_initial_snapshot(
 
 
 def identity_for(view: View, hostname: str, fresh: str) -> str:
-    """The node id of a restoring host: that of the only node with its host name, or else `fresh`."""
+    """The node id for a restoring host. Reuses a node's id if only that node has the host name; otherwise `fresh`."""
     namesakes = [node for node in view.all(Node) if node.description.hostname == hostname]
     return namesakes[0].id if len(namesakes) == 1 else fresh
 

@@ -107,7 +107,7 @@ def check_availability(text: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class NewCluster:
-    """What a host needs to become the only manager of a cluster, either new or restored from a backup."""
+    """The data that a host needs to become the only manager of a new or restored cluster."""
 
     state: SavedState
     certificate: NodeCertificate
@@ -132,7 +132,7 @@ def begin(settings: InitRequest, where: Resolved, hostname: str, rng: random.Ran
 
 
 def found(settings: InitRequest, state: SavedState, hostname: str, root: Authority, rng: random.Random) -> FirstObjects:
-    """Make the first objects. `state` is the first manager's."""
+    """Build the cluster's first objects. `state` is the saved state of the first manager."""
     spec = settings.spec
     cluster = Cluster(
         id=state.cluster_id,

@@ -44,7 +44,7 @@ class CertificateHolder:
         self._client = lru_cache(maxsize=1)(lambda current: tls.of_managers(tls.client_context(current)))
         self._server = lru_cache(maxsize=1)(tls.server_context)
         self._renewal_time = lru_cache(maxsize=1)(partial(renewal_time, rng=random.SystemRandom()))
-        self._key_exposed = False  # the key was on disk in clear, or under an earlier unlock key
+        self._key_exposed = False  # the key was stored unencrypted, or under an earlier unlock key
 
     @property
     def expired(self) -> bool:
@@ -85,8 +85,8 @@ class CertificateHolder:
         log.info("trusting %d root certificates now", len(authority.certificates_in(bundle)))
 
     async def change_lock(self, lock: bytes | None) -> None:
-        """Encrypt this node's keys on disk with another unlock key, which makes a renewal due. None stores them in
-        clear."""
+        """Encrypt this node's keys on disk with another unlock key, which triggers a renewal. None stores them
+        unencrypted."""
         async with self._changing:
             await asyncio.to_thread(self.keys.change_lock, lock, self.current)
             self._key_exposed |= lock is not None

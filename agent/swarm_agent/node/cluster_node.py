@@ -2,12 +2,12 @@
 
 | from | by | to |
 |---|---|---|
-| inactive | init, join | pending, then active; inactive again, without a trace, when it fails |
+| inactive | init, join | pending, then active; on failure, inactive again with no state left |
 | inactive | join, while the manager does not answer | pending until the attempt succeeds or fails, or until leave |
 | inactive | start with saved state | pending until the first session, then active |
 | active | leave | inactive |
 | inactive | start with locked keys (autolock) | locked |
-| locked | unlock | as a start with saved state |
+| locked | unlock | same as a start with saved state |
 | any | permanent failure of a part | error |
 """
 
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-READY_TIMEOUT = 20.0  # seconds to take part in the cluster after init, join, unlock or start, as in Swarm
+READY_TIMEOUT = 20.0  # seconds to become active in the cluster after init, join, unlock or start, as in Swarm
 ADDRESS_INTERVAL = 2.0  # seconds between checks of the host's addresses
 CONFIRMATIONS = 3  # consecutive checks that must agree: an interface briefly has no address while it is set up
 
@@ -67,7 +67,7 @@ class LocalState(enum.StrEnum):
 
 
 class ClusterNode:
-    """Owns this host's membership, and answers the front door's questions about it."""
+    """Manages this host's cluster membership and exposes it to the API."""
 
     def __init__(
         self, settings: Settings, engine: Engine, *, api: ApiHandler, on_fatal: Callable[[BaseException], None]
@@ -86,7 +86,7 @@ class ClusterNode:
         self._failure = ""
         self.introspection = Introspection(lambda: self._membership, lambda: str(self.local_state))
 
-    # --- what the front door asks -----------------------------------------------------------------------------------
+    # --- queries from the API ---------------------------------------------------------------------------------------
 
     @property
     def error(self) -> str:
@@ -211,8 +211,8 @@ class ClusterNode:
             self._failure = reason_of(error)
 
     async def settled(self) -> None:
-        """Return when this host takes part in its cluster, when it cannot (outside a cluster, locked, broken), or after
-        READY_TIMEOUT seconds."""
+        """Wait up to READY_TIMEOUT seconds until this host is active in its cluster. Return early if the host is in no
+        cluster, locked or broken."""
         try:
             async with asyncio.timeout(READY_TIMEOUT):
                 await self._settle()
@@ -256,10 +256,10 @@ class ClusterNode:
         await end(self._starting)
         await membership.stop(leave=leave)
 
-    # --- moving ------------------------------------------------------------------------------------------------------
+    # --- address changes ---------------------------------------------------------------------------------------------
 
     async def _watch_address(self) -> None:
-        """Continue at another address when this host has lost the one that it advertises."""
+        """Switch to another address when this host loses its advertised address."""
         found: deque[str] = deque(maxlen=CONFIRMATIONS)
         while True:
             await asyncio.sleep(ADDRESS_INTERVAL)
@@ -285,12 +285,12 @@ class ClusterNode:
         await asyncio.to_thread(self._folder.save, state)
         await self._load_membership(state, membership.certificates.keys.lock)
 
-    # --- founding a cluster ------------------------------------------------------------------------------------------
+    # --- creating a cluster ------------------------------------------------------------------------------------------
 
     async def init(self, request: InitRequest) -> str:
         """Create a cluster with this host as its first manager; returns the node id.
 
-        Raises BadRequest on bad addresses, pools or specs, Unavailable inside a cluster. A failure leaves no trace.
+        Raises BadRequest on bad addresses, pools or specs, Unavailable inside a cluster. A failure leaves no state.
         """
         async with self._changing:
             inside = self._membership is not None or self._locked is not None
@@ -329,7 +329,7 @@ class ClusterNode:
 
     async def restore(self, request: RestoreRequest, secret: bytes) -> str:
         """Restore a cluster from a backup, with this host as its only manager; returns the node id. Raises BadRequest,
-        and Unavailable inside a cluster. A failure leaves no trace."""
+        and Unavailable inside a cluster. A failure leaves no state."""
         from . import backup
 
         async with self._changing:
@@ -349,7 +349,7 @@ class ClusterNode:
     # --- join and leave ----------------------------------------------------------------------------------------------
 
     async def join(self, request: JoinRequest) -> None:
-        """Join a cluster with a token. Raises with Swarm's messages; a failure leaves no trace.
+        """Join a cluster with a token. Raises with Swarm's messages; a failure leaves no state.
 
         When that takes longer than READY_TIMEOUT, this raises Unavailable, and the attempt continues in the background.
         """

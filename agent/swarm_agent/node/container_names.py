@@ -47,7 +47,7 @@ class ContainerNames:
         self.own: Mapping[str, str] = {}  # this host's address on each network
         self.peers: Sequence[tuple[str, PeerRow]] = ()  # each host's address on each network
         self._inside: dict[str, int] = {}  # see forward_to_engine
-        self._own_dns: dict[str, tuple[str, ...]] = {}  # task id → the DNS servers that its service names
+        self._own_dns: dict[str, tuple[str, ...]] = {}  # task id → the DNS servers in its service spec
 
     def assigned(self, message: Assignments) -> None:
         """Remember the tasks' own DNS servers."""

@@ -1,4 +1,4 @@
-"""Ties gossip, network, DNS and worker together on one host.
+"""Connects gossip, network, DNS and worker on one host.
 
 Gossip carries every node's rows: its running tasks and its addresses on networks. This module computes the network and
 DNS tables from them. It acknowledges a row only when the kernel has it, so a node knows when the others are ready. A
@@ -68,7 +68,7 @@ class Parts:
 
 
 class DataPlane:
-    """The worker's `TaskNetworks`, and the manager's liveness oracle."""
+    """The worker's `TaskNetworks`, and the manager's source of node liveness."""
 
     def __init__(
         self,
@@ -309,7 +309,7 @@ class DataPlane:
     async def _publish(self, row: EndpointRow) -> None:
         self._rows[row.task_id] = row
         if (parts := self.parts) is None:
-            return  # it is published when they start
+            return  # `_start` publishes the row later
         version = parts.gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
         self._refresh()
         generation = self._in_flight[-1][0] if self._in_flight else 0

@@ -1,4 +1,4 @@
-"""A member's end of byte streams between managers and engines; `server/engine_streams.py` explains them.
+"""The node's side of byte streams between managers and engines; `server/engine_streams.py` explains them.
 
 Pitfalls:
 * A WebSocket has no half-close, so an empty message marks the end of one direction. Closing it ends both.
@@ -143,7 +143,7 @@ async def pump(remote: WebSocket, sock: socket.socket) -> None:
 
 
 async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
-    """From the socket to the remote. Returns when both directions have ended."""
+    """Copy from the socket to the remote. Returns when both directions have ended."""
     with contextlib.suppress(ConnectionError):  # the peer closed with unread data; everything it sent has arrived
         while data := await asyncio.get_running_loop().sock_recv(sock, CHUNK):
             await remote.send_bytes(data)
@@ -153,7 +153,7 @@ async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Eve
 
 
 async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
-    """From the remote to the socket. Returns when the remote is gone."""
+    """Copy from the remote to the socket. Returns when the remote is gone."""
     loop = asyncio.get_running_loop()
     while (message := await remote.receive()).type is WSMsgType.BINARY:
         if write_closed.is_set():

@@ -35,7 +35,7 @@ from swarm_agent.store.tx import Tx
 log = logging.getLogger(__name__)
 
 PERIOD = 12 * 3600 * times.SECOND
-CHECK_INTERVAL = 5.0  # seconds between checks; a rotation takes two of them
+CHECK_INTERVAL = 5.0  # seconds between checks; a rotation lasts two intervals
 STEP_TIMEOUT = 60.0  # seconds that a step waits for hosts to confirm the keys
 KEY_SIZE = 32
 
@@ -71,7 +71,7 @@ def raw(cluster: Cluster) -> list[bytes]:
 
 
 def is_due(cluster: Cluster, now: int, settled: Callable[[Sequence[bytes]], bool]) -> bool:
-    """Whether the next step may be taken. Pure except for `settled`; times are in nanoseconds."""
+    """Whether the next rotation step is due. Pure except for `settled`; times are in nanoseconds."""
     if not cluster.gossip_keys or not settled(raw(cluster)):
         return False
     if cluster.gossip_step or cluster.gossip_exposed:

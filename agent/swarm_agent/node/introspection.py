@@ -1,6 +1,6 @@
 """Read-only diagnostics of a host for operators and Prometheus: members, explanations and metrics.
 
-`explain` takes a node's id or name, a task's id, or an id prefix. A manager also knows where each task should be; a
+`explain` accepts a node's id or name, a task's id, or an id prefix. A manager also knows where each task should be; a
 worker knows only what was gossiped.
 """
 

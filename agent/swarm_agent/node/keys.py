@@ -1,6 +1,6 @@
 """The keys that a node keeps on disk: its TLS key and, on managers, the keys of its raft log.
 
-With autolock, both are encrypted with the cluster's unlock key (pki/locking.py). Changing the lock takes three writes:
+With autolock, both are encrypted with the cluster's unlock key (pki/locking.py). Changing the lock needs three writes:
 the TLS key under both locks, the raft keys under the new one, the TLS key under the new one. After a crash in between,
 either the old or the new unlock key opens all files.
 
@@ -32,8 +32,8 @@ class RaftKeys(msgspec.Struct, frozen=True):
     """`raft-keys.json`: the keys of log and snapshots."""
 
     keys: list[str]  # hex, the newest first
-    since: str = ""  # when the newest was made
-    lock: str = ""  # name of the lock under which the newest was made
+    since: str = ""  # when the newest key was created
+    lock: str = ""  # name of the lock under which the newest key was created
 
     def __repr__(self) -> str:
         return f"RaftKeys({len(self.keys)} keys)"
@@ -66,7 +66,7 @@ class NodeKeys:
             certificate.save_key(self._folder.certificates, lock)
 
     def raft_keys(self) -> RaftKeys:
-        """The keys of the raft log. Makes one when there is none yet."""
+        """The keys of the raft log. Creates the first key if none exists."""
         with self._busy:
             keys = self._read()
             if keys is None:

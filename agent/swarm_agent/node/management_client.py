@@ -1,7 +1,7 @@
 """Client of the management plane: single requests, WebSockets, requests that must reach the leader, and joining.
 
 A joining host has only a token and a manager's address. The token's digest verifies the root, and the root verifies the
-manager. Only then is the token's secret sent. This module writes nothing, so a failed join leaves no trace.
+manager. Only then does the host send the secret. This module writes nothing, so a failed join leaves no state.
 """
 
 from __future__ import annotations
@@ -102,8 +102,8 @@ class LeaderClient:
     async def certify(
         self, path: str, request: Callable[..., msgspec.Struct], root: str, patience: float
     ) -> tuple[str, NodeCertificate]:
-        """Get a certificate under `root` for a new key. `request(csr=…)` makes the body. Returns the leader's address
-        too."""
+        """Get a certificate under `root` for a new key. `request(csr=…)` builds the body. Also returns the leader's
+        address."""
         key = await asyncio.to_thread(authority.new_key)
         body = msgspec.json.encode(request(csr=authority.new_signing_request(key)))
         leader, answer = await self.ask(path, body, patience)
@@ -122,7 +122,7 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
     Returns the leader's address and the new member's certificate, which names its id, role and cluster.
 
-    Raises Unavailable when the connection is refused or breaks, BadRequest when the manager's root is not the token's,
+    Raises Unavailable when the connection is refused or breaks, BadRequest when the root does not match the token,
     RemoteError when the manager refuses, or when the managers have no leader for JOIN_LEADER_TIMEOUT seconds.
     """
     digest = parse_token(token)

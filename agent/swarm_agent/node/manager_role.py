@@ -1,4 +1,4 @@
-"""What a manager runs beside its worker: raft, store, management plane and, while it leads, the control loops.
+"""A manager's components besides its worker: raft, store, management plane and, on the leader, the control loops.
 
 One task starts and stops the control loops as leadership changes, so two sets never run at the same time.
 """
@@ -213,7 +213,7 @@ class ManagerRole:
         await _wait_for(self.raft.on_membership, lambda members: members.get(self.state.raft_id) is None, timeout)
 
     async def wait_until_leader(self, timeout: float) -> None:
-        """Return when this member leads its raft group; the only member does at once. Raises TimeoutError."""
+        """Return when this member leads its raft group; a sole member leads at once. Raises TimeoutError."""
         await _wait_for(self.raft.on_leadership, bool, timeout)
 
     # --- leading -----------------------------------------------------------------------------------------------------
@@ -229,7 +229,7 @@ class ManagerRole:
     async def _follow_leadership(self, raft: RaftNode) -> None:
         while True:
             try:
-                # A cluster that is being founded has no objects yet, so there is nothing to lead.
+                # A new cluster has no objects until its first transaction, so the control loops must wait.
                 if raft.is_leader and self._leader is None and self.cluster is not None:
                     await self._start_leading(raft)
                 elif not raft.is_leader:

@@ -55,7 +55,7 @@ DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, la
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """What all memberships of one agent process share."""
+    """Settings and resources that all memberships of one agent process share."""
 
     settings: Settings
     folder: StateFolder
@@ -202,7 +202,7 @@ class Membership:
         self.state = replace(self.state, **changes)
         self.host.folder.save(self.state)
 
-    # --- what the leader says ----------------------------------------------------------------------------------------
+    # --- messages from the leader ------------------------------------------------------------------------------------
 
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)

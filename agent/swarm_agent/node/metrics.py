@@ -37,8 +37,8 @@ _started = time.time()
 
 
 def family(name: str, kind: str, help: str, samples: Mapping[str, float]) -> str:
-    """The text of one metric. `kind` is counter, gauge or histogram. Each key of `samples` is what follows the name on
-    its line: a suffix and labels."""
+    """The text of one metric. `kind` is counter, gauge or histogram. Each key of `samples` holds the suffix and labels
+    that follow the name."""
     lines = "".join(f"{name}{key} {_number(value)}\n" for key, value in samples.items())
     return f"# HELP {name} {_escape(help)}\n# TYPE {name} {kind}\n{lines}"
 

@@ -1,8 +1,8 @@
 """Reconciles raft's members with the node specs, and records leader and reachability in the node objects.
 
 Runs on the leader. A promoted node joins raft itself (own_role.py). This loop removes members whose node was demoted or
-removed. A demoted leader first hands over to another manager, which removes it. A leader whose node is drained hands
-over to a manager that is not. Each pass compares store and members and takes one step.
+removed. A demoted leader first transfers leadership to another manager, which then removes it. A drained leader
+transfers leadership to a manager that is not drained. Each pass compares store and members and makes one change.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ DRAIN = "drain"
 
 @dataclass(frozen=True, slots=True)
 class RolePlan:
-    """What one pass does: at most one change of the members, and new node objects."""
+    """The result of one pass: at most one change of the members, and new node objects."""
 
     remove: int = 0  # raft id of the member to remove; 0: none
     successor: int = 0  # raft id of the next leader; 0: no change
@@ -97,7 +97,7 @@ def _with_status(node: Node, members: dict[int, MemberStatus], status: Status) -
 
 
 class RoleManager(SingleLoop):
-    """The loop around `plan`."""
+    """The control loop that applies `plan`."""
 
     NAME = "role-manager"
     KINDS = (Node,)

@@ -21,13 +21,13 @@ class Settings:
 
     socket: Path = Path("/run/swarm-agent/docker.sock")  # the front door: the Engine API for users
     socket_group: str = "docker"  # who may use it besides root, as with the engine's own socket
-    engine_socket: Path = Path("/run/docker.sock")  # the plain engine behind it
+    engine_socket: Path = Path("/run/docker.sock")  # the Docker Engine's own socket
     state_dir: Path = Path("/var/lib/swarm-agent")  # certificates, log, snapshots: survives restarts
     run_dir: Path = Path("/run/swarm-agent")  # secrets and configs of tasks: a tmpfs
     gossip_port: int = 7946  # udp and tcp, must be the same on all hosts
     management_port: int = 2377  # tcp, managers; used unless the request names another port
     dns_port: int = 7953  # udp and tcp on 127.0.0.1: names for the host itself; 0: off
-    metrics_addr: str = ""  # HOST:PORT for GET /metrics, as 127.0.0.1:9323; empty: only on the front door's socket
+    metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
     unused_image_days: int = 7  # days until unused images from other hosts are removed
     log_level: str = "info"

@@ -28,7 +28,7 @@ SESSION_RETRY = 0.1  # seconds between checks for the node's session, which may 
 
 
 class StreamBroker:
-    """The leader's end: requests streams from nodes, and accepts the connections that they open."""
+    """The leader's side: requests streams from nodes, and accepts the connections that they open."""
 
     def __init__(self, manager: ServedManager) -> None:
         self._manager = manager
@@ -66,7 +66,7 @@ class StreamBroker:
         return await _serve(request, far)
 
     async def relay(self, request: web.Request) -> web.WebSocketResponse:
-        """GET /v1/engine/{node}: another manager wants a connection to the node's engine."""
+        """GET /v1/engine/{node}: another manager requests a connection to the node's engine."""
         manager_of_leader(request)
         return await _serve(request, await self.open(request.match_info["node"], agent="agent" in request.query))
 

@@ -2,8 +2,8 @@
 
 A node gets a ticket only for images that its tasks need, or that a manager has ordered for it (`ImageRoutes.order`).
 
-The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. A tag or
-registry digest is resolved by managers, or by two nodes that agree. So no single worker can inject an image.
+The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
+managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
 | GET /v1/raft | WebSocket: raft messages to this member |
 | POST /v1/raft/join | leader: make the caller a raft member, first as learner, then with a vote |
 | POST /v1/raft/move | leader: store the new address of the caller, which is a member |
-| POST /v1/raft/leave | leader: take the caller out of raft before it leaves the cluster |
+| POST /v1/raft/leave | leader: remove the caller from raft before it leaves the cluster |
 | POST /v1/api | leader: a request to the cluster's API that a follower received |
 """
 
@@ -49,7 +49,7 @@ async def _raft(request: web.Request) -> web.WebSocketResponse:
     socket = await websocket(request, MAX_MESSAGE)
     try:
         async for message in socket:
-            # A joining member is not listed yet. One that was listed and no longer is has been removed.
+            # A joining member is not listed yet. A member that disappears from the list was removed.
             was, listed = listed, manager.raft.membership.get(member) is not None
             if was and not listed:
                 log.info("raft member %x at %s was removed", member, address)

@@ -112,8 +112,8 @@ def leading(manager: ServedManager) -> Dispatcher:
 def refusal(nodes: Iterable[Node], node_id: str, member: int, issued: datetime.datetime) -> str:
     """Why a node may not act as this raft member; "" when it may. `issued`: when its certificate was issued. Pure.
 
-    A follower that lags must accept the manager that brings it up to date. So it refuses only what it knows to be
-    wrong: the member belongs to another node, or the node was demoted after it got its certificate.
+    A follower that lags must accept the manager that brings it up to date. So it refuses in only two
+    cases: the member belongs to another node, or the node was demoted after it got its certificate.
     """
     for node in nodes:
         if node.raft_id == member and node.id != node_id:

@@ -1,6 +1,6 @@
 """The management plane of a manager: HTTP on 2377/tcp, over TLS with the cluster's root on both sides.
 
-| route | who may | what |
+| route | allowed callers | purpose |
 |---|---|---|
 | GET /v1/root | anyone | the root certificate; a joining node compares it with its token |
 | POST /v1/certificate | anyone with a join token | signs a new node's request and creates its node object |

@@ -1,8 +1,8 @@
 """Node certificates, signed by the cluster itself or by an external authority.
 
-As in Swarm, an external authority for the current root signs if one is configured. Otherwise the key in the store
-signs. An external authority uses cfssl's protocol: the manager posts request, subject and names as JSON, and
-authenticates with its own certificate. The first valid answer is used; its root, subject and key are checked.
+As in Swarm, the manager uses an external authority for the current root if one is configured. Otherwise it signs with
+the stored key. An external authority uses cfssl's protocol: the manager posts request, subject and names as JSON, and
+authenticates with its own certificate. It uses the first answer with the correct root, subject and key.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ EXTERNAL_TIMEOUT = 10.0  # seconds for one URL
 REACH_TIMEOUT = 5.0  # seconds for a reachability check, as in Swarm
 
 ExternalContext = Callable[[str], ssl.SSLContext]
-"""Makes the TLS context for connections to an external authority under the given root (PEM)."""
+"""Creates the TLS context for connections to an external authority under the given root (PEM)."""
 
 
 class SigningFailed(ClusterError):

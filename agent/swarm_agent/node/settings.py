@@ -34,12 +34,14 @@ class Settings:
 
 
 def load(path: Path = DEFAULT_FILE) -> Settings:
-    """Read the file; a missing file means the defaults. Raises SettingsError on unknown keys and wrong types."""
+    """Read the file; a missing file means the defaults. Raises SettingsError if it is unreadable or invalid."""
     try:
         values = tomllib.loads(path.read_text())
     except FileNotFoundError:
         return Settings()
-    except tomllib.TOMLDecodeError as error:
+    except OSError as error:
+        raise SettingsError(f"cannot read {path}: {error.strerror}") from None
+    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise SettingsError(f"{path}: {error}") from None
     defaults = dataclasses.asdict(Settings())
     for key, value in values.items():

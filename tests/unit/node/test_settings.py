@@ -32,3 +32,10 @@ def test_invalid_settings_are_reported(tmp_path, text, complaint):
     file.write_text(text)
     with pytest.raises(SettingsError, match=complaint):
         load(file)
+
+
+def test_an_unreadable_file_is_an_error_that_names_it(tmp_path) -> None:
+    (tmp_path / "latin1.toml").write_bytes(b"# caf\xe9\n")
+    for path, reason in ((tmp_path, "Is a directory"), (tmp_path / "latin1.toml", "utf-8")):
+        with pytest.raises(SettingsError, match=f"{path}: .*{reason}"):
+            load(path)

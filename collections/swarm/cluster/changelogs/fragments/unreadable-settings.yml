@@ -1,0 +1,3 @@
+---
+bugfixes:
+  - agent - an unreadable settings file caused a traceback instead of an error message.

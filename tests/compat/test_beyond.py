@@ -123,7 +123,7 @@ def test_a_service_with_a_volume_is_rebalanced_only_when_named(first):
     first.docker("node update --availability active host3")
     said = first.exec(CTL, "rebalance").out
     assert "nothing to move now" in said and "left alone: data:" in said, said
-    assert "1 tasks are being moved" in first.exec(CTL, "rebalance", "data").out
+    assert "1 task is being moved" in first.exec(CTL, "rebalance", "data").out
     eventually(lambda: on_each(first, "data").count("host3") == 1, timeout=60)
 
 

@@ -140,9 +140,10 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
         for move in moves:
             table.add_row(move["Service"], str(move["Slot"]), move["Source"], move["Target"], move["Reason"])
         console.print(table)
-    word = "would be moved" if dry_run else "are being moved, one at a time per service"
+    one = len(moves) == 1
+    word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"
     nothing = "nothing to move now" if answer["LeftAlone"] else "all services are balanced"
-    console.print(f"{len(moves)} tasks {word}" if moves else nothing)
+    console.print(f"{len(moves)} {'task' if one else 'tasks'} {word}" if moves else nothing)
     for left in answer["LeftAlone"]:
         console.print(f"left alone: {left['Service']}: {left['Reason']}", soft_wrap=True)
 

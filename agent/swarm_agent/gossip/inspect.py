@@ -96,36 +96,37 @@ def explain_member(core: GossipCore, id: str) -> list[str]:
     """Explain a member's state as this node sees it. Empty if the member is unknown."""
     context = core.context
     if id == context.me.id:
-        health = f"health score {context.awareness.score}" + (" (well)" if not context.awareness.score else "")
+        health = f"health score {context.awareness.score}" + (" (healthy)" if not context.awareness.score else "")
         lines = [f"{id} is this node: {health}; it has refuted {context.counters['refutations']} accusations."]
         if late := sorted(core.acks.missing(core.rows.own.watermark)):
-            lines.append(f"Not all of its rows are applied yet by {', '.join(late)}.")
+            lines.append(f"These hosts have not applied all of its rows yet: {', '.join(late)}.")
         return lines
     peer = context.members.get(id)
     if peer is None:
         return []
     now, member = context.timers.now, _member(core, peer)
     heard = member.heard
-    contact = "never spoke to this node directly" if heard is None else f"last spoke to this node {heard:.1f} s ago"
-    lines = [f"{id} at {member.address} is {member.state} for {now - peer.since:.1f} s; it {contact}."]
+    contact = "never contacted this node directly" if heard is None else f"last contacted this node {heard:.1f} s ago"
+    lines = [f"{id} at {member.address} is {member.state} (for the last {now - peer.since:.1f} s); it {contact}."]
     if peer.suspicion is not None:
-        by = ", ".join(member.accusers) or "others, by hearsay"
-        lines.append(f"Accused by {by}; declared dead in {member.verdict_in:.1f} s unless it speaks.")
+        by = ", ".join(member.accusers) or "Other members"
+        lines.append(f"{by} accused it. This node will declare it dead in {member.verdict_in:.1f} s unless it answers.")
         if peer.last_accepted > peer.suspicion.start - 1:
             lines.append("Its host accepts connections, but its agent does not respond.")
         if peer.last_refused > peer.suspicion.start - 1:
-            lines.append("Its host refuses connections, so it has power, but its agent does not run.")
+            lines.append("Its host refuses connections: the host is up, but the agent is not running.")
     elif peer.state is State.DEAD:
         lines.append("This node keeps pinging it. It rejoins when it responds.")
     elif peer.state is State.LEFT:
         lines.append("It announced that it left: its agent left the cluster or stopped permanently.")
     if peer.info.stall:
-        lines.append(f"It stopped for up to {member.stall:.1f} s lately, so it is given more time.")
+        lines.append(f"It recently paused for up to {member.stall:.1f} s, so it gets more time to answer.")
     if member.flaps:
-        lines.append(f"It was accused wrongly lately, so it is given {1 + member.flaps:.1f} times the usual time.")
+        lines.append(f"It was falsely accused recently, so it gets {1 + member.flaps:.1f} times as long to answer.")
     if core.rows.log(id) is not None:
-        hidden = "" if peer.live else ", hidden until it returns"
-        lines.append(f"{member.rows} rows of it are here, {member.version} of {member.newest} changes{hidden}.")
+        hidden = "" if peer.live else " The rows are hidden until it returns."
+        changes = f"{member.version} of {member.newest} changes"
+        lines.append(f"This node has {member.rows} of its rows ({changes}).{hidden}")
     behind = core.rows.own.watermark - member.acked
     if peer.live and behind > 0:
         lines.append(f"It has not acknowledged the last {behind} changes of this node's rows.")
@@ -142,7 +143,11 @@ def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
         sentence = explain_row(core, table, key, log.owner)
         if log is core.rows.own:
             late = sorted(core.acks.missing(entry.sequence))
-            sentence += f" Not applied yet by {', '.join(late)}." if late else " All live hosts have applied it."
+            sentence += (
+                f" These hosts have not applied it yet: {', '.join(late)}."
+                if late
+                else " All live hosts have applied it."
+            )
         elif log.applied < (entry.epoch, entry.sequence):
             sentence += " This host's kernel has not applied it yet."
         found.append(sentence)
@@ -151,25 +156,33 @@ def explain_key(core: GossipCore, table: str, key: str) -> list[str]:
 
 def explain_row(core: GossipCore, table: str, key: str, owner: str) -> str:
     """Why this owner's row is, or is not, visible here."""
-    name = f"row {key!r} of table {table!r} by {owner}"
+    name = f"row {key!r} of table {table!r} from {owner}"
     log, peer = core.rows.log(owner), core.context.members.get(owner)
     state = peer.state.name.lower() if peer is not None else ""
     if log is None:
-        known = f"{state} and has published nothing that came here" if state else "no known member"
+        known = f"{state}, and this node has received no rows from it" if state else "not a known member"
         return f"{name} is missing: {owner} is {known}."
     version = f"{log.watermark} of {log.newest} changes of process {log.epoch}"
     entry = log.entries.get((table, key))
     if entry is None:
-        hint = "it may be in those not yet here" if log.behind else "it was never published, or withdrawn long ago"
+        hint = (
+            "the missing changes may contain it"
+            if log.behind
+            else "its owner never published it, or withdrew it long ago"
+        )
         return f"{name} is missing: this node has {version}; {hint}."
     change = f"change {entry.sequence} of process {entry.epoch}"
     if entry.value is None:
         return f"{name} is missing: {owner} withdrew it with {change}."
     if log is not core.rows.own and (peer is None or not peer.live):
         hidden = f"{owner} is {state or 'not a known member'}"
-        return f"{name} is hidden: {hidden}; it is here as {change} and shows when {owner} returns."
-    stale = " It is of an earlier process, kept until the new one has published all." if entry.epoch < log.epoch else ""
-    behind = " This node waits for newer changes." if log.behind else ""
+        return f"{name} is hidden: {hidden}; this node keeps it ({change}) and shows it when {owner} returns."
+    stale = (
+        " It comes from an earlier process and stays until the new process has published all its rows."
+        if entry.epoch < log.epoch
+        else ""
+    )
+    behind = " This node is waiting for newer changes." if log.behind else ""
     return f"{name} is visible: {change}; this node has {version}.{stale}{behind}"
 
 

@@ -241,7 +241,7 @@ def unpack(payload: bytes, frame: int = PACKET_FRAME, latest: int = NEVER) -> tu
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
         raise Malformed("bad header") from error
     if max(header.incarnation, header.epoch) > latest:
-        raise Malformed("a sender from the future")
+        raise Malformed("the sender's incarnation or epoch is in the future")
     limit = MAX_MESSAGES if frame == PACKET_FRAME else MAX_STREAM_MESSAGES
     size = len(payload)
     messages: list[Message] = []

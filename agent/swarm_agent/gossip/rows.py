@@ -45,7 +45,7 @@ class Rows:
         before = old.value if old is not None else None
         if value is not None and self.own.size - len(before or b"") + len(value) > config.own_bytes_limit:
             raise RowTooLarge(
-                f"row {key!r} of table {table!r} would take this node's rows over {config.own_bytes_limit} bytes in all"
+                f"row {key!r} of table {table!r} would make this node's rows exceed {config.own_bytes_limit} bytes"
             )
         if before == value:
             return RowVersion(self.own.epoch, old.sequence) if old is not None else self.own.version

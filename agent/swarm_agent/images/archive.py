@@ -103,7 +103,7 @@ class EngineArchive:
                 raise refusal(reply.status, reply.read())
             yield reply
         except http.client.HTTPException as error:
-            raise OSError(f"the engine ended its answer to {method} {path}: {error!r}") from error
+            raise OSError(f"the engine's response to {method} {path} is incomplete or invalid: {error!r}") from error
         finally:
             connection.close()
 

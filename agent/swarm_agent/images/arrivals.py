@@ -41,7 +41,7 @@ class Arrivals:
         except FileNotFoundError:
             self._known = {}
         except msgspec.MsgspecError as error:
-            log.warning("cannot read %s, so the images in it are kept for ever: %s", path, error)
+            log.warning("cannot read %s, so the agent will never remove the images that it lists: %s", path, error)
             self._known = {}
 
     def add(self, image: str, arrival: Arrival) -> None:
@@ -76,7 +76,7 @@ class Arrivals:
                     for name in (*(info.repo_tags or ())[1:], image):
                         await self._engine.ask("DELETE", f"/images/{name}")
                 except EngineRefusal as error:
-                    log.info("the engine keeps image %s: %s", image, error)
+                    log.info("the engine refused to remove image %s: %s", image, error)
                 del self._known[image]
         if msgspec.json.encode(self._known) != before:
             self._save()

@@ -81,7 +81,7 @@ class LayerClient:
         if answer.error:
             raise SourceError(answer.error)
         if answer.size != expected if expected is not None else not 0 <= answer.size <= MAX_LINE:
-            raise SourceError(f"it sends {answer.size} bytes, which is not the expected size")
+            raise SourceError(f"it announced an unexpected size of {answer.size} bytes")
         left, buffer = answer.size, memoryview(bytearray(min(CHUNK, answer.size)))
         since, got = time.monotonic(), 0
         while left:
@@ -91,7 +91,7 @@ class LayerClient:
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise SourceError(f"it gave {got / 1e6:.1f} MB in {now - since:.0f} s")
+                    raise SourceError(f"it sent only {got / 1e6:.1f} MB in {now - since:.0f} s")
                 since, got = now, 0
 
     def _answer(self) -> LayerAnswer:

@@ -91,7 +91,7 @@ class ImageSharing:
         try:
             await self._arrivals.remove_unused(time.time(), keep)
         except (EngineError, OSError) as error:
-            log.info("cannot look for unused images: %s", error)
+            log.info("cannot remove unused images: %s", error)
 
     # --- for this host's tasks ---------------------------------------------------------------------------------------
 

@@ -48,7 +48,7 @@ class EngineNetworks(EngineHttp):
         try:
             containers = (await self.get(dict[str, Any], path, timeout=TIMEOUT)).get("Containers") or {}
             if containers and not force:
-                raise EngineRefusal(403, f"network {network.name} stays while {len(containers)} containers are on it")
+                raise EngineRefusal(403, f"cannot remove network {network.name}: {len(containers)} containers use it")
             for container in containers:
                 body = {"Container": container, "Force": True}
                 await self.ask("POST", f"{path}/disconnect", body=body, timeout=TIMEOUT)

@@ -34,7 +34,7 @@ def choose(wanted: str) -> tuple[str, str]:
     if not lacking:
         return "ipvs", "asked for" if wanted == "ipvs" else "the kernel has it"
     if wanted == "ipvs":
-        raise LookupError(f'this host cannot balance by IPVS: {lacking}; set balancer = "auto" or "iptables"')
+        raise LookupError(f'this host cannot use the IPVS balancer: {lacking}; set balancer = "auto" or "iptables"')
     return "iptables", lacking
 
 

@@ -173,7 +173,7 @@ class NetworkReconciler:
             reason = "the manager has not given this host an address on it"
         else:
             problems = [text for text in self._planned.problems if network_id in text]
-            reason = "; ".join((*problems, *self.failures)) or "it is still being made"
+            reason = "; ".join((*problems, *self.failures)) or "this host is still creating it"
         name = known.spec.name if known else network_id
         raise NetworkUnavailable(f"network {name} is not usable on this host after {timeout:.0f} s: {reason}")
 
@@ -301,4 +301,4 @@ class NetworkReconciler:
         if failures != self.failures and failures:
             log.error("the data plane is incomplete; retrying: %s", "; ".join(failures))
         if problems != self._planned.problems and problems:
-            log.error("ignored in the data plane: %s", "; ".join(problems))
+            log.error("the data plane skips these items: %s", "; ".join(problems))

@@ -190,7 +190,7 @@ def one_root(pem: str) -> str:
     cert = _read(found[0])
     constraints = _extension(cert, x509.BasicConstraints)
     if constraints is None or not constraints.ca:
-        raise InvalidArgument("the desired CA certificate is not one of a certificate authority")
+        raise InvalidArgument("the desired CA certificate does not belong to a certificate authority")
     if not _is_strong(cert.public_key()):
         raise InvalidArgument(
             f"the desired CA certificate must have an RSA key of at least {MIN_RSA_BITS} bits or an ECDSA key on the "
@@ -258,7 +258,7 @@ def _identity_of(cert: x509.Certificate) -> Identity:
     role = _ROLES.get(attribute(NameOID.ORGANIZATIONAL_UNIT_NAME))
     node_id = attribute(NameOID.COMMON_NAME)
     if role is None or not node_id:
-        raise InvalidArgument("the certificate is not one of a cluster node")
+        raise InvalidArgument("the certificate does not belong to a cluster node")
     return Identity(node_id, role, attribute(NameOID.ORGANIZATION_NAME))
 
 

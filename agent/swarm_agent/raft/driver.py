@@ -381,7 +381,7 @@ class RaftNode:
         if core.leadership is None:
             self._fail_proposals()
         if core.leads != self.is_leader:
-            log.info("raft member %x %s in term %d", self.id, "leads" if core.leads else "leads no more", core.term)
+            log.info("raft member %x %s in term %d", self.id, "leads" if core.leads else "no longer leads", core.term)
             self._set_leading(core.leads)
 
     def _set_leading(self, leads: bool) -> None:

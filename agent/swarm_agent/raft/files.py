@@ -34,7 +34,9 @@ class OsFiles:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(self._fd)
-            raise FatalError(f"{self.path} is in use by another process; only one may run on it") from None
+            raise FatalError(
+                f"{self.path} is in use by another process; only one process may use it at a time"
+            ) from None
 
     def close(self) -> None:
         """Unlock the directory. A second call does nothing, because the descriptor may have been reused."""
@@ -47,7 +49,7 @@ class OsFiles:
             return sorted(os.listdir(self.path))
 
     def size(self, name: str) -> int:
-        with _guard("look at", self.path / name):
+        with _guard("read the size of", self.path / name):
             return (self.path / name).stat().st_size
 
     def create(self, name: str) -> OsFile:
@@ -105,6 +107,6 @@ def _guard(what: str, path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise DiskFailed(
-            f"could not {what} {path}: {error.strerror or error}. The process ends, because what is on disk is no "
-            "longer known; check the disk (space, dmesg) and start it again"
+            f"could not {what} {path}: {error.strerror or error}. The agent exits, because the state on disk is now "
+            "unknown; check the disk (space, dmesg) and restart the agent"
         ) from error

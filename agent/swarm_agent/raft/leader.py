@@ -129,7 +129,7 @@ class Leadership:
         log = self._core.log
         uncommitted = sum(map(entry_size, log.slice(log.committed + 1, log.last)))
         if uncommitted and uncommitted + len(data) > MAX_UNCOMMITTED_BYTES:
-            raise ProposalDropped("raft: too much is waiting to be committed; try again")
+            raise ProposalDropped("raft: too much data is waiting to be committed; try again")
         return self._append(EntryKind.DATA, data)
 
     def propose_membership(self, membership: RaftMembership) -> int:
@@ -142,7 +142,7 @@ class Leadership:
         if self.transferee:
             raise ChangeRefused("raft: leadership is being handed over; try again")
         if not self.established or log.membership_index > log.committed:
-            raise ChangeRefused("raft: another change of the members is under way; try again")
+            raise ChangeRefused("raft: another membership change is in progress; try again")
         before, after = set(log.membership.voters), set(membership.voters)
         if not after or len(before ^ after) > 1:
             raise ChangeRefused("raft: members can only be changed one at a time, and one voter must remain")

@@ -85,7 +85,7 @@ class MemberChanges:
             others = [id_ for id_ in self._node.membership.voters if id_ != core.id]
             reachable = [id_ for id_ in others if leadership.progress[id_].active]
             if not reachable:
-                raise ChangeRefused("raft: no other voter is reachable that could lead")
+                raise ChangeRefused("raft: cannot transfer leadership: no other voter is reachable")
             to = max(reachable, key=lambda id_: leadership.progress[id_].match)
         self._node.input(leadership.transfer, to)
 

@@ -41,7 +41,7 @@ class RecordSealer:
 
     def __init__(self, keys: Sequence[bytes]) -> None:
         if not keys or any(len(key) != 32 for key in keys):
-            raise ValueError("data encryption keys are 32 bytes each, and there is at least one")
+            raise ValueError("at least one data encryption key is required, and each must have 32 bytes")
         self._ciphers = {_key_id(key): AESGCM(key) for key in keys}
         self._first = _key_id(keys[0])
 
@@ -58,18 +58,18 @@ class RecordSealer:
         key_id, nonce = data[at + 12 : at + 16], data[at + 16 : at + HEAD]
         cipher = self._ciphers.get(key_id)
         if cipher is None:
-            raise WrongKey(f"it was written with key {key_id.hex()}, which is not among those given")
+            raise WrongKey(f"it was written with key {key_id.hex()}, which this manager does not have")
         try:
             return cipher.decrypt(nonce, data[at + HEAD : end], _POSITION.pack(file, offset) + key_id), end
         except InvalidTag:
-            raise WrongKey("its content does not authenticate: it was moved or forged") from None
+            raise WrongKey("it failed authentication, so it was moved or forged") from None
 
 
 def record_end(data: bytes, at: int) -> int:
     """Where the intact record at `data[at:]` ends. Raises Damaged if there is none."""
     end = at + record_size(data[at : at + HEAD])
     if end > len(data):
-        raise Damaged(f"length {end - at - 12} does not fit")
+        raise Damaged(f"record length {end - at - 12} exceeds the remaining data")
     if zlib.crc32(data[at + 12 : end]) != int.from_bytes(data[at + 8 : at + 12], "big"):
         raise Damaged("checksum differs")
     return end
@@ -83,7 +83,7 @@ def record_size(head: bytes) -> int:
         raise Damaged("no record begins here")
     length = int.from_bytes(head[4:8], "big")
     if not HEAD - 12 + TAG <= length <= MAX_RECORD:
-        raise Damaged(f"length {length} does not fit")
+        raise Damaged(f"record length {length} is out of range")
     return 12 + length
 
 

@@ -111,7 +111,7 @@ class SnapshotReader:
         records = len(self._offsets) - 1
         self.parts = records - 2
         if self.parts < 0 or self._record(records - 1) != _end_marker(self.parts):
-            raise self._corrupt("it was cut short")
+            raise self._corrupt("the file is truncated")
         self.meta = msgspec.msgpack.decode(self._record(0), type=SnapshotMeta)
 
     def part(self, number: int) -> bytes:

@@ -85,7 +85,7 @@ class SnapshotWork:
             await self._write(keep=0)
             # Include entries handed out for writing: they may be in the old key's segments, which are removed now.
             await node.disk.run(node.storage.wal.rotate, keys, log_.slice(self._index + 1, log_.handed))
-            log.info("raft data is encrypted with a new key from the snapshot at index %d on", self._index)
+            log.info("re-encrypted the raft data with a new key, starting with the snapshot at index %d", self._index)
 
     async def _make(self) -> None:
         node = self._node

@@ -104,7 +104,8 @@ class Storage:
 
     def _missing(self, index: int) -> LogCorrupt:
         return LogCorrupt(
-            f"the log in {self._files.path} begins after entry {index}, and no snapshot there reaches so far. {REJOIN}"
+            f"the log in {self._files.path} begins after entry {index}, and no snapshot contains all entries up to "
+            f"that one. {REJOIN}"
         )
 
     def _make_sole_member(self, loaded: Recorded, address: str) -> None:

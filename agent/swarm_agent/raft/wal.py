@@ -75,7 +75,7 @@ class Wal:
         for number in numbers:
             previous, self._number = self._number, number
             if previous and number != previous + 1:
-                raise self._corrupt(0, f"the segment before it is missing ({_name(previous)} is there)")
+                raise self._corrupt(0, f"the segment before it is missing (the last one found is {_name(previous)})")
             self._read(recorded, is_last=number == numbers[-1])
         recorded.hard_state = self._hard_state
         return recorded
@@ -156,7 +156,7 @@ class Wal:
         self._offset, self._end = _START, self._files.size(name)
         data = self._file.read(0, self._end)
         if not data.startswith(_HEADER):
-            raise self._corrupt(0, "it does not begin as a log of this format")
+            raise self._corrupt(0, "the file does not have the expected log header")
         try:
             while self._offset < self._end:
                 plain, end = self._sealer.open(data, self._offset, self._number, self._offset)
@@ -168,10 +168,10 @@ class Wal:
         except WrongKey as error:
             raise LogCorrupt(
                 f"{self._files.path}/{name}: the record at byte {self._offset} cannot be decrypted: {error}. "
-                "Give the key that this manager's data was written with, or restore a backup"
+                "Provide the key that encrypted this manager's data, or restore a backup"
             ) from None
         except msgspec.DecodeError as error:
-            raise self._corrupt(self._offset, f"its content is not understood: {error}") from None
+            raise self._corrupt(self._offset, f"the record cannot be decoded: {error}") from None
         if is_last:
             if torn := data[self._offset :].rstrip(b"\0"):
                 self._file.write(self._offset, bytes(len(torn)))
@@ -216,7 +216,7 @@ class Wal:
     def _corrupt(self, offset: int, found: str) -> LogCorrupt:
         return LogCorrupt(
             f"the log in {self._files.path} is damaged in {_name(self._number)} at byte {offset}: {found}. "
-            f"What was acknowledged to other managers is lost, so this manager must not go on with it. {REJOIN}"
+            f"This manager has lost entries that it acknowledged to other managers, so it cannot use this log. {REJOIN}"
         )
 
 

@@ -124,7 +124,7 @@ class FileStore:
             capture_output=True, text=True, check=False,
         )  # fmt: skip
         if done.returncode != 0:
-            raise FilesError(f"{self.root} is on a disk and no tmpfs can be mounted there: {done.stderr.strip()}")
+            raise FilesError(f"{self.root} is on a disk, and mounting a tmpfs there failed: {done.stderr.strip()}")
 
     def write(self, task_id: str, files: Sequence[PlannedFile]) -> list[Mount]:
         """Write a task's files, replacing old ones, and return their mounts."""

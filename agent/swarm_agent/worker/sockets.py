@@ -162,7 +162,7 @@ def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket
             if os.fstat(namespace.fileno()).st_ino == os.stat("/proc/self/ns/net").st_ino:
                 raise OSError(errno.EINVAL, f"process {pid} has no network namespace of its own")
             if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET) != 0:
-                raise OSError(ctypes.get_errno(), f"the network namespace of process {pid} cannot be entered")
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace of process {pid}")
         return socket.socket(family, kind, protocol)
 
     # Use a thread of its own, because the thread stays in the other namespace.

@@ -199,7 +199,7 @@ def expiring(days: int) -> Authority:
         (lambda old, new: CAConfig(signing_ca_cert=new.cert, signing_ca_key="x"), "key cannot be read"),
         (lambda old, new: CAConfig(signing_ca_cert=new.cert, signing_ca_key=old.key), "does not match"),
         (lambda old, new: CAConfig(signing_ca_cert=new.cert + old.cert, signing_ca_key=new.key), "multiple"),
-        (lambda old, new: CAConfig(signing_ca_cert=_member(new, "").cert, signing_ca_key=new.key), "not one of a cert"),
+        (lambda old, new: CAConfig(signing_ca_cert=_member(new, "").cert, signing_ca_key=new.key), "belong to a cert"),
         (lambda old, new: brought(expiring(364)), "expires too soon"),
         (lambda old, new: CAConfig(signing_ca_cert=old.cross_sign(old.cert), signing_ca_key=old.key), "identical key"),
     ],

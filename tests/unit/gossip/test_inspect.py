@@ -24,7 +24,8 @@ def test_a_live_member_is_shown_with_its_applied_and_acknowledged_changes() -> N
     assert (n1.state, n1.rows, n1.version, n1.newest, n1.applied, n1.acked) == ("alive", 1, 1, 1, 1, 1)
     assert n1.heard is not None and n1.heard < 5
     assert view.health == 0 and sum(view.queues.values()) == 0
-    assert "is alive" in said(world, "n0", "n1") and "1 rows of it are here, 1 of 1 changes." in said(world, "n0", "n1")
+    assert "is alive" in said(world, "n0", "n1")
+    assert "This node has 1 of its rows (1 of 1 changes)." in said(world, "n0", "n1")
 
 
 def test_a_suspect_is_shown_with_its_accusers_and_deadline() -> None:
@@ -35,7 +36,7 @@ def test_a_suspect_is_shown_with_its_accusers_and_deadline() -> None:
     assert world.run_until(lambda: n0.state("n2") is State.SUSPECT, 5)
     shown = inspect.view(n0.core).members[2]
     assert shown.accusers and shown.verdict_in is not None and 0 < shown.verdict_in < 3
-    assert f"Accused by {', '.join(shown.accusers)}; declared dead in" in said(world, "n0", "n2")
+    assert f"{', '.join(shown.accusers)} accused it. This node will declare it dead in" in said(world, "n0", "n2")
 
 
 def test_dead_and_departed_members_and_hidden_rows_are_explained() -> None:
@@ -60,9 +61,9 @@ def test_pauses_and_missing_acknowledgements_are_explained() -> None:
     world.run(6)
     world.publish("n0", "task", b"v")
     world.run(2)
-    assert "stopped for up to 4." in said(world, "n0", "n1")
+    assert "paused for up to 4." in said(world, "n0", "n1")
     assert "has not acknowledged the last 1 changes" in said(world, "n0", "n2")
-    assert "Not applied yet by n2" in " ".join(inspect.explain_key(world.nodes["n0"].core, "t", "task"))
+    assert "have not applied it yet: n2" in " ".join(inspect.explain_key(world.nodes["n0"].core, "t", "task"))
     assert "kernel has not applied it yet" in " ".join(inspect.explain_key(world.nodes["n2"].core, "t", "task"))
     assert "refuted" in said(world, "n1", "n1")
 

@@ -306,7 +306,7 @@ async def test_a_member_whose_host_refuses_connections_gets_time_to_restart(
         core.membership.alive(m.Alive("restarting", 1, *gone.getsockname(), 1, b""))
         peer = core.context.members.get("restarting")
         await until(lambda: peer.suspicion is not None and peer.suspicion.low > config.suspicion_unresponsive)
-        assert any("does not run" in sentence for sentence in inspect.explain_member(a.core, "restarting"))
+        assert any("is not running" in sentence for sentence in inspect.explain_member(a.core, "restarting"))
 
 
 async def test_rows_published_before_the_start_are_replicated_after_it(make: Callable[..., object]) -> None:

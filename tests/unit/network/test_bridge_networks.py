@@ -58,7 +58,7 @@ async def test_a_network_with_containers_is_removed_only_by_force(bridges, netwo
     await bridges.create({"n1": BACK}, look=True)
     networks["made"]["Containers"] = {"c": {}}
     [failure] = await bridges.change(bridges.unwanted({}), {}, force=False)
-    assert failure == "engine network back: network back stays while 1 containers are on it"
+    assert failure == "engine network back: cannot remove network back: 1 containers use it"
     assert await bridges.change(bridges.unwanted({}), {}, force=True) == []
     assert list(networks) == ["host"]
 

@@ -53,7 +53,7 @@ async def test_attach_says_what_it_waited_for() -> None:
     with pytest.raises(NetworkUnavailable, match=r"network back .* has not given this host an address on it"):
         await network.attach("n1", timeout=0.01)
     network.update(NetworkTables(networks=[OVERLAY], own={"n1": "10.0.1.2/24"}))
-    with pytest.raises(NetworkUnavailable, match=r"network back .* it is still being made"):
+    with pytest.raises(NetworkUnavailable, match=r"network back .* this host is still creating it"):
         await network.attach("n1", timeout=0.01)
     await network.stop()
 

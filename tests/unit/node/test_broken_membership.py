@@ -70,7 +70,7 @@ async def test_a_damaged_log_is_reported_with_recovery_steps(host):
     (folder.raft / "0000000000000001.wal").write_bytes(b"something else" * 100)
     await host.start()
     text = await failure(host)
-    assert "it does not begin as a log of this format" in text
+    assert "the file does not have the expected log header" in text
     assert "remove this node from the cluster, delete the directory and join again" in text
     assert "restore a backup" in text
     assert host.local_state == "error"

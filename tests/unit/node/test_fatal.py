@@ -60,7 +60,7 @@ def test_a_failed_sync_ends_the_process_with_an_explanation(tmp_path, stop):
     assert (
         f"CRITICAL the agent cannot continue: could not sync {tmp_path}/0001.wal: Input/output error." in ended.stderr
     )
-    assert "check the disk (space, dmesg) and start it again" in ended.stderr
+    assert "check the disk (space, dmesg) and restart the agent" in ended.stderr
 
 
 def test_a_requested_stop_completes_and_logs_the_task_that_hangs(tmp_path):

@@ -202,7 +202,7 @@ async def test_a_task_is_explained_by_its_state_and_its_row() -> None:
         view = store.view()
         assert "is visible" in " ".join(explain_task(gossip, view, "here"))
         assert explain_task(gossip, view, "there")[0] == ("Task there is failed on node n9, wanted new: no such image.")
-        assert "n9 is no known member" in explain_task(gossip, view, "there")[1]
+        assert "n9 is not a known member" in explain_task(gossip, view, "there")[1]
         assert "on no cluster network" in explain_task(gossip, view, "alone")[1]
         assert "on no node yet" in explain_task(gossip, view, "waits")[0]
         assert "only running tasks have one" in explain_task(gossip, None, "nothing")[0]

@@ -148,7 +148,7 @@ async def test_after_a_key_rotation_the_old_key_is_not_needed(tmp_path):
     await asyncio.gather(*writes)
     await create(store, "after")
     await node.stop()
-    with pytest.raises(LogCorrupt, match="which is not among those given"):
+    with pytest.raises(LogCorrupt, match="which this manager does not have"):
         await start(path, keys=[KEY])
     node, store = await start(path, keys=[OTHER_KEY])
     await leading(node)

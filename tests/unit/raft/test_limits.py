@@ -48,7 +48,7 @@ def test_proposals_beyond_the_limit_are_dropped_until_others_are_committed(monke
     monkeypatch.setattr(leader, "MAX_UNCOMMITTED_BYTES", 1000)
     core = leading_alone()
     core.leading().propose(b"a" * 600)
-    with pytest.raises(ProposalDropped, match="too much is waiting to be committed; try again"):
+    with pytest.raises(ProposalDropped, match="too much data is waiting to be committed; try again"):
         core.leading().propose(b"b" * 600)
     settle(core)
     core.leading().propose(b"b" * 600)

@@ -202,7 +202,7 @@ def test_a_record_moved_to_another_place_is_refused(disk):
 
 def test_a_wrong_key_is_reported_and_several_keys_may_be_given(disk):
     disk.write(entry(1))
-    with pytest.raises(LogCorrupt, match="which is not among those given"):
+    with pytest.raises(LogCorrupt, match="which this manager does not have"):
         disk.load(keys=[OTHER])
     assert disk.load(keys=[OTHER, KEY]).entries == [entry(1)]
 
@@ -256,7 +256,7 @@ def test_a_snapshot_without_its_last_records_is_refused(disk, records):
     for _ in range(records):
         end += record_size(data[end : end + HEAD])
     path.write_bytes(data[:end])
-    with pytest.raises(LogCorrupt, match="it was cut short"):
+    with pytest.raises(LogCorrupt, match="the file is truncated"):
         disk.load()
 
 

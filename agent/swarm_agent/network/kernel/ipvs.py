@@ -106,13 +106,13 @@ def available(load: bool = True) -> str:
             with suppress(OSError, subprocess.TimeoutExpired):
                 subprocess.run(["modprobe", "-q", "ip_vs"], timeout=10, check=False)
             return available(load=False)
-        return "this kernel offers no IPVS"
+        return "this kernel does not support IPVS"
     except OSError as error:
         return f"generic netlink: {error}"
     if refused:
         return f"IPVS: {refused.strerror}"
     reason = refusal("*mangle\n-A OUTPUT -m ipvs --ipvs -j ACCEPT\nCOMMIT\n")
-    return f"iptables' match ipvs: {reason}" if reason else ""
+    return f"the iptables match 'ipvs' does not work: {reason}" if reason else ""
 
 
 def observe(there: KernelState) -> None:

@@ -22,8 +22,8 @@ from .state import KernelState, Rule, WireGuard
 from .tables import HostFacts
 
 LACKING = (
-    "encrypted networks need WireGuard in this host's kernel, and a data path address (--data-path-addr) that is this "
-    "host's own"
+    "encrypted networks need WireGuard in this host's kernel, and a data path address (--data-path-addr) that belongs "
+    "to this host"
 )
 
 

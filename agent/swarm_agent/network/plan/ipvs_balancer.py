@@ -105,7 +105,9 @@ def _add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> No
     for port, backends in ports.items():
         number = found.get(port.name)
         if number is None:
-            state.problems.append(f"port {port.number}/{port.protocol}: IPVS takes {PORT_NUMBERS} published ports")
+            state.problems.append(
+                f"port {port.number}/{port.protocol}: the limit with IPVS is {PORT_NUMBERS} published ports"
+            )
             continue
         tasks, rules, jumps, content = _port_part(backends, port, PUBLISHED_BIT | number)
         state.destinations |= tasks
@@ -134,7 +136,7 @@ def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
     for vip, backends in vips.items():
         number = found.get(vip.ip)
         if number is None:
-            state.problems.append(f"VIP {vip.ip}: IPVS takes {VIP_NUMBERS} VIPs")
+            state.problems.append(f"VIP {vip.ip}: the limit with IPVS is {VIP_NUMBERS} VIPs")
             continue
         tasks, rules = _vip_part(backends, vip.ip, VIP_BIT | number)
         state.destinations |= tasks

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from .messages import PACKET_FRAME
 
 Subject = tuple[str, str | int | None]
-"""What a fact is about: a member, and then its accuser, a sequence number of its rows, or None for its state."""
+"""The subject of a fact: a member's id, plus its accuser, a sequence number of its rows, or None for its state."""
 
 
 class Rank(enum.IntEnum):

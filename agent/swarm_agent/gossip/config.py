@@ -44,7 +44,7 @@ class GossipConfig(msgspec.Struct, frozen=True, kw_only=True):
     # this many times the base duration. The penalty decays over flap_memory.
     flap_max: float = 4.0
     flap_memory: float = 300.0
-    # A host that was paused (a frozen VM, no CPU) announces for how long. Its suspicions then last at least 1.5 times
+    # A host that was paused (a frozen VM, no CPU) announces the duration. Its suspicions then last at least 1.5 times
     # that plus 0.5 s, until it has run without a pause for stall_memory. The normal suspicion time covers pauses below
     # stall_min. Pauses above stall_max count as outages and are ignored.
     stall_min: float = 1.0

@@ -76,7 +76,7 @@ class GossipContext:
         return sends(self.members.live_count, self.config.spread_margin, self.config.sends_per_peer)
 
     def send(self, to: Address, *messages: m.Message, peer: Peer | None = None) -> None:
-        """Send now. With a live `peer`, queued facts use what is left of the packet."""
+        """Send now. With a live `peer`, queued facts fill the rest of the packet."""
         body = [m.encode(message) for message in messages]
         if peer is not None:
             left = self.room() - sum(len(message) + m.PACKET_FRAME for message in body)

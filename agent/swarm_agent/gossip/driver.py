@@ -213,7 +213,7 @@ class GossipNode:
 
     @contextlib.contextmanager
     def _turn(self) -> Iterator[None]:
-        """Enclose one input to the core. Update the time before it, and carry out its effects after it."""
+        """Wrap one input to the core. Update the time before it, and carry out its effects after it."""
         self.core.wake(time.monotonic())
         try:
             yield
@@ -221,7 +221,7 @@ class GossipNode:
             self._pump()
 
     async def _wait_until(self, done: Callable[[], bool], timeout: float) -> None:
-        """Wait until the condition holds, the node stops, or the time is over."""
+        """Wait until the condition holds, the node stops, or the timeout expires."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout):
                 while self._socket is not None and not done():
@@ -283,7 +283,7 @@ class GossipNode:
 
     def _notify(self) -> None:
         self._changed = False
-        self._progress.set()  # a member that was waited for may be gone
+        self._progress.set()  # a caller may be waiting for a member that is now gone
         for callback in self._callbacks:
             try:
                 callback()

@@ -122,7 +122,7 @@ class MemberList:
         return (self._peers[id] for id in self._live)
 
     def gone(self) -> list[Peer]:
-        """Members that are dead or have left, in the order in which they went."""
+        """Members that are dead or have left, in the order in which they died or left."""
         return [self._peers[id] for id in self._gone]
 
     def at(self, address: Address) -> Peer | None:

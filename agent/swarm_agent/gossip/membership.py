@@ -9,11 +9,11 @@ other implementations had:
 
 - The stored incarnation never decreases, so an old `alive` cannot revive a dead member.
 - A suspicion at a higher incarnation gets a new deadline, because the member has refuted in between.
-- When a packet comes from a member that we hold as suspect, dead or at a higher incarnation, we notify it at once.
+- When a packet comes from a member that we list as suspect, dead or at a higher incarnation, we notify it at once.
 - When we are accused below our incarnation, we announce the current one again: our refutation was lost.
 - A death counts only as a suspicion if anti-entropy reports it, or if the member has just sent us a packet.
 - A member that was falsely accused recently gets more time (flap damping).
-- A member that pauses now and then announces for how long, and gets that much time.
+- A member that pauses occasionally announces the length of its pauses, and gets that much time to answer.
 - Before we declare a death, we ping the member again by UDP and TCP. Any message from it restarts the suspicion.
 """
 

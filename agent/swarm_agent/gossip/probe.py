@@ -42,8 +42,8 @@ class Prober:
         self._urgent: list[str] = []
 
     def prefer(self, peer: Peer) -> None:
-        """Probe this suspect next, with a probability that makes about five members do so. They either confirm the
-        suspicion or notify the suspect."""
+        """Probe this suspect next, with a probability chosen so that about five members probe it. They either confirm
+        the suspicion or notify the suspect."""
         chance = 5 / max(1, self.context.members.live_count)
         if len(self._urgent) < 3 and peer.id not in self._urgent and self.context.rng.random() < chance:
             self._urgent.append(peer.id)

@@ -164,7 +164,7 @@ class Rows:
             self._after_merge(log)
 
     def _log_for(self, owner: str, epoch: int, sequence: int) -> RowLog | None:
-        """The replica into which changes of this version go. None if they must be ignored."""
+        """The replica that receives changes of this version. None if they must be ignored."""
         if owner == self.own.owner:
             self.bump_epoch_if_behind(epoch, sequence)
             return None
@@ -223,7 +223,7 @@ class Rows:
             self._repairs[log.owner] = self.context.timers.run(self._repair(log))
 
     def _repair(self, log: RowLog) -> Routine:
-        """Pull the missing changes, with growing pauses, until they are here or several pulls have brought nothing."""
+        """Pull the missing changes, with growing pauses, until they arrive or several pulls return nothing."""
         context, config = self.context, self.context.config
         pause, tries, reached = config.repair_delay, 0, log.version
         while True:

@@ -3,7 +3,7 @@
     client → server   hello(17)            server → client   hello(17)
     then frames: length(4) | sealed bytes; several frames make one message
 
-Other protocols share the port (`guests`). Their greeting has as many bytes, and another first byte.
+Other protocols share the port (`guests`). Their greeting has the same length, but a different first byte.
 
 The server sends at most one reply per message. The client closes. An unauthenticated client can only get 17 random
 bytes and hold a connection for a few seconds. If there are too many such connections, a new one replaces the oldest,

@@ -68,7 +68,7 @@ class AntiEntropy:
             yield interval * (1 + max(0, math.ceil(math.log2(context.members.live_count) - 5)))
 
     def contact_seeds(self) -> Routine:
-        """Retry one seed at a time among those at whose address no member is live."""
+        """Retry the seeds whose address has no live member, one seed at a time."""
         context = self.context
         yield context.config.seed_interval
         while not context.leaving:

@@ -1,4 +1,4 @@
-"""One owner's rows as a log of changes: written by the owner, replicated by everybody else.
+"""One owner's rows as a log of changes: the owner writes it, and all other members replicate it.
 
 Each change gets its owner's next sequence number. A replica tracks its `watermark`, up to which it has every change,
 and `ahead`, the later changes that arrived out of order. This simplifies three things:

@@ -4,7 +4,7 @@ After a pause of a second (a starved host, a frozen VM, a blocked loop), every d
 still wait in the socket. Firing those timers would accuse healthy peers. So deadlines are relative to `offset`, the sum
 of all pauses, and a newly detected pause postpones them all. The driver drains the socket before it calls tick.
 
-A *routine* is a generator that yields the seconds to sleep. It lets a protocol with several steps read in their order.
+A *routine* is a generator that yields the seconds to sleep. It lets the code list a protocol's steps in order.
 """
 
 from __future__ import annotations

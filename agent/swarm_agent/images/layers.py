@@ -64,7 +64,7 @@ class LayerFile:
             self._grown.notify_all()
 
     def read(self, offset: int = 0) -> Iterator[bytes]:
-        """The bytes from `offset` on, as they arrive. Raises OSError when they do not."""
+        """The bytes from `offset` on, as they arrive. Raises OSError if they stop arriving."""
         for file, start, count in self._arriving(offset):
             yield os.pread(file.fileno(), count, start)
 

@@ -1,7 +1,8 @@
 """Image references, [REGISTRY/]NAME[:TAG][@DIGEST], and the images of the engine that they resolve to.
 
 A service's image is pinned when it is declared: "app:1@sha256:…". The digest is that of a registry, or the id of an
-image that was built on the cluster. Engines find the first by the whole reference, and the second by the digest alone.
+image that was built on the cluster. Engines find a registry image by the whole reference, and a cluster-built image
+by the digest alone.
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ class ImageSharing:
         spawn(self._work, self._cleanup_loop(), "image cleanup")
 
     async def stop(self, *, leave: bool = False) -> None:
-        """Stop the cleanup and ordered downloads. With `leave`, also remove unused images from other hosts."""
+        """Stop the cleanup and the downloads that `order` started. With `leave`, also remove unused received images."""
         await end(*self._work)
         if leave:
             await self._remove_unused(0)

@@ -65,7 +65,7 @@ class BridgeNetworks:
         self.networks: dict[str, EngineNetwork] = {}
         self._engine = engine
         self._clock = clock
-        self._postponed: dict[str, float] = {}  # network id → since when it waits for its name
+        self._postponed: dict[str, float] = {}  # network id → when it began to wait for its name
         self.paused_until = 0.0  # do not call an unresponsive engine before this time
 
     async def create(self, wanted: Mapping[str, EngineNetwork], *, look: bool) -> list[str]:

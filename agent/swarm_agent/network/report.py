@@ -62,7 +62,7 @@ Tasks = list[tuple[OwnedRow, Target]]
 
 @dataclass(frozen=True, slots=True)
 class Reporter:
-    """Describes the plan `state`, which node `node_id` made from `tables`. `connections`: the counts of IPVS."""
+    """Describes the plan `state`, which node `node_id` computed from `tables`. `connections`: counts from IPVS."""
 
     tables: NetworkTables
     node_id: str

@@ -154,7 +154,7 @@ class Authority:
         return _pem(cert)
 
     def cross_sign(self, root_pem: str) -> str:
-        """Another root's certificate, signed by this root. Whoever trusts this root then trusts the other one too."""
+        """Sign another root's certificate with this root. A node that trusts this root then trusts the other one."""
         root, other = _read(self.cert), _read(root_pem)
         end = min(other.not_valid_after_utc, root.not_valid_after_utc)
         builder = _builder(other.subject, root.subject, other.public_key(), other.not_valid_before_utc, end)
@@ -293,7 +293,7 @@ def trusted(chain_pem: str, bundle_pem: str) -> bool:
 
 
 def signed_by(cert_pem: str, root_pem: str) -> bool:
-    """True when the root's key made the certificate's signature."""
+    """True when the root's key signed the certificate."""
     try:
         _read(cert_pem).verify_directly_issued_by(_read(root_pem))
     except (InvalidSignature, ValueError, TypeError):

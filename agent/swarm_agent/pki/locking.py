@@ -56,7 +56,7 @@ def wrap(plain: bytes, key: bytes | None) -> bytes:
 
 
 def wrap_for(plain: bytes, keys: Iterable[bytes | None]) -> bytes:
-    """A block for each of the keys. None makes a plain block."""
+    """A block for each of the keys. None produces a plain block."""
     return b"".join(wrap(plain, key) for key in dict.fromkeys(keys))
 
 

@@ -5,7 +5,7 @@ assigned to a node: a task's names, addresses, VIPs and published ports, and the
 address on the data path and its WireGuard key. The node sends the signature with the row. Other hosts get the public
 key in their session with the leader.
 
-Fields that change while a task runs are not signed, such as its MAC address and whether it takes new connections.
+Fields that change while a task runs are not signed, such as its MAC address and whether it accepts new connections.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Certificates name a node and its role, not its host name or address, which may c
 identity from the certificate, and clients expect the DNS name that every manager's certificate has (`of_managers`).
 
 OpenSSL reads certificate and key from files. They are passed in memory (memfd), because a locked key must not be on
-disk in clear."""
+disk unencrypted."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def _base(protocol: int, verify: ssl.VerifyMode) -> ssl.SSLContext:
 def server_context(certificate: NodeCertificate) -> ssl.SSLContext:
     """A manager's server context. A client certificate is optional, for joining nodes, but must be from this cluster.
 
-    Clients cannot resume a session, because OpenSSL would not check its certificate again. That may have expired, or
-    its root may have been replaced. Only TLS 1.3 lets the server alone prevent resumption."""
+    Clients cannot resume a session, because OpenSSL would not check its certificate again. The certificate may have
+    expired, or its root may have been replaced. Only TLS 1.3 lets the server alone prevent resumption."""
     context = _base(ssl.PROTOCOL_TLS_SERVER, ssl.CERT_OPTIONAL)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0

@@ -2,7 +2,7 @@
 
 DIGEST is the SHA-256 of the root certificate in base 36, padded to 50 characters. The joining node uses it to check
 that it talks to the right cluster, before it sends SECRET (16 random bytes, base 36, padded to 25). The managers know
-which secret is the workers' and which the managers'. FIPS is 1 when only hosts in FIPS mode may join."""
+which secret is for workers and which is for managers. FIPS is 1 when only hosts in FIPS mode may join."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raft without I/O: events come in as method calls, and everything to be done comes out as one `Ready`.
+"""Raft without I/O: events come in as method calls, and all resulting work comes out as one `Ready`.
 
     tick() step(message) propose(data) …  →  ready() → Ready  →  the driver writes, sends, applies  →  advance(ready)
 
@@ -78,7 +78,7 @@ class RaftCore:
     max_append_bytes: int = MAX_APPEND_BYTES
 
     def __post_init__(self, hard_state: HardState) -> None:
-        # A snapshot may be from a term whose hard state was never written. No vote was given in it.
+        # A snapshot may be from a term whose hard state was never written. This member did not vote in that term.
         self.term = max(hard_state.term, self.log.last_term)
         self.vote = hard_state.vote if self.term == hard_state.term else NOBODY
         self.leader = NOBODY

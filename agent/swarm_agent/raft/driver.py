@@ -98,7 +98,7 @@ class RaftNode:
         settings: RaftSettings | None = None,
         fatal: Callable[[FatalError], None] | None = None,
     ) -> RaftNode:
-        """Start from what is on disk. Raises FatalError if that cannot be used.
+        """Start from the state on disk. Raises FatalError if that state is unusable.
 
         `keys`: 32 bytes each. The first encrypts, all decrypt.
         `bootstrap`: this member's address. It becomes the only member: of a new cluster, or of the one on disk after
@@ -231,7 +231,7 @@ class RaftNode:
         Store the new key beside the old one, pass both here (the new one first), then delete the old one. After an
         interruption, both keys are needed to start. Raises Stopped if the node stops before the rotation ends.
         """
-        if not self.stopping:  # otherwise its threads take no more work, and the rotation would never end
+        if not self.stopping:  # otherwise its threads accept no more work, and the rotation would never end
             await asyncio.wait([self.spawn(self._snapshots.rotate(keys), "raft-key-rotation")])
         if self.error is not None:
             raise self.error
@@ -253,7 +253,7 @@ class RaftNode:
         self.input(self.core.step, message)
 
     def _schedule_tick(self) -> None:
-        # A leader has nothing to do between its heartbeats, and an idle one should not wake for that.
+        # A leader has nothing to do between its heartbeats, and an idle leader should not wake for each tick.
         ticks = self.settings.heartbeat_ticks if self.is_leader else 1
         # Count from now, not from the due time: after a pause, pending messages are read before the next tick.
         self._loop.call_later(ticks * self.settings.tick, self._tick, ticks)

@@ -307,7 +307,7 @@ class Leadership:
             self._send_append(id_, empty=True)
 
     def _send_append(self, to: int, *, empty: bool, probe: bool = False) -> bool:
-        """Send what the member lacks, as far as its window allows. Return whether something was sent.
+        """Send the entries that the member lacks, as far as its window allows. Return whether something was sent.
 
         `empty`: send also when there is only the commit index. `probe`: send to a paused member too, without entries.
         """

@@ -7,7 +7,7 @@
 
 Invariants:
 
-- `applied ≤ committed ≤ last` and `stable ≤ handed ≤ last`. Only what is on this member's disk is applied.
+- `applied ≤ committed ≤ last` and `stable ≤ handed ≤ last`. A member applies only entries on its own disk.
 - The newest MEMBERSHIP entry is in effect, committed or not (Raft thesis §4.1). Truncating the log reverts it. So a
   change needs no extra agreement, and only one may be uncommitted.
 
@@ -95,7 +95,7 @@ class RaftLog:
         return self._entries[position].term if 0 <= position < len(self._entries) else None
 
     def applied_meta(self) -> SnapshotMeta:
-        """What a snapshot of the applied state contains."""
+        """The metadata for a snapshot of the applied state."""
         return SnapshotMeta(self.applied, self.term(self.applied) or 0, self.membership_at(self.applied))
 
     def slice(self, low: int, high: int, max_bytes: float = math.inf) -> list[LogEntry]:

@@ -62,7 +62,7 @@ class RaftMembership(msgspec.Struct, frozen=True, array_like=True):
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
-    """What a snapshot contains: everything up to the entry (index, term), and the membership as of then."""
+    """A snapshot's metadata: the index and term of its last entry, and the membership at that entry."""
 
     index: int = 0
     term: int = 0

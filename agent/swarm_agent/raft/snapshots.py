@@ -46,7 +46,7 @@ class Snapshots:
     def prune(self, own: str, keep: int) -> None:
         """Remove all but the snapshot `own`, which has the member's applied state, and `keep` older ones.
 
-        A newer one was received but not installed. It must go too, because it may use an old key.
+        A newer one was received but not installed. Remove it too, because it may use an old key.
         """
         names = self._names()
         at = names.index(own)
@@ -76,7 +76,7 @@ class SnapshotWriter:
         self.parts += 1
 
     def finish(self) -> None:
-        """Make it durable and visible."""
+        """Make the snapshot durable and visible."""
         self._write(_end_marker(self.parts))
         self._file.sync()
         self._file.close()
@@ -84,7 +84,7 @@ class SnapshotWriter:
         self._files.sync_dir()
 
     def abort(self) -> None:
-        """Delete it if it is not finished."""
+        """Delete the snapshot if it is not finished."""
         self._file.close()
         self._files.remove(self._temporary)
 

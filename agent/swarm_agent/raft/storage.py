@@ -56,7 +56,7 @@ class Storage:
         for name in self._files.names():
             if name.endswith(".tmp"):  # a segment or snapshot that an earlier process left unfinished
                 self._files.remove(name)
-        self._files.sync_dir()  # a killed process may have renamed a file without this
+        self._files.sync_dir()  # a killed process may have renamed a file without syncing the directory
         snapshot = SnapshotMeta()
         if (reader := self.snapshots.newest()) is not None:
             snapshot = reader.meta
@@ -109,7 +109,7 @@ class Storage:
         )
 
     def _make_sole_member(self, loaded: Recorded, address: str) -> None:
-        """Append a membership with this member alone. As the only voter it commits that, and everything before it."""
+        """Append a membership with only this member. As the only voter, it commits this entry and all earlier ones."""
         log = RaftLog(loaded.snapshot, loaded.entries)
         alone = RaftMembership((RaftMember(self.wal.member, address),))
         term = max(loaded.hard_state.term, log.last_term) + 1

@@ -43,7 +43,7 @@ Operand = Literal | Path | str  # a string is the name of a function
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """Commands joined by "|". `variables` receive the result; `declare` tells ":=" from "="."""
+    """Commands joined by "|". `variables` receive the result; `declare` is true for ":=" and false for "="."""
 
     commands: list[list[Operand]]
     variables: list[str]
@@ -65,7 +65,7 @@ Node = str | Pipeline | ControlBlock
 
 # --- parsing ---------------------------------------------------------------------------------------------------------
 
-# The trim markers "{{- " and " -}}" take the white space next to the action with them.
+# The trim markers "{{- " and " -}}" remove the white space next to the action.
 _ACTION = re.compile(r"(?:(?<!\s)\s+(?=\{\{-\s))?\{\{(?:-(?=\s))?(.*?)(?:(?<=\s)-\}\}\s*|\}\})", re.DOTALL)
 _TOKEN = re.compile(
     r"""( "(?:\\.|[^"\\\n])*" | `[^`]*` | '(?:\\.|[^'\\])+'  # a string or a character

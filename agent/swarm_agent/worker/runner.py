@@ -95,7 +95,7 @@ class RunnerContext:
 
 
 class Runner:
-    """One task on this host. `status` is what was last observed and reported."""
+    """One task on this host. `status` is the last observed and reported status."""
 
     def __init__(self, host: RunnerContext, task: Task) -> None:
         self.host = host
@@ -112,14 +112,14 @@ class Runner:
     # --- calls from the worker ----------------------------------------------------------------------------------------
 
     def assign(self, task: Task) -> None:
-        """Take a manager's current version of the task. Its state may be ahead of ours (rejected or orphaned)."""
+        """Store a manager's current version of the task. Its state may be ahead of ours (rejected or orphaned)."""
         self.task = task
         if task.status.state.rank > self.status.state.rank:
             self.status = task.status
         self.wake()
 
     def leave(self) -> None:
-        """Stop the task and remove everything left of it, because the cluster no longer has it."""
+        """Stop the task and remove its container and files, because the cluster no longer has it."""
         self.leaving = True
         self.wake()
 

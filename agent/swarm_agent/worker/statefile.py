@@ -20,7 +20,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class SavedTasks(msgspec.Struct, frozen=True, kw_only=True):
-    """The file's content. `boot` is the host's boot id: after a reboot, exit codes say nothing about the work."""
+    """The file's content. `boot` is the host's boot id: after a reboot, exit codes do not prove success."""
 
     node_id: str
     boot: str

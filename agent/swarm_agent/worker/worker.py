@@ -1,4 +1,4 @@
-"""The worker: runs what the managers assign to this host, with one `Runner` per task.
+"""The worker: runs the tasks that the managers assign to this host, with one `Runner` per task.
 
 It survives
  - a restart of the agent: tasks come from the state file, containers are found by their labels;
@@ -274,7 +274,7 @@ class Worker:
         gate = asyncio.Semaphore(INSPECTIONS_AT_ONCE)
 
         async def inspect(runner: Runner) -> None:
-            # If the container exited unobserved during an engine or host outage, blame the outage, not the work.
+            # If the container exited unobserved during an engine or host outage, report the outage as the cause.
             was_running = runner.view is None or runner.view.life is not Life.ENDED
             started = runner.status.state in (TaskState.STARTING, TaskState.RUNNING)
             interrupted = was_running and started and self._outage
@@ -290,7 +290,7 @@ class Worker:
             self._discard_strays()
 
     def _on_event(self, event: Event) -> None:
-        """Handle a container event. Most events only trigger an inspection, whose result decides."""
+        """Handle a container event. Most events only trigger an inspection, which determines the next step."""
         container, attributes = event.actor.id, event.actor.attributes or {}
         runner = self._runners.get(attributes.get(TASK_ID_LABEL, ""))
         if runner is None:

@@ -115,7 +115,8 @@ def addresses(kernel: NetlinkSocket, family: int = socket.AF_UNSPEC) -> Iterator
 def observe(kernel: NetlinkSocket, there: KernelState, wanted: Mapping[str, Bridge]) -> dict[int, str]:
     """Add our links, except for WireGuard's key and port. Returns the names of all links, by index.
 
-    A bridge has the `wanted` addresses if they are among its addresses. A tunnel that is down or learns has VNI 0.
+    A bridge is reported with the `wanted` addresses if they are among its addresses. A tunnel that is down or has
+    MAC learning enabled is reported with VNI 0.
     """
     present = links(kernel)
     names = {link.index: link.name for link in present}

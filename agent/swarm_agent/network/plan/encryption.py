@@ -2,7 +2,7 @@
 
 The path of a frame from host A to host B:
 
-    A  VXLAN         to B's UDP port (the data path port less 1), which no unencrypted network uses
+    A  VXLAN         to B's UDP port (the data path port minus 1), which no unencrypted network uses
     A  routing       a rule for packets to this port leads to table WIREGUARD_TABLE: B is reached through WIREGUARD_LINK
     A  OUTPUT mangle drops packets that would leave by another link (if a route or rule was removed externally)
     the wire         WireGuard, from and to the data path port plus 1

@@ -1,4 +1,4 @@
-"""What this host balances: published ports and VIPs, each with the tasks behind it (pure).
+"""The frontends that this host balances: published ports and VIPs, each with the tasks behind it (pure).
 
 A balancer (iptables_balancer.py or ipvs_balancer.py) turns these frontends into kernel state. It must create these
 chains, which other rules jump to: SWARM-FRONT and SWARM-FRONT-OUT (mangle) for incoming and locally generated packets,
@@ -79,7 +79,7 @@ class Backends:
 def cached(make: Callable[Concatenate[Backends, P], R]) -> Callable[Concatenate[Backends, P], R]:
     """Cache the last result for each `Backends`.
 
-    They stay the same object while their service does not change (plan_cache.py), so most need no new rules.
+    A `Backends` object is reused until its service changes (plan_cache.py), so most frontends need no new rules.
     """
     results: WeakKeyDictionary[Backends, tuple[object, R]] = WeakKeyDictionary()
 

@@ -70,7 +70,7 @@ class HostFacts:
         return "" if self.behind_nat else self.underlay
 
     def tunnel_port(self, *, encrypted: bool) -> int:
-        """The VXLAN port. That of encrypted networks never appears on the wire: its packets use WireGuard."""
+        """The VXLAN port. The port of encrypted networks never appears on the wire, because they use WireGuard."""
         return self.port - 1 if encrypted else self.port
 
     def tunnel_mtu(self, *, encrypted: bool) -> int:

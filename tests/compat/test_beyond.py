@@ -61,14 +61,14 @@ def test_a_waiting_task_is_explained_node_by_node(first):
     create(first, "lost", "--detach", "--constraint", "node.labels.disk==ssd", "--constraint", "node.role==worker")
     eventually(lambda: "no suitable node" in first.docker("service ps --format {{.Error}} --no-trunc lost").out)
     said = first.exec(CTL, "explain", "lost").out
-    assert "0 of 1 replicas run" in said
+    assert "0 of 1 replicas are running" in said
     assert "no suitable node (scheduling constraints not satisfied on 3 nodes)" in said
     task = tasks(first, "lost")[0]["id"]
     for name in ("lost.1", f"lost.1.{task}", task, task[:9]):
         told = first.exec(CTL, "explain", name).out
-        assert "0 of 3 nodes could take it now" in told
-        assert "constraint node.role==worker does not hold: it is 'manager'" in told
-        assert len(re.findall("constraint node.labels.disk==ssd does not hold: it is not set", told)) == 3
+        assert "0 of 3 nodes can run the task now" in told
+        assert "constraint node.role==worker is not satisfied: the node's value is 'manager'" in told
+        assert told.count("constraint node.labels.disk==ssd is not satisfied: the node's value is not set") == 3
     first.docker("node update --label-add disk=ssd host3")
     eventually(lambda: on_each(first, "lost") == ["host3"])
     first.docker("node update --label-rm disk host3")
@@ -78,7 +78,7 @@ def test_a_reservation_that_fits_nowhere_is_explained_with_numbers(first):
     create(first, "huge", "--detach", "--reserve-memory", "100t")
     eventually(lambda: "insufficient resources" in first.exec(CTL, "explain", "huge").out)
     told = first.exec(CTL, "explain", "huge.1").out
-    assert len(re.findall(r"host\d: 100 TiB of memory are to be reserved, [\d.]+ GiB are free", told)) == 3
+    assert len(re.findall(r"host\d: the task reserves 100 TiB of memory, but only [\d.]+ GiB are free", told)) == 3
 
 
 def test_a_slots_history_says_why_each_task_was_created(first):
@@ -91,11 +91,11 @@ def test_a_slots_history_says_why_each_task_was_created(first):
     first.docker(f"node update --availability drain {second['node']}")
     eventually(lambda: [it["node"] for it in running(first, "web")] not in ([], [second["node"]]))
     told = first.exec(CTL, "explain", "web.1").out
-    assert "the service wants this slot filled" in told
-    assert f"the task before it ended on node {born['node']}" in told
+    assert "the service needed a task in this slot" in told
+    assert f"the previous task ended on node {born['node']}" in told
     assert f"node {second['node']} is drained" in told
     emptied = first.exec(CTL, "explain", second["node"]).out
-    assert "it is drained: it gets no tasks" in emptied and "0 tasks are to run on it" in emptied
+    assert "the node is drained: it gets no new tasks" in emptied and "0 tasks should run on the node" in emptied
 
 
 # --- rebalancing -----------------------------------------------------------------------------------------------------
@@ -114,7 +114,7 @@ def test_rebalance_moves_tasks_to_a_reactivated_node(first):
     eventually(lambda: on_each(first, "web") == ["host1"] * 2 + ["host2"] * 2 + ["host3"] * 2, timeout=60)
     eventually(lambda: "all services are balanced" in first.exec(CTL, "rebalance").out)
     moved = next(task for task in running(first, "web") if task["node"] == "host3")
-    assert "had more than its share (rebalancing)" in first.exec(CTL, "explain", moved["id"]).out
+    assert "had more than its share of tasks (rebalancing)" in first.exec(CTL, "explain", moved["id"]).out
 
 
 def test_a_service_with_a_volume_is_rebalanced_only_when_named(first):

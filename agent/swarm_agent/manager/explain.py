@@ -63,12 +63,12 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     if _waits_for_node(task):
         nodes = _verdicts(facts, task)
         fit = sum(1 for node in nodes if not node.objections)
-        sentences.append(f"{fit} of {len(nodes)} nodes could take it now")
+        sentences.append(f"{fit} of {len(nodes)} nodes can run the task now")
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
-        attempts = f" and {policy.max_attempts} attempts" if policy.max_attempts else ""
-        sentences.append(f"it is not replaced: its restart policy is {policy.condition}{attempts}")
-    sentences.append(f"made because {why_made(facts, task, before.get(task.id))}")
+        attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
+        sentences.append(f"the task will not be replaced: its restart policy is {policy.condition}{attempts}")
+    sentences.append(f"reason for creation: {why_made(facts, task, before.get(task.id))}")
     return Explanation(
         kind="task",
         id=task.id,
@@ -86,7 +86,7 @@ def _is_given_up(service: Service | None, task: Task, history: Sequence[Task]) -
 
 def _verdicts(facts: ClusterFacts, task: Task) -> list[NodeVerdict]:
     if task.node_id and task.node_id not in facts.nodes:
-        gone = "the node is not in the cluster any more"
+        gone = "the node is no longer in the cluster"
         return [NodeVerdict(node_id=task.node_id, hostname=task.node_id, objections=[gone])]
     nodes, demand = NodeSet(), Demand(task, {})
     nodes.load([*facts.nodes.values(), *facts.tasks], now=0)
@@ -107,23 +107,23 @@ def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
     state, where = task.status.state, f" on node {facts.host(task.node_id)}" if task.node_id else ""
     error = f": {task.status.err}" if task.status.err else ""
     if has_ended(task):
-        asked = "" if is_live(task) or error else "; it is not wanted any more"
-        return f"it ended as {state}{where}{error}{asked}"
+        asked = "" if is_live(task) or error else "; the service no longer needs it"
+        return f"ended in state {state}{where}{error}{asked}"
     if not is_live(task):
-        return f"it is being stopped{where} (state {state}){error}"
+        return f"stopping{where} (state {state}){error}"
     if state is TaskState.NEW:
-        return f"it waits for addresses and ports{error or ': none are free, or they are being given out right now'}"
+        return f"waiting for addresses and ports{error or ': none are free, or the allocator is still assigning them'}"
     if state is TaskState.PENDING:
-        return f"it waits for a node{where}{error or ': it was not looked at yet'}"
+        return f"waiting to be scheduled{where}{error or ': the scheduler has not processed the task yet'}"
     if is_waiting(task):
         due = restart_ns(task)
         if due > now:
-            return f"it is prepared{where} and starts in {(due - now) / SECOND:.0f} s, when its restart delay is over"
-        return f"it is prepared{where} (state {state}) and starts when the task before it has stopped"
+            return f"waiting{where} for the restart delay, which ends in {(due - now) / SECOND:.0f} s"
+        return f"waiting{where} (state {state}) for the previous task to stop"
     if is_running(task):
-        return f"it runs{where} since {task.status.timestamp}"
+        return f"running{where} since {task.status.timestamp}"
     message = f" ({task.status.message})" if task.status.message else ""
-    return f"it comes up{where}: {state}{error or message}"
+    return f"starting{where}, in state {state}{error or message}"
 
 
 def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
@@ -131,25 +131,25 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
     node = facts.host(before.node_id) if before is not None else ""
     match task.cause:
         case Cause.SCALE:
-            return "the service wants this slot filled"
+            return "the service needed a task in this slot"
         case Cause.NODE:
-            return f"the service runs on every node that suits it, and node {facts.host(task.node_id)} does"
+            return f"the service runs on every eligible node, including node {facts.host(task.node_id)}"
         case Cause.UPDATE:
-            return f"an update replaced the task before it{f' (begun {task.update})' if task.update else ''}"
+            return f"an update replaced the previous task{f' (started at {task.update})' if task.update else ''}"
         case Cause.JOB:
             return "a run of the job was due"
         case Cause.DRAIN:
-            return f"node {node or 'of the task before it'} is drained"
+            return f"node {node or 'of the previous task'} is drained"
         case Cause.NODE_LOST:
-            return f"node {node or 'of the task before it'} was lost"
+            return f"node {node or 'of the previous task'} was lost"
         case Cause.REBALANCE:
-            return f"node {node or 'of the task before it'} had more than its share (rebalancing)"
+            return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
         case Cause.RESTART if before is not None:
             what = f"{before.status.state}{': ' + before.status.err if before.status.err else ''}"
-            return f"the task before it ended on node {node}: {what}" if node else f"the task before it ended: {what}"
+            return f"the previous task ended on node {node}: {what}" if node else f"the previous task ended: {what}"
         case Cause.RESTART:
-            return "the task before it ended"
-    return task.cause or "of an unrecorded reason"
+            return "the previous task ended"
+    return task.cause or "no reason was recorded"
 
 
 def _story(facts: ClusterFacts, tasks: Iterable[Task], before: dict[str, Task]) -> list[HistoryStep]:
@@ -188,11 +188,14 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
         sentences.append(f"update {status.state}: {status.message}")
     sentences += _schedule_facts(service, now)
     if service.rebalance:
-        sentences.append(f"its tasks are being rebalanced, as requested at {service.rebalance}")
+        sentences.append(f"rebalancing is in progress (requested at {service.rebalance})")
     dead = [key for key, history in slots.items() if _is_given_up(service, history[-1], history)]
     if dead and not mode_of(service.spec).is_job:
         shown = ", ".join(str(key) for key in dead[:5])
-        sentences.append(f"{len(dead)} slots stay empty, their restart policy is used up ({shown}); update or force it")
+        sentences.append(
+            f"{len(dead)} slots stay empty ({shown}) because the restart policy allows no more attempts; "
+            "update the service (with --force if nothing changed)"
+        )
     waiting = [task for task in live if _waits_for_node(task) or task.status.state is TaskState.NEW]
     reasons = Counter(state_of(facts, task, now) for task in waiting)
     for reason, count in reasons.most_common(WAITING_SHOWN):
@@ -213,12 +216,12 @@ def _counts(service: Service, live: Sequence[Task]) -> str:
     running = sum(1 for task in live if is_running(task) and not is_waiting(task))
     mode = service.spec.mode
     if mode.replicated is not None:
-        return f"{running} of {mode.replicated.replicas or 0} replicas run"
+        return f"{running} of {mode.replicated.replicas or 0} replicas are running"
     if mode_of(service.spec).is_job:
         present = [task for task in live if task.job_iteration and task.job_iteration.index == iteration_of(service)]
         done = sum(1 for task in present if task.status.state is TaskState.COMPLETE)
-        return f"run {iteration_of(service)} of the job: {done} tasks completed, {len(present) - done} under way"
-    return f"{running} of {len(live)} tasks run"
+        return f"run {iteration_of(service)} of the job: {done} tasks completed, {len(present) - done} in progress"
+    return f"{running} of {len(live)} tasks are running"
 
 
 def _schedule_facts(service: Service, now: int) -> list[str]:
@@ -243,20 +246,22 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
     sentences = []
     if node_is_lost(node):
         why = f": {node.status.message}" if node.status.message else ""
-        sentences.append(f"it is down{why}; its tasks are replaced")
+        sentences.append(f"the node is down{why}; the cluster replaces its tasks")
     elif node.status.state != "ready":
-        sentences.append(f"it is {node.status.state or 'unknown'}: it has not reported to this leader yet")
+        sentences.append(
+            f"the node's state is {node.status.state or 'unknown'}: it has not reported to this leader yet"
+        )
     elif is_drained(node):
-        sentences.append("it is drained: it gets no tasks, and those it had are replaced elsewhere")
+        sentences.append("the node is drained: it gets no new tasks, and the cluster moves its tasks to other nodes")
     elif is_paused(node):
-        sentences.append("it is paused: it keeps its tasks and gets no new ones")
+        sentences.append("the node is paused: it keeps its tasks and gets no new ones")
     else:
-        sentences.append("it takes tasks")
+        sentences.append("the node accepts new tasks")
     counts = Counter(task.node_id for task in facts.tasks if is_live(task) and not has_ended(task))
-    sentences.append(f"{counts[node.id]} tasks are to run on it, {leaving} are being stopped")
+    sentences.append(f"{counts[node.id]} tasks should run on the node, and {leaving} are stopping")
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
-        sentences.append(f"nodes have {loads[0]} to {loads[-1]} tasks, {loads[len(loads) // 2]} in the middle")
+        sentences.append(f"the cluster's nodes have {loads[0]} to {loads[-1]} tasks (median: {loads[len(loads) // 2]})")
     services = {task.service_id for task in here}
     before = predecessors(history for id_ in services for history in facts.of_service(id_).values())
     moved = []

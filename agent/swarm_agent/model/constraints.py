@@ -76,9 +76,9 @@ def actual(expression: str, node: Node) -> str:
     """The node's value for a constraint's key, formatted for display."""
     constraint = _parse_one(expression)
     if constraint.key.lower() == "node.ip":
-        return node.status.addr or "not known"
+        return node.status.addr or "unknown"
     found = _attribute(constraint.key, node)
-    return "a key that no node has" if found is None else repr(found) if found else "not set"
+    return "undefined (unknown key)" if found is None else repr(found) if found else "not set"
 
 
 def _holds(constraint: Constraint, node: Node) -> bool:

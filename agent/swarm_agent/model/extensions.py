@@ -123,10 +123,10 @@ def _device(text: str) -> Device:
     if len(parts) == 2 and _PERMISSIONS.fullmatch(parts[1]):
         parts = [parts[0], parts[0], parts[1]]
     if len(parts) > 3 or not all(part.startswith("/") for part in parts[:2]):
-        raise ValueError(f"{text!r} is not a device; write /dev/HOST[:/dev/CONTAINER[:rwm]], several with commas")
+        raise ValueError(f"{text!r} is not a device; write /dev/HOST[:/dev/CONTAINER[:rwm]], comma-separated")
     permissions = parts[2] if len(parts) == 3 else "rwm"
     if not _PERMISSIONS.fullmatch(permissions):
-        raise ValueError(f"{permissions!r} are not device permissions; write some of r, w, m")
+        raise ValueError(f"{permissions!r} are not device permissions; use a combination of r, w and m")
     return Device(parts[0], parts[1] if len(parts) > 1 else parts[0], permissions)
 
 

@@ -24,7 +24,7 @@ _UPDATES = {
     "rollback_paused": "The rollback of {} was paused",
     "rollback_completed": "{} was rolled back",
 }
-_AVAILABILITY = {"active": "{} takes tasks again", "pause": "{} was paused", "drain": "{} was drained"}
+_AVAILABILITY = {"active": "{} accepts tasks again", "pause": "{} was paused", "drain": "{} was drained"}
 _MOVES = {
     Cause.NODE_LOST: "because the host was lost",
     Cause.DRAIN: "because the host was drained",
@@ -60,7 +60,7 @@ def _of_service(name: str, action: str, about: dict[str, str]) -> Iterator[tuple
         yield ("deploy", f"{name} was created") if action == "create" else ("remove", f"{name} was removed")
         return
     if "image.new" in about:
-        yield "deploy", f"{name} gets the image {about['image.new'].partition('@')[0]}"
+        yield "deploy", f"{name} now uses the image {about['image.new'].partition('@')[0]}"
     if "replicas.new" in about and "replicas.old" in about:
         yield "scale", f"{name} was scaled from {about['replicas.old']} to {about['replicas.new']} tasks"
     text = _UPDATES.get(about.get("updatestate.new", ""))

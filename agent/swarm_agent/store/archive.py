@@ -74,12 +74,12 @@ def write(head: ArchiveHead, parts: Iterable[bytes], secret: bytes) -> Iterator[
 def read(file: BinaryIO, secret: bytes) -> tuple[ArchiveHead, Iterator[bytes]]:
     """Return the head and the parts. Raises ArchiveError, also during iteration: only a full read verifies the file."""
     if file.read(len(MAGIC)) != MAGIC:
-        raise ArchiveError("this is not a snapshot of a cluster, or one of another version")
+        raise ArchiveError("the file is not a cluster snapshot, or its format version is not supported")
     data = _sized(file, MAX_HEAD)
     try:
         head = msgspec.json.decode(data, type=ArchiveHead)
     except msgspec.MsgspecError as error:
-        raise ArchiveError(f"the snapshot's head cannot be read: {error}") from None
+        raise ArchiveError(f"cannot read the snapshot's header: {error}") from None
     return head, _parts(file, _cipher(head.kdf, secret), hashlib.sha256(data).digest())
 
 
@@ -112,7 +112,7 @@ def _sized(file: BinaryIO, limit: int) -> bytes:
     length = _LENGTH.unpack(prefix)[0] if len(prefix) == _LENGTH.size else 0
     data = file.read(length) if length <= limit else b""
     if not data or len(data) != length:
-        raise ArchiveError("the snapshot was cut short, or is damaged")
+        raise ArchiveError("the snapshot is truncated or damaged")
     return data
 
 
@@ -122,4 +122,4 @@ def _cipher(kdf: Kdf, secret: bytes) -> AESGCM:
     try:
         return AESGCM(Scrypt(salt=kdf.salt, length=32, n=kdf.n, r=kdf.r, p=kdf.p).derive(secret))
     except ValueError as error:
-        raise ArchiveError(f"the snapshot's head cannot be used: {error}") from None
+        raise ArchiveError(f"the snapshot's header has invalid key derivation parameters: {error}") from None

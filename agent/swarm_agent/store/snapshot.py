@@ -100,9 +100,9 @@ def load(chunks: Iterable[bytes]) -> Tables:
     frames = _read_frames(chunks)
     head = next(frames, None)
     if not isinstance(head, SnapshotHead):
-        raise SnapshotError("store snapshot: it does not begin with its header")
+        raise SnapshotError("store snapshot: the header is missing")
     if head.format != FORMAT:
-        raise SnapshotError(f"store snapshot: format {head.format}, this version reads {FORMAT}")
+        raise SnapshotError(f"store snapshot: found format {head.format}, but this version reads only format {FORMAT}")
     tables = Tables(head.index)
     count = 0
     while isinstance(frame := next(frames, None), Objects):
@@ -115,7 +115,7 @@ def load(chunks: Iterable[bytes]) -> Tables:
             table.put(obj.id, obj)
         count += len(frame.objects)
     if frame != End(count):
-        raise SnapshotError(f"store snapshot: cut short after {count} objects")
+        raise SnapshotError(f"store snapshot: truncated after {count} objects")
     if next(frames, None) is not None:
         raise SnapshotError("store snapshot: data after the end mark")
     return tables
@@ -135,4 +135,4 @@ def _read_frames(chunks: Iterable[bytes]) -> Iterator[Frame]:
                 raise SnapshotError(f"store snapshot: unreadable frame: {error}") from None
             del buffer[:end]
     if buffer:
-        raise SnapshotError("store snapshot: it ends inside a frame")
+        raise SnapshotError("store snapshot: truncated inside a frame")

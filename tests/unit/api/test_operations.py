@@ -156,21 +156,21 @@ async def test_explain_lists_why_each_node_rejects_a_pending_task() -> None:
     )  # fmt: skip
     answer = await s.explain("t1")
     assert answer["Kind"] == "task"
-    assert answer["Facts"][0] == "it waits for a node: no suitable node (…)"
-    assert answer["Facts"][1] == "0 of 3 nodes could take it now"
+    assert answer["Facts"][0] == "waiting to be scheduled: no suitable node (…)"
+    assert answer["Facts"][1] == "0 of 3 nodes can run the task now"
     a = objections(answer)["a"]
     for text in (
-        "3 CPUs are to be reserved, 1 are free",
-        "6 GiB of memory are to be reserved, 2 GiB are free",
-        "1 of gpu are to be reserved, 0 are free",
-        "constraint node.labels.disk == ssd does not hold: it is 'hdd'",
-        "constraint node.floor == 1 does not hold: it is a key that no node has",
-        "port 8080/tcp of the host is taken by web.2.other",
-        "it has 1 tasks of the service, at most 1 may be on a node",
+        "the task reserves 3 CPUs, but only 1 are free",
+        "the task reserves 6 GiB of memory, but only 2 GiB are free",
+        "the task reserves 1 of resource gpu, but only 0 are free",
+        "constraint node.labels.disk == ssd is not satisfied: the node's value is 'hdd'",
+        "constraint node.floor == 1 is not satisfied: the node's value is undefined (unknown key)",
+        "host port 8080/tcp is already in use by task web.2.other",
+        "the service allows 1 replicas per node, and the node already has 1",
     ):
         assert text in a
     assert "the node is drained" in objections(answer)["b"]
-    assert "constraint node.labels.disk == ssd does not hold: it is not set" in objections(answer)["b"]
+    assert "constraint node.labels.disk == ssd is not satisfied: the node's value is not set" in objections(answer)["b"]
     assert "the node is down (silent)" in objections(answer)["c"]
 
 
@@ -214,13 +214,13 @@ async def test_explain_agrees_with_the_scheduler_about_nodes(seed: int) -> None:
     ("cause", "before", "why"),
     [
         ("restart", {"state": S.FAILED, "err": "task: non-zero exit (3)"},
-         "the task before it ended on node a: failed: task: non-zero exit (3)"),
+         "the previous task ended on node a: failed: task: non-zero exit (3)"),
         ("restart", {"state": S.REJECTED, "err": "assigned node no longer meets constraints"},
-         "the task before it ended on node a: rejected: assigned node no longer meets constraints"),
+         "the previous task ended on node a: rejected: assigned node no longer meets constraints"),
         ("drain", {"state": S.SHUTDOWN}, "node a is drained"),
         ("node-lost", {"state": S.RUNNING}, "node a was lost"),
-        ("rebalance", {"state": S.SHUTDOWN}, "node a had more than its share (rebalancing)"),
-        ("update", {"state": S.SHUTDOWN}, "an update replaced the task before it"),
+        ("rebalance", {"state": S.SHUTDOWN}, "node a had more than its share of tasks (rebalancing)"),
+        ("update", {"state": S.SHUTDOWN}, "an update replaced the previous task"),
     ],
 )  # fmt: skip
 async def test_explain_reports_each_cause_of_replacement(cause: str, before: dict[str, Any], why: str) -> None:
@@ -245,18 +245,18 @@ async def test_explain_reports_a_services_update_and_pending_tasks() -> None:
     s = await swarm(a_node("a"), web, *tasks, a_task(web, "t3", slot=3, node="a"))
     answer = await s.explain("web")
     assert answer["Facts"][:2] == [
-        "1 of 3 replicas run",
+        "1 of 3 replicas are running",
         "update paused: update paused because task t found no node",
     ]
-    assert "2 tasks: it waits for a node: no suitable node (scheduling constraints…)" in answer["Facts"]
-    assert objections(answer) == {"a": ["constraint node.labels.x==1 does not hold: it is not set"]}
+    assert "2 tasks: waiting to be scheduled: no suitable node (scheduling constraints…)" in answer["Facts"]
+    assert objections(answer) == {"a": ["constraint node.labels.x==1 is not satisfied: the node's value is not set"]}
 
 
 async def test_explain_reports_slots_that_stay_empty() -> None:
     web = a_service(restart_policy=RestartPolicy(condition="none"))
     s = await swarm(a_node("a"), web, a_task(web, "t", node="a", state=S.FAILED, desired=S.SHUTDOWN, err="exit 1"))
     assert any("slots stay empty" in fact for fact in (await s.explain("web"))["Facts"])
-    assert "it is not replaced: its restart policy is none" in (await s.explain("t"))["Facts"]
+    assert "the task will not be replaced: its restart policy is none" in (await s.explain("t"))["Facts"]
 
 
 async def test_explain_reports_the_next_run_of_a_scheduled_job() -> None:
@@ -299,7 +299,7 @@ async def test_a_dry_run_changes_nothing_and_a_real_rebalance_marks_the_service(
     answer = await s.rebalance(DryRun=True)
     assert [(move["Source"], move["Target"]) for move in answer["Moves"]] == [("a", "b")] * 2
     assert answer["Moves"][0]["Reason"] == "node a has 4 tasks of the service, node b has 0"
-    assert answer["LeftAlone"] == [{"Service": "one", "Reason": "not all of its tasks run"}]
+    assert answer["LeftAlone"] == [{"Service": "one", "Reason": "not all of its tasks are running"}]
     assert s.store.view().index == index
     assert (await s.rebalance(Service="web"))["Moves"] == answer["Moves"]
     found = s.store.view().get(Service, web.id)

@@ -120,14 +120,14 @@ async def set_node(door: Door, hostname: str, **changes: Any) -> None:
 async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Door) -> None:
     await create(led, "picky", 1, template={"Placement": {"Constraints": ["node.labels.disk==ssd"]}})
     printed = await shows(led, "no suitable node (scheduling constraints not satisfied on 2 nodes)", "explain", "picky")
-    assert "0 of 1 replicas run" in printed
-    assert "second: constraint node.labels.disk==ssd does not hold: it is not set" in printed
+    assert "0 of 1 replicas are running" in printed
+    assert "second: constraint node.labels.disk==ssd is not satisfied: the node's value is not set" in printed
     await set_node(led, "second", labels={"disk": "ssd"})
-    await shows(led, "1 of 1 replicas run", "explain", "picky")
+    await shows(led, "1 of 1 replicas are running", "explain", "picky")
     task = led.store.view().all(Task)[0]
-    assert "it runs on node second since" in await ctl(led, "explain", task.id[:8])
+    assert "running on node second since" in await ctl(led, "explain", task.id[:8])
     await set_node(led, "second", labels={"disk": "hdd"})
-    printed = await shows(led, "constraint node.labels.disk==ssd does not hold: it is 'hdd'", "explain", "picky")
+    printed = await shows(led, "node.labels.disk==ssd is not satisfied: the node's value is 'hdd'", "explain", "picky")
     assert "ended on node second: rejected: assigned node no longer meets constraints" in printed
     with pytest.raises(CommandError, match="no service, task or node nobody"):
         await ctl(led, "explain", "nobody")
@@ -136,8 +136,8 @@ async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Do
 async def test_rebalance_spreads_tasks_and_explain_reports_the_reason(led: Door) -> None:
     await set_node(led, "second", availability="drain")
     await create(led, "web", 4, UpdateConfig={"Order": "start-first", "Parallelism": 1})
-    await shows(led, "4 of 4 replicas run", "explain", "web")
-    assert "it is drained" in await ctl(led, "explain", "second")
+    await shows(led, "4 of 4 replicas are running", "explain", "web")
+    assert "the node is drained" in await ctl(led, "explain", "second")
     await set_node(led, "second", availability="active")
     plan = await ctl(led, "rebalance", "--dry-run")
     assert "2 tasks would be moved" in plan and "node first has 4 tasks of the service, node second has 0" in plan
@@ -146,8 +146,8 @@ async def test_rebalance_spreads_tasks_and_explain_reports_the_reason(led: Door)
     await shows(led, "all services are balanced", "rebalance", "--dry-run")
     there = Counter(task.node_id for task in led.store.view().all(Task) if is_live(task))
     assert sorted(there.values()) == [2, 2]
-    assert "node first had more than its share (rebalancing)" in await ctl(led, "explain", "second")
-    await shows(led, "4 of 4 replicas run", "explain", "web")
+    assert "node first had more than its share of tasks (rebalancing)" in await ctl(led, "explain", "second")
+    await shows(led, "4 of 4 replicas are running", "explain", "web")
 
 
 async def test_automatic_rebalancing_is_turned_on_and_off(led: Door) -> None:

@@ -30,7 +30,7 @@ ANSWERS = {
         "Kind": "service",
         "ID": "s" * 25,
         "Name": "web",
-        "Facts": ["2 of 3 replicas run", "1 task: it waits for a node: no suitable node [x] :cd:"],
+        "Facts": ["2 of 3 replicas are running", "1 task: waiting to be scheduled: no suitable node [x] :cd:"],
         "Nodes": [{"NodeID": "n1", "Hostname": "host1", "Objections": ["the node is drained", "too full"]}]
         + [{"NodeID": f"m{n}", "Hostname": f"more{n}", "Objections": ["full"]} for n in range(30)],
         "Story": [
@@ -112,7 +112,7 @@ def test_an_unknown_verb_is_a_usage_error(capsys):
 def test_explain_shows_facts_nodes_and_task_history(agent, capsys):
     main(["--socket", str(agent), "explain", "web"])
     printed = capsys.readouterr().out
-    assert "1 task: it waits for a node: no suitable node [x] :cd:" in printed
+    assert "1 task: waiting to be scheduled: no suitable node [x] :cd:" in printed
     assert "host1: the node is drained; too full" in printed
     assert "and 11 more" in printed and "more29" not in printed
     assert "pending, wanted running" in printed

@@ -220,7 +220,7 @@ def test_rotating_away_from_an_external_root_needs_its_key_first(old, new):
     )
     with pytest.raises(InvalidArgument, match="from one external CA to a different external CA is not supported"):
         roots.with_root_of(keyless, elsewhere, NOW)
-    with pytest.raises(InvalidArgument, match="provide the present certificate with its key first"):
+    with pytest.raises(InvalidArgument, match="provide the current certificate with its key first"):
         roots.with_root_of(keyless, brought(new), NOW)
     with_key = roots.with_root_of(keyless, brought(old), NOW)
     assert roots.with_root_of(with_key, brought(new), NOW).root_rotation_in_progress

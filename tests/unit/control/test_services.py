@@ -138,9 +138,9 @@ async def test_services_bound_to_different_addresses_share_a_port(store: Store) 
 @pytest.mark.parametrize(
     ("published", "protocol", "reason"),
     [
-        (2377, "tcp", "is the cluster's own; publish another one"),
-        (7946, "udp", "is the cluster's own; publish another one"),
-        (4789, "udp", "is the cluster's own; publish another one"),
+        (2377, "tcp", "is reserved for the cluster; publish another one"),
+        (7946, "udp", "is reserved for the cluster; publish another one"),
+        (4789, "udp", "is reserved for the cluster; publish another one"),
         (22, "tcp", "is reserved for SSH; publish another one, or bind it to other addresses"),
     ],
 )

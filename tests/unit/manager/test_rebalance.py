@@ -143,7 +143,7 @@ def test_tasks_are_balanced_over_the_groups_of_a_spread_preference() -> None:
     [
         ({"update_status": UpdateStatus(state="updating")}, "being updated"),
         ({"labels": {"swarm.rebalance": "off"}}, "its label swarm.rebalance is off"),
-        ({"replicas": 5}, "not all of its tasks run"),
+        ({"replicas": 5}, "not all of its tasks are running"),
         ({"mode": ServiceMode(global_=Global())}, "only replicated"),
         ({"mount": Mount(type="volume", source="data", target="/d")}, "keep data on their nodes"),
     ],

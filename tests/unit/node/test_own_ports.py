@@ -28,7 +28,7 @@ async def test_a_configured_port_cannot_be_published(hosts, use, protocol):
     await node.init(init_request())
     manager = node.manager()
     port = 8000 if use == "gossip" else manager.state.listen_port
-    refusal = f"port '{port}/{protocol}' is the cluster's own"
+    refusal = f"port '{port}/{protocol}' is reserved for the cluster"
 
     assert refusal in await publish(manager, "/services/create", port, protocol)
     assert await publish(manager, "/services/create", 7946, protocol) == ""

@@ -130,10 +130,10 @@ async def test_a_service_page_shows_slot_history_and_update_progress() -> None:
         task("b1", 2, TaskState.RUNNING, TaskState.RUNNING, fresh=False),
     )
     assert [[one.id for one in slot.tasks] for slot in page.slots] == [["a2", "a1"], ["b1"]]
-    assert page.slots[0].tasks[0].cause == "an update replaced the task before it"
+    assert page.slots[0].tasks[0].cause == "an update replaced the previous task"
     assert page.update is not None
     assert (page.update.done, page.update.total) == (0, 2)
-    assert page.update.waits_for == "it comes up on node host1: starting (starting)"
+    assert page.update.waits_for == "starting on node host1, in state starting (starting)"
     assert page.can_roll_back
     assert page.reach == ["http://10.1.1.1:8080", "shop_web on network net1"]
 

@@ -82,7 +82,7 @@ def reserved_port(view: Reader, spec: ServiceSpec, gossip_port: int) -> str | No
     the hosts off from each other or from their operators."""
     for port in filter(is_ingress, declared(spec)):
         if (protocol(port), port.published_port) in _own_ports(view, gossip_port):
-            return f"port '{port.published_port}/{protocol(port)}' is the cluster's own; publish another one"
+            return f"port '{port.published_port}/{protocol(port)}' is reserved for the cluster; publish another one"
         if (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
             return (
                 "port '22/tcp' is reserved for SSH; publish another one, or bind it to other addresses of the hosts "

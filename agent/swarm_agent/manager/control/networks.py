@@ -61,7 +61,7 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
     if request.enable_ipv4 is False:
         raise Unimplemented(f"network {request.name}: {NO_IPV4}")
     if request.enable_ipv6 and request.ingress:
-        raise Unimplemented(f"network {request.name}: published ports are reached by IPv4, so ingress has no IPv6")
+        raise Unimplemented(f"network {request.name}: ingress cannot use IPv6, because published ports are IPv4 only")
     _check_vxlan_id(tx, request)
     ipam = _ipam(tx, request)
     if request.ingress:
@@ -141,12 +141,12 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
     if not request.enable_ipv6:
         raise InvalidArgument(f"ipam configuration: subnet {six[0].subnet} requires --ipv6 (EnableIPv6)")
     if len(six) > 1:
-        raise Unimplemented(f"ipam configuration: subnet {six[1].subnet}: a network has one IPv6 subnet at most")
+        raise Unimplemented(f"ipam configuration: subnet {six[1].subnet}: a network can have only one IPv6 subnet")
     [config] = six
     if config.range:
         raise Unimplemented(
-            f"ipam configuration: range {config.range}: IPv6 addresses follow from the IPv4 addresses beside them; "
-            "give a range of the IPv4 subnet"
+            f"ipam configuration: range {config.range}: IPv6 ranges are not supported, because IPv6 addresses are "
+            "derived from IPv4 addresses; set a range on the IPv4 subnet instead"
         )
     four = ipv4_config(configs)
     size = next((cluster.subnet_size for cluster in tx.all(Cluster)), 0) or DEFAULT_SUBNET_SIZE
@@ -155,8 +155,8 @@ def _check_families(tx: Tx, request: NetworkCreateRequest, configs: list[IPAMCon
     wanted = ipaddress.IPv6Network(config.subnet, strict=False)
     if wanted.prefixlen > longest:
         raise InvalidArgument(
-            f"ipam configuration: subnet {config.subnet}: it must have room for as many addresses as {subnet4}, "
-            f"so at most /{longest}"
+            f"ipam configuration: subnet {config.subnet} has fewer addresses than {subnet4}; "
+            f"use a prefix length of at most /{longest}"
         )
     for network in tx.all(Network):
         taken = dual_stack(network)

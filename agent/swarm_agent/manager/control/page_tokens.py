@@ -32,18 +32,18 @@ def create(tx: Tx, token: PageToken) -> None:
     if not _NAME.fullmatch(token.name):
         raise BadRequest(f"{token.name!r} is not a valid token name; use up to 64 letters, digits and _ . @ -")
     if token.role not in ROLES:
-        raise BadRequest(f"the role of a token is {' or '.join(ROLES)}, not {token.role!r}")
+        raise BadRequest(f"the token's role must be {' or '.join(ROLES)}, not {token.role!r}")
     if not _HASH.fullmatch(token.hash):
-        raise BadRequest("the hash of a token is SHA-256 in hexadecimal digits")
+        raise BadRequest("the token's hash must be a SHA-256 digest in lower-case hexadecimal")
     try:
         past = bool(token.expires_at) and times.parse_rfc3339(token.expires_at) <= now
     except ValueError:
         raise BadRequest(f"{token.expires_at!r} is not an RFC 3339 time") from None
     if past:
-        raise BadRequest(f"the token would have expired at {token.expires_at}")
+        raise BadRequest(f"the token's expiry time {token.expires_at} is in the past")
     kept = valid(tx, now)
     if any(one.name == token.name for one in kept):
-        raise Conflict(f"a token {token.name} exists; remove it first, or use another name")
+        raise Conflict(f"token {token.name} already exists; remove it first, or use another name")
     if len(kept) >= MAX_TOKENS:
         raise BadRequest(f"there are {MAX_TOKENS} tokens already; remove some first")
     tx.update(replace(get_cluster(tx), page_tokens=[*kept, replace(token, created_at=tx.now)]))

@@ -117,8 +117,8 @@ def with_root_of(cluster: Cluster, ca: CAConfig, now: datetime.datetime) -> Clus
         if not root.key:
             raise InvalidArgument("rotating from one external CA to a different external CA is not supported")
         raise InvalidArgument(
-            "the key of the present CA is not known to the cluster, so it cannot sign the desired one; provide the "
-            "present certificate with its key first"
+            "cannot cross-sign the new CA certificate, because the cluster does not have the current CA's key; "
+            "provide the current certificate with its key first"
         )
     cross_signed = Authority(cluster.ca_cert, cluster.ca_key).cross_sign(root.cert)
     return _with_derived_fields(

@@ -85,7 +85,7 @@ class Dispatcher(SingleLoop):
         """End all sessions; nodes look for the next leader."""
         self._leads = False
         for session in self._sessions.values():
-            session.end("this manager no longer leads")
+            session.end("this manager is no longer the leader")
         await super().stop()
         await self._orphans.stop()
         await self._reports.stop()
@@ -99,7 +99,7 @@ class Dispatcher(SingleLoop):
         before = self._sessions.get(node_id)
         self._sessions[node_id] = session
         if before is not None:
-            before.end("a newer session of this node took its place")
+            before.end("the node opened a newer session")
         try:
             await session.run()
         finally:
@@ -172,7 +172,7 @@ class Dispatcher(SingleLoop):
         for node_id, message in dead:
             log.warning("node %s is down: %s", node_id, message)
             if node_id in self._sessions:
-                self._sessions[node_id].end("nothing was heard of it")  # a live node reconnects and sends Hello
+                self._sessions[node_id].end("the node's heartbeats stopped")  # a live node reconnects and sends Hello
 
         def write(tx: Tx, part: Sequence[tuple[str, str]]) -> None:
             for node_id, message in part:

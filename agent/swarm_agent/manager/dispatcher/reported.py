@@ -64,14 +64,17 @@ def description(report: NodeDescription) -> NodeDescription:
     """Validate a node's description. Raises ValueError if it is too large or a number is out of range."""
     size = len(msgspec.msgpack.encode(report))
     if size > MAX_DESCRIPTION:
-        raise ValueError(f"the node's description has {size} bytes, {MAX_DESCRIPTION} are allowed")
+        raise ValueError(f"the node's description has {size} bytes, but the limit is {MAX_DESCRIPTION}")
     resources = report.resources
     if not 0 <= resources.nano_cpus <= MAX_CPUS or not 0 <= resources.memory_bytes <= MAX_AMOUNT:
-        raise ValueError(f"no host has {resources.nano_cpus} NanoCPUs and {resources.memory_bytes} bytes of memory")
+        raise ValueError(
+            f"the node's resources are out of range: {resources.nano_cpus} NanoCPUs, "
+            f"{resources.memory_bytes} bytes of memory"
+        )
     for resource in resources.generic_resources:
         discrete = resource.discrete_resource_spec
         if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:
-            raise ValueError(f"no host has {discrete.value} of a generic resource")
+            raise ValueError(f"the amount of a generic resource is out of range: {discrete.value}")
     return report
 
 

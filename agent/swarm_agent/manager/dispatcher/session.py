@@ -147,7 +147,7 @@ class Session:
     async def _register(self, hello: FromNode) -> None:
         """Mark the node ready, and store its address and description."""
         if not isinstance(hello, Hello):
-            raise SessionError(f"it began with {type(hello).__name__} where Hello was expected")
+            raise SessionError(f"expected Hello as the first message, but got {type(hello).__name__}")
         status = NodeStatus(state="ready", addr=reported.address(hello.advertise))
         before = await self._store_node(hello.description, status=status, agent=hello.agent[:64])
         if (before.status.state, before.status.addr) != ("ready", status.addr):
@@ -167,7 +167,7 @@ class Session:
         def write(tx: Tx) -> Node:
             node = tx.get(Node, self.node_id)
             if node is None:
-                raise SessionError("this node is not, or no longer, a member of the cluster")
+                raise SessionError("the node is not a member of the cluster; it may have been removed")
             new = replace(node, description=description, **fields)
             if new != node:
                 tx.update(new)
@@ -191,5 +191,5 @@ class Session:
 
 def _reason(error: Exception) -> str:
     if isinstance(error, msgspec.MsgspecError):
-        return f"a message could not be read: {error}"
+        return f"cannot decode a message from the node: {error}"
     return reason_of(error)

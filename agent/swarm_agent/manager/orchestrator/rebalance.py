@@ -54,17 +54,17 @@ class Move:
 def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
     """Why the service cannot be rebalanced now; empty if it can. `explicit`: the user named this service."""
     if mode_of(service.spec) is not Mode.REPLICATED:
-        return "only replicated services are moved"
+        return "only replicated services can be rebalanced"
     if not explicit:
         if not may_rebalance(service.spec.labels):
             return f"its label {REBALANCE} is off"
         if service.spec.labels.get(REBALANCE) != "on" and _keeps_data(service):
-            return "its tasks keep data on their nodes; name it, or label it swarm.rebalance=on"
+            return "its tasks keep data on their nodes; to move them, name the service or label it swarm.rebalance=on"
     if update_state(service) in ACTIVE:
         return "it is being updated"
     live = [task for task in tasks if is_live(task)]
     if len(live) != replicas_of(service) or not all(is_running(task) and not is_waiting(task) for task in live):
-        return "not all of its tasks run"
+        return "not all of its tasks are running"
     return ""
 
 
@@ -130,7 +130,7 @@ def _gain(service_id: str, labels: Sequence[str], counts: Counter[Part], source:
     if more - less >= MIN_IMBALANCE:
         return f"node {_name(source)} has {more} tasks of the service, node {_name(target)} has {less}"
     if more > less and source.active - target.active >= MIN_IMBALANCE:
-        return f"node {_name(source)} has {source.active} tasks in all, node {_name(target)} has {target.active}"
+        return f"node {_name(source)} has {source.active} tasks in total, node {_name(target)} has {target.active}"
     return ""
 
 

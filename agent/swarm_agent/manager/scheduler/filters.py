@@ -153,14 +153,14 @@ def objections(demand: Demand, info: NodeInfo) -> list[str]:
     found = [*_not_available(info.node), *_no_room(demand, info), *_misplaced(demand, info)]
     refusal = demand.refuses(info)
     if refusal is Filter.PLUGINS:
-        found.append("a plugin (volume, network or log driver) that the task needs is missing")
+        found.append("the node lacks a plugin (volume, network or log driver) that the task needs")
     elif refusal is Filter.ENCRYPTION:
-        found.append("a network of the task is encrypted, and this node's kernel has no WireGuard")
+        found.append("the task uses an encrypted network, but the node's kernel has no WireGuard")
     elif refusal is Filter.PLATFORM:
         platform = info.node.description.platform
-        found.append(f"the image is not for {platform.os}/{platform.architecture}")
+        found.append(f"the image does not support {platform.os}/{platform.architecture}")
     elif refusal is not None and not found:
-        found.append(f"refused by the filter {refusal.name.lower()}")
+        found.append(f"the scheduler's {refusal.name.lower()} filter rejects the node")
     return found
 
 
@@ -175,31 +175,34 @@ def _not_available(node: Node) -> Iterator[str]:
 
 def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
     if demand.cpus and demand.cpus > info.cpus:
-        yield f"{demand.cpus / 1e9:g} CPUs are to be reserved, {max(info.cpus, 0) / 1e9:g} are free"
+        yield f"the task reserves {demand.cpus / 1e9:g} CPUs, but only {max(info.cpus, 0) / 1e9:g} are free"
     if demand.memory and demand.memory > info.memory:
-        yield f"{_size(demand.memory)} of memory are to be reserved, {_size(max(info.memory, 0))} are free"
+        yield f"the task reserves {_size(demand.memory)} of memory, but only {_size(max(info.memory, 0))} are free"
     if demand.generic is None:
-        yield "generic resources can be asked for by number only"
+        yield "the task requests a generic resource by name; request a number instead"
         return
     free = info.free_generic()
     for kind, count in demand.generic.items():
         left = generic_resources.count(free.get(kind, 0))
         if count > left or kind not in free:
-            yield f"{count} of {kind} are to be reserved, {left} are free"
+            yield f"the task reserves {count} of resource {kind}, but only {left} are free"
 
 
 def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
     """Objections from constraints, host ports and the limit of replicas on a node."""
     for expression in demand.placement.constraints:
         if not constraints.node_satisfies([expression], info.node):
-            yield f"constraint {expression} does not hold: it is {constraints.actual(expression, info.node)}"
+            yield (
+                f"constraint {expression} is not satisfied: "
+                f"the node's value is {constraints.actual(expression, info.node)}"
+            )
     for protocol, port in demand.ports:
         holders = [task.name for task in info.tasks.values() if (protocol, port) in host_ports(task)]
         if holders:
-            yield f"port {port}/{protocol} of the host is taken by {holders[0]}"
+            yield f"host port {port}/{protocol} is already in use by task {holders[0]}"
     count, most = info.by_service[demand.service_id], demand.placement.max_replicas
     if most and count >= most:
-        yield f"it has {count} tasks of the service, at most {most} may be on a node"
+        yield f"the service allows {most} replicas per node, and the node already has {count}"
 
 
 def _size(count: int) -> str:

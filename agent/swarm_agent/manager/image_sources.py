@@ -33,7 +33,7 @@ class ImageSources:
         return any(not source for node_id, source in self._lines.get(image, {}).items() if node_id in alive)
 
     def lacks(self, image: str, node_id: str) -> None:
-        """Remove a node that has given up on getting the image."""
+        """Remove a node that has stopped trying to get the image."""
         self._lines.get(image, {}).pop(node_id, None)
 
     def lost(self, image: str, node_id: str) -> None:

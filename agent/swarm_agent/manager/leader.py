@@ -1,4 +1,4 @@
-"""`Leader`: everything that runs only on the manager that leads.
+"""`Leader`: the control loops that run only on the leader.
 
 A manager creates and starts it on becoming the leader, and stops and discards it on losing leadership. There is no
 handover: all loops read their state from the store, so a new leader continues where the old one stopped.

@@ -31,12 +31,12 @@ class Mode(enum.StrEnum):
 
     @cached_property
     def is_job(self) -> bool:
-        """Its tasks are meant to end."""
+        """Whether the service's tasks run to completion."""
         return self in (Mode.REPLICATED_JOB, Mode.GLOBAL_JOB)
 
     @cached_property
     def is_per_node(self) -> bool:
-        """It has one task on each node."""
+        """Whether the service has one task on each node."""
         return self in (Mode.GLOBAL, Mode.GLOBAL_JOB)
 
 
@@ -74,7 +74,7 @@ def mode_of(spec: ServiceSpec) -> Mode:
 
 
 def is_live(task: Task) -> bool:
-    """Its desired state is to run, to become ready, or to complete."""
+    """Whether the task's desired state is READY, RUNNING or COMPLETE."""
     return task.desired_state in _LIVE
 
 
@@ -93,7 +93,7 @@ def was_assigned(task: Task) -> bool:
 
 
 def occupies_node(task: Task) -> bool:
-    """It has a node and has not ended."""
+    """Whether the task is assigned to a node and has not ended."""
     return task.status.state in _ON_NODE
 
 
@@ -103,7 +103,7 @@ def accepts_tasks(node: Node | None) -> bool:
 
 
 def is_active(node: Node) -> bool:
-    """Neither paused nor drained. Empty is the default."""
+    """Whether the node is neither paused nor drained. An empty availability means active."""
     return node.spec.availability in ("active", "")
 
 
@@ -116,7 +116,7 @@ def is_drained(node: Node | None) -> bool:
 
 
 def node_is_lost(node: Node | None) -> bool:
-    """Down, or removed from the cluster. A node of unknown state (after a change of leader) is not lost."""
+    """Whether the node is down or was removed. A node in an unknown state (after a leader change) is not lost."""
     return node is None or node.status.state == "down"
 
 

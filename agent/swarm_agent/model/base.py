@@ -1,7 +1,7 @@
 """Converts structs to and from JSON in the Engine API's format.
 
-A field with a plain default is left out while it has that default, like Go's `omitempty`. A field made with
-`always(...)` is always there. Clients compare the result literally.
+A field with a plain default is left out while it has that default, like Go's `omitempty`. A field declared with
+`always(...)` is always present. Clients compare the result literally.
 Top-level fields of stored objects whose JSON name starts with "_" are internal: clients never see them (`public`).
 """
 
@@ -56,7 +56,7 @@ class Object(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rena
 
 
 def always(factory: Callable[[], Any]) -> Any:
-    """A field that is emitted even when empty. `factory` makes the empty value."""
+    """A field that is emitted even when empty. `factory` returns the empty value."""
     if factory in (list, dict, set):
         kind = factory
         return msgspec.field(default_factory=lambda: kind())
@@ -114,7 +114,7 @@ def read_json(body: bytes | str) -> Any:
 def decode(kind: type[T], body: bytes) -> T:
     """Read a client's JSON. Unknown fields are ignored, nulls are zero values and case does not matter, as in Go.
 
-    Raises `BadRequest` that names the field at fault, or an integer beyond int64.
+    Raises `BadRequest` that names the invalid field, or the integer that does not fit into int64.
     """
     value = read_json(body)
     try:
@@ -142,7 +142,7 @@ def public(obj: T) -> T:
 
 
 def encode(obj: Any) -> bytes:
-    """The object's JSON for clients, internal fields left out (of the object itself; nested ones have none)."""
+    """The object's JSON for clients, without its internal fields. Nested objects have no internal fields."""
     return encode_stored(public(obj) if isinstance(obj, msgspec.Struct) else obj)
 
 

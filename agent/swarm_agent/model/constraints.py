@@ -1,7 +1,7 @@
 """Placement constraints: "node.labels.disk == ssd".
 
-A node must satisfy all. Only names of labels are case-sensitive. A missing label equals the empty string. No node
-satisfies a constraint with an unknown key, as in Swarm.
+A node must satisfy all constraints. Only label names are case-sensitive. A missing label equals the empty string. No
+node satisfies a constraint with an unknown key, as in Swarm.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def _parse_one(expression: str) -> Constraint:
 
 
 def matches(constraints: Iterable[Constraint] | None, node: Node) -> bool:
-    """Whether the node satisfies all of them. None (a malformed list, see `parsed`) is satisfied by no node."""
+    """Whether the node satisfies all constraints. No node satisfies None (a malformed list, see `parsed`)."""
     return constraints is not None and all(_holds(constraint, node) for constraint in constraints)
 
 
@@ -110,7 +110,7 @@ def _attribute(written: str, node: Node) -> str | None:
 
 
 def _address_holds(constraint: Constraint, node: Node) -> bool:
-    """node.ip takes an address or a subnet; a malformed one holds for no node, whatever the operator."""
+    """Match node.ip against an address or a subnet. A malformed value matches no node, with either operator."""
     try:
         network = ipaddress.ip_network(constraint.value, strict=False)
     except ValueError:

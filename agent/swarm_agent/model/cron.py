@@ -70,7 +70,7 @@ _FIELDS = (
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The minutes at which something is due."""
+    """A parsed cron expression: the minutes at which a job is due."""
 
     minutes: frozenset[int]
     hours: frozenset[int]

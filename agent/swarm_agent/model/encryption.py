@@ -18,7 +18,7 @@ def is_encrypted(network: Network) -> bool:
 
 
 def can_encrypt(node: Node) -> bool:
-    """Whether the node may have encrypted networks."""
+    """Whether the node supports encrypted networks."""
     return WIREGUARD in node.description.engine.plugins
 
 

@@ -26,7 +26,7 @@ class _RpcError(ClusterError):
 
 
 class InvalidArgument(_RpcError):
-    """The request's content cannot be accepted as it is."""
+    """The request's content is invalid."""
 
     code, status = "InvalidArgument", 400
 
@@ -107,7 +107,7 @@ class Conflict(ClusterError):
 
 
 class Unavailable(ClusterError):
-    """This node cannot serve the request: it is not in a cluster, is a worker, is locked, or reaches no manager."""
+    """This node cannot serve the request: it is not in a cluster, is a worker, is locked, or cannot reach a manager."""
 
     status = 503
 

@@ -81,7 +81,7 @@ class TaskOptions(Object, frozen=True):
     device_requests: list[Gpus] = []
 
 
-# --- readers of single values: ValueError says what is wrong ---------------------------------------------------------
+# --- parsers of single values; they raise ValueError for invalid input -----------------------------------------------
 
 
 def read_bool(text: str) -> bool:
@@ -257,7 +257,7 @@ def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def publish_nodes(labels: Mapping[str, str]) -> tuple[str, ...]:
-    """The constraints that a host must all meet to open the service's published ports."""
+    """The constraints for hosts that open the service's published ports. A host must meet all of them."""
     return _read(labels, PUBLISH_NODES, ())
 
 

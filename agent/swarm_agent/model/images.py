@@ -9,7 +9,7 @@ SHARING = "swarm.images"
 
 
 class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Body of POST /v1/image. `reference`: the image as the engine would pull it. `failures`: why hosts could not give
+    """Body of POST /v1/image. `reference`: the image as the engine would pull it. `failures`: why hosts could not send
     it, by node id. `everywhere`: ask all hosts, not only managers. `done`: the host has it, or has given up (`error`).
     """
 

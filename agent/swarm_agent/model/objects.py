@@ -174,7 +174,7 @@ class Task(Stored, frozen=True):
     generic_resources: list[GenericResource] = []
     job_iteration: Version | None = None
     volumes: None = always(lambda: None)  # cluster volumes are not supported; engines 23+ emit this field
-    # Internal: the service as it was when the task was made.
+    # Internal: the service as it was when the task was created.
     spec_version: Version | None = msgspec.field(default=None, name="_SpecVersion")
     service_name: str = msgspec.field(default="", name="_ServiceName")
     service_labels: dict[str, str] = msgspec.field(default_factory=dict, name="_ServiceLabels")
@@ -184,11 +184,11 @@ class Task(Stored, frozen=True):
     restart_after: str = msgspec.field(default="", name="_RestartAfter")
     # Why the task was created (tasks.Cause); for display and counting.
     cause: str = msgspec.field(default="", name="_Cause")
-    # UpdateStatus.started_at of the update whose worker made this task; empty for tasks made for another reason.
+    # UpdateStatus.started_at of the update that created this task; empty if no update created it.
     update: str = msgspec.field(default="", name="_Update")
     # For a plain container's attachment: the IPv4 address that the user requested.
     wanted_address: str = msgspec.field(default="", name="_WantedAddress")
-    # The cluster's default log driver when the task was made, used when the spec names none.
+    # The cluster's default log driver when the task was created, used when the spec names none.
     log_driver: Driver | None = msgspec.field(default=None, name="_LogDriver")
 
     @property
@@ -280,17 +280,17 @@ class JoinTokens(Object, frozen=True):
 
 
 class PageToken(Object, frozen=True):
-    """A token that signs a browser in to the web page. Only its hash is known here (SHA-256, hexadecimal)."""
+    """A token that signs a browser in to the web page. The store holds only its hash (SHA-256, hexadecimal)."""
 
     name: str = always(str)
     role: str = always(str)
     hash: str = always(str)
     created_at: str = always(str)
-    expires_at: str = ""  # never, when empty
+    expires_at: str = ""  # empty: the token never expires
 
 
 class Cluster(Stored, frozen=True):
-    """The one cluster object (API: GET /swarm). Key material is internal and lives only in the managers' store."""
+    """The cluster object (API: GET /swarm). Key material is internal and lives only in the managers' store."""
 
     KIND: ClassVar[str] = "cluster"
 

@@ -21,7 +21,7 @@ NETWORKS = {
     network.id: network
     for network in (_network("bridge", "bridge"), _network("host", "host"), _network("none", "null"))
 }
-"""By name."""
+"""The predefined networks by name."""
 
 ALONE = ("host", "none")
-"""A container on one of these can be on no other network."""
+"""A container on one of these networks cannot join any other network."""

@@ -9,7 +9,7 @@ from .specs import SwarmSpec
 class InitRequest(Object, frozen=True):
     """POST /swarm/init. Addresses are HOST, HOST:PORT, INTERFACE or INTERFACE:PORT; empty ones are detected.
 
-    `spec` holds what the client gave: zero values mean Swarm's defaults (manager/control/cluster.py: `complete_spec`).
+    `spec` holds the client's settings: zero values mean Swarm's defaults (manager/control/cluster.py: `complete_spec`).
     """
 
     listen_addr: str = always(str)

@@ -1,7 +1,7 @@
 """Rows that nodes gossip. The data plane is derived from them and the cluster's networks.
 
-Table "endpoint" (key: task id): where a task is reached. Table "peer" (key: network id): this host's attachment to a
-cluster network. Only the owner writes its rows; those of a dead owner are hidden.
+Table "endpoint" (key: task id): how to reach a task. Table "peer" (key: network id): this host's attachment to a
+cluster network. Only the owner writes its rows. The rows of a dead owner are hidden.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
 
 
 class Describe(_SessionMessage, frozen=True, tag="describe"):
-    """The node's description changed (resources, labels, plugins, certificate), or its data path."""
+    """The node's description (resources, labels, plugins, certificate) or its data path changed."""
 
     description: NodeDescription
     data_path: DataPath | None = None
@@ -78,7 +78,7 @@ class Welcome(_SessionMessage, frozen=True, tag="welcome"):
     cluster_id: str
     heartbeat: float  # seconds between beats
     managers: list[ManagerPeer]
-    gossip_keys: list[str]  # base64, the first encrypts
+    gossip_keys: list[str]  # base64; the first key encrypts
     gossip_seeds: list[str]  # host:port of members to join gossip through
     root_ca: str  # PEM bundle to trust
     data_path_port: int  # VXLAN UDP port

@@ -1,8 +1,8 @@
-"""What users declare: service, task, container, node and cluster specs.
+"""The specs that users declare for services, tasks, containers, nodes and the cluster.
 
 They have no defaults: clients get back what they sent, and the code that acts on a spec applies Swarm's defaults
 (docs/design/swarm-semantics.md).
-Durations are nanoseconds, sizes bytes, CPUs 1e-9 of a core.
+Durations are in nanoseconds, sizes in bytes, and CPUs in units of 1e-9 cores.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ class Privileges(Object, frozen=True):
 
 
 class ContainerSpec(Object, frozen=True):
-    """What the container is made from. `command` replaces the image's entrypoint, `args` its command."""
+    """The container's configuration. `command` replaces the image's entrypoint, `args` its command."""
 
     image: str = ""
     labels: dict[str, str] = {}
@@ -194,7 +194,7 @@ class Limits(Object, frozen=True):
 
 
 class Resources(Object, frozen=True):
-    """What a task reserves, or what a node has."""
+    """The resources that a task reserves, or that a node has."""
 
     nano_cpus: int = 0
     memory_bytes: int = 0

@@ -1,1 +1,1 @@
-"""What the cluster's web page shows, as pure functions of the store's objects."""
+"""Pure functions that compute the data for the cluster's web page from the store's objects."""

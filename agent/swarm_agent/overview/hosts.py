@@ -1,4 +1,4 @@
-"""A node on the page, and what is wrong with it."""
+"""Builds a node's row for the web page, and reports node and quorum problems."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The JSON that the web page gets. Names are lower-case; times are RFC 3339.
 
-Objects are compared to find out what changed, and a page gets only that.
+The tracker compares these objects and sends only the changes to the page.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class ServiceRow(Shape, frozen=True):
 
 
 class TaskBlock(Shape, frozen=True):
-    """A task that is wanted, still runs, or is its service's most recent failed task."""
+    """A task that should run, is still running, or is its service's most recent failed task."""
 
     id: str
     service: str
@@ -165,7 +165,7 @@ class Slot(Shape, frozen=True):
 
 
 class UpdateProgress(UpdateState, frozen=True):
-    """How far an update is. `waits_for`: what the next step needs, or empty."""
+    """The progress of an update. `waits_for`: what the next step needs, or empty."""
 
     done: int
     total: int
@@ -174,7 +174,7 @@ class UpdateProgress(UpdateState, frozen=True):
 
 
 class ServicePage(Shape, frozen=True):
-    """`reach`: addresses from outside, and names inside the cluster. `why`: as `swarmctl explain`."""
+    """`reach`: addresses from outside, and names inside the cluster. `why`: see `swarmctl explain`."""
 
     id: str
     name: str

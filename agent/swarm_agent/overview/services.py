@@ -1,4 +1,4 @@
-"""A service on the page: how many tasks run, and, if it needs attention, why.
+"""Summarizes a service for the web page: how many tasks are running, and which problem it has, if any.
 
 Summarizing a service reads only its own tasks, so the cost of a change does not grow with the cluster.
 """

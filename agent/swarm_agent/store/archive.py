@@ -5,7 +5,7 @@
 The key is derived from the secret with scrypt. Each record uses AES-256-GCM with its number and the head as associated
 data, so parts cannot be swapped, dropped or put under another head. Parts are the store's compressed snapshot stream.
 
-Reading and writing are streamed and block. By design, scrypt takes about 0.1 s and 32 MiB.
+Reading and writing use streams and are blocking calls. By design, scrypt takes about 0.1 s and 32 MiB.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class ArchiveHead(msgspec.Struct, frozen=True, kw_only=True):
 
     created: str  # RFC 3339
     cluster_id: str
-    node_id: str  # of the manager that made it
+    node_id: str  # the manager that created the backup
     hostname: str
     index: int
     term: int

@@ -53,7 +53,7 @@ class SnapshotError(Exception):
 
 
 def save(tables: Tables) -> Iterator[bytes]:
-    """Frames of the state as it is now. Call it in the loop's thread; the iterator may be consumed in any."""
+    """Return the frames of the current state. Call this in the loop's thread. Any thread may consume the iterator."""
     return _frames(tables.index, [(kind, list(table.objects.values())) for kind, table in tables.tables.items()])
 
 

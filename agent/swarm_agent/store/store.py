@@ -84,7 +84,7 @@ class Store:
     # --- reads -------------------------------------------------------------------------------------------------------
 
     def view(self) -> View:
-        """Everything as of the last entry applied on this member. Costs nothing; may be behind the leader."""
+        """The state at the last entry that this member applied. The call is cheap, but may lag behind the leader."""
         return self._tables.view()
 
     def counts(self) -> dict[str, int]:
@@ -205,7 +205,7 @@ class Store:
             except Exception as error:
                 waiting.append((future, None, error))
         try:
-            # Since next_index() nothing was awaited, and propose() appends before it awaits: the index is right.
+            # The index is still valid: there was no await since next_index(), and propose() appends before it awaits.
             await self._commit(batch)
         except Exception as error:
             waiting = [(future, None, error) for future, _, _ in waiting]
@@ -261,11 +261,11 @@ class Store:
         self._subscribers.notify(self._tables.apply(index, entry.objects(index, tasks)))
 
     def snapshot(self) -> Iterator[bytes]:
-        """The whole state as a stream. Call it in the loop's thread, consume the iterator in any."""
+        """The whole state as a stream. Call this in the loop's thread. Any thread may consume the iterator."""
         return snapshot.save(self._tables)
 
     def load(self, chunks: Iterable[bytes]) -> Tables:
-        """Read a stream made by `snapshot` without touching the present state; may run in a thread. Raises
+        """Read a stream from `snapshot` without changing the current state; may run in a thread. Raises
         SnapshotError."""
         return snapshot.load(chunks)
 
@@ -286,6 +286,6 @@ class Store:
     # --- subscribers -------------------------------------------------------------------------------------------------
 
     def subscribe(self, callback: Callable[[list[Change]], None]) -> Callable[[], None]:
-        """Call `callback(changes)` right after each applied entry, in order. It must be quick and must not raise: wake
-        a loop, count, forward. Returns a function that unsubscribes."""
+        """Call `callback(changes)` right after each applied entry, in order. It must be quick and must not raise. It
+        may wake a loop, count or forward changes. Returns a function that unsubscribes."""
         return self._subscribers.add(callback)

@@ -28,8 +28,7 @@ from .view import Overlay, Reader, Tables
 R = TypeVar("R")
 
 MAX_CHANGES = 200
-"""A batch with this many changes is closed (SwarmKit's figure): it bounds how long the event loop is held by one
-entry."""
+"""A batch closes at this many changes (SwarmKit's limit). This limits how long one entry blocks the event loop."""
 
 MAX_ENTRY = 1536 * 1024
 """Maximum bytes of one entry (SwarmKit's transaction limit). It bounds what raft sends and keeps in memory."""
@@ -90,7 +89,7 @@ class BatchFull(Exception):
 
 
 class Tx(Reader):
-    """Reads (own writes are seen) and writes of one transaction. Valid only inside the function it is passed to."""
+    """One transaction. Its reads see its own writes. It is valid only inside the function that receives it."""
 
     __slots__ = ("_version", "now", "written")
 
@@ -101,7 +100,7 @@ class Tx(Reader):
         self.written: dict[tuple[Kind, str], Any] = {}
 
     def create(self, obj: T) -> T:
-        """Add an object; it is returned with version and times. Raises AlreadyExists for a taken id or unique name."""
+        """Add an object and return it with version and times. Raises AlreadyExists for a taken id or unique name."""
         kind = type(obj)
         if not obj.id:
             raise ValueError(f"a {kind.KIND} without id cannot be stored")
@@ -110,8 +109,8 @@ class Tx(Reader):
         return self._put(kind, obj, None)
 
     def update(self, obj: T) -> T:
-        """Replace an object; it is returned with its new version. Raises NotFound; OutOfSequence if `obj` was not made
-        from the object that is stored now (`obj.version` is the version it was read at)."""
+        """Replace an object and return it with its new version. Raises NotFound, or OutOfSequence if `obj.version`
+        (the version that the caller read) is not the stored version."""
         kind = type(obj)
         old = self.get(kind, obj.id)
         if old is None:
@@ -161,7 +160,7 @@ class Batch:
         return len(self._puts) >= MAX_CHANGES or self.size >= MAX_ENTRY // 2
 
     def run(self, fn: Callable[[Tx], R], now: str) -> R:
-        """Evaluate a transaction and keep its changes. If it raises, or does not fit, nothing of it is kept.
+        """Evaluate a transaction and keep its changes. Discard them all if it raises or does not fit.
 
         Raises what `fn` raises, TooLarge, or BatchFull if it only fits into an empty batch.
         """

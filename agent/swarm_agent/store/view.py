@@ -7,7 +7,7 @@ objects that differ for this reader:
   overlay. Views are short-lived, so this costs nearly nothing.
 * A transaction (tx.py) has its own writes in its overlay.
 
-Views and tables belong to the thread of the event loop. Hand objects (immutable) to threads, not views.
+Views and tables belong to the thread of the event loop. Pass only the immutable objects to other threads.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from swarm_agent.model.objects import Cluster, Task
 from .tables import INDEXES, NAME, Kind, SharedParts, T, Table
 
 Overlay = dict[Kind, dict[str, Any]]
-"""Objects that differ from the tables, by kind and id; None: not there."""
+"""Objects that differ from the tables, by kind and id; None means that the object does not exist."""
 
 
 class Change(NamedTuple):
@@ -51,7 +51,7 @@ class Tables:
         self.parts = SharedParts()
 
     def view(self) -> View:
-        """A consistent view as of now. The same one is handed out until something changes."""
+        """A consistent view of the current state. Returns the same view until something changes."""
         view = self._views.get(self.index)
         if view is None:
             view = self._views[self.index] = View(self, {}, self.index)
@@ -121,7 +121,7 @@ class Reader:
         return found + [obj for obj in over.values() if obj is not None and key in indexes[name](obj)]
 
     def by_name(self, kind: type[T], name: str) -> T | None:
-        """The object of this name (case does not matter), or None; the first where names are not unique."""
+        """The object of this name (case does not matter), or None. If several match, the first one."""
         found = self.find(kind, **{NAME: name.lower()})
         return found[0] if found else None
 

@@ -1,7 +1,7 @@
 """The allocator. Its core has no store or clock: it takes store changes and returns objects with addresses assigned.
 
     networks   a subnet, a gateway and a VNI
-    services   published ports where none was given; a VIP on each of their networks
+    services   published ports that the spec leaves open; a VIP on each of their networks
     tasks      an address on each network; the task then moves from NEW to PENDING and can be scheduled
     nodes      an address on ingress, and on each network that a task on the node is attached to
 
@@ -69,7 +69,7 @@ class AllocatorCore:
         self._objects: dict[type[Any], dict[str, Any]] = {
             Network: self._networks,
             Service: self._services,
-            Task: {},  # only those to be allocated
+            Task: {},  # only tasks that need allocation
             Node: self._nodes,
         }
         """The stored or planned version of each object."""
@@ -124,7 +124,7 @@ class AllocatorCore:
         if isinstance(obj, Network):
             self._dirty[Node].update({node.id: None for node in self._nodes.values() if obj.id in node.attachments})
         elif isinstance(obj, Service):
-            self._freed = True  # its ports
+            self._freed = True  # its ports are free now
         elif isinstance(obj, Node):
             self._unused.pop(obj.id, None)
 

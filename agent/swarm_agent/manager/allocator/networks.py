@@ -15,7 +15,7 @@ IPAM_SERIAL = "com.docker.network.ipam.serial"
 
 
 class Shortage(Exception):
-    """Something cannot be allocated now. The text is the error of the tasks that need it."""
+    """Something cannot be allocated now. The tasks that need it show this text as their error."""
 
 
 def ipv4(network: Network) -> IPAMConfig | None:

@@ -66,7 +66,7 @@ def needs_ingress(spec: EndpointSpec | None) -> bool:
 
 
 def _own_ports(view: Reader, gossip_port: int) -> set[PortKey]:
-    """The ports between hosts. The default management port always counts, because a future manager may listen on it."""
+    """The cluster's internal ports. They always include the default management port: a future manager may use it."""
     cluster = view.cluster()
     vxlan = (cluster.data_path_port if cluster is not None else 0) or DEFAULT_DATA_PATH_PORT
     tcp, udp = {DEFAULT_MANAGEMENT_PORT, gossip_port}, {gossip_port, vxlan - 1, vxlan, vxlan + 1}

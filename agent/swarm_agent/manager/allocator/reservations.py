@@ -117,7 +117,7 @@ class Reservations:
         return _release(expected)
 
     def _claims(self, obj: Holder) -> list[Claim]:
-        """All that the object holds. Addresses on a removed network need no claim."""
+        """All resources that the object holds. Addresses on a removed network need no claim."""
         claims: list[Claim] = [(self.pools[id_], number) for id_, number in addresses(obj) if id_ in self.pools]
         networks = [obj] if isinstance(obj, Network) else []
         if isinstance(obj, Node):

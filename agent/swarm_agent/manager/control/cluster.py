@@ -37,7 +37,7 @@ MIN_CERT_EXPIRY = 3600 * SECOND
 
 
 def get_cluster(view: Reader) -> Cluster:
-    """The one cluster object. Raises Unavailable when the store does not hold it yet."""
+    """The cluster object. Raises Unavailable when the store does not hold it yet."""
     for cluster in view.all(Cluster):
         return cluster
     raise Unavailable(NO_SWARM)

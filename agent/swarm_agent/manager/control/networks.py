@@ -35,7 +35,7 @@ NO_ENCRYPTION = "encrypted networks need hosts with WireGuard in their kernel, a
 
 
 def is_swarm_scoped(request: NetworkCreateRequest) -> bool:
-    """True for networks of the cluster, false for those of one host."""
+    """True for cluster networks, False for networks that are local to one host."""
     return not request.config_only and (request.driver == OVERLAY or request.scope == "swarm" or request.ingress)
 
 

@@ -27,7 +27,7 @@ AVAILABILITIES = ("active", "pause", "drain")
 
 def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: Callable[[str], bool]) -> Node:
     """Replace the node's spec. `can_remove(node id)` says whether the quorum survives without that manager. Raises
-    OutOfSequence, FailedPrecondition for the last manager or a quorum in danger, NotFound, BadRequest."""
+    OutOfSequence, FailedPrecondition for the last manager or a loss of quorum, NotFound, BadRequest."""
     if spec.role.lower() not in ROLES:
         raise BadRequest(f'invalid Role: "{spec.role}"')
     if spec.availability.lower() not in AVAILABILITIES:

@@ -64,7 +64,7 @@ def update_service(
     registry_auth_from: str = "",
     gossip_port: int = DEFAULT_GOSSIP_PORT,
 ) -> Service:
-    """Replace the spec of the service that `term` names, or with rollback="previous" swap it with the one before.
+    """Replace the spec of the service that `term` names, or with rollback="previous" swap it with the previous spec.
 
     `version` is the version that the client read. Raises OutOfSequence if the spec has changed since, Unimplemented for
     changes that Swarm does not allow, and the errors of `create_service`.
@@ -79,7 +79,7 @@ def update_service(
     _check_networks(tx, spec)
     if _publishing(spec) != _publishing(service.spec):
         _check_ports(tx, spec, gossip_port, service.id)
-    # Networks at the top of the spec (before API 1.25) cannot change unless those of the task do.
+    # Networks at the top of the spec (before API 1.25) can change only if the task's networks change too.
     if spec.networks != service.spec.networks and spec.task_template.networks == service.spec.task_template.networks:
         raise Unimplemented("networks must be migrated to TaskSpec before being changed")
     _check_references(tx, spec)

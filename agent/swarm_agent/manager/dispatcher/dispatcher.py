@@ -44,7 +44,7 @@ ORPHAN_CHECK = 60.0
 """Seconds between checks for nodes that have been down for ORPHAN_AFTER."""
 
 RETRY = 0.5
-"""Seconds before a write that failed is tried again."""
+"""Seconds before a failed write is retried."""
 
 
 class Dispatcher(SingleLoop):
@@ -109,7 +109,7 @@ class Dispatcher(SingleLoop):
                     self._nodes.closed(node_id, self._now())
 
     def send(self, node_id: str, message: ToNode) -> bool:
-        """Send a message in the node's session; False when it has none now."""
+        """Send a message in the node's session; returns False if the node has no session."""
         session = self._sessions.get(node_id)
         if session is None or not session.registered.is_set():
             return False

@@ -5,10 +5,10 @@ a node from many peers, but is slower to decide. A node is down when it has been
 
     1 beat                              and gossip says that it is dead
     3 beats                             and gossip does not say that it is alive
-    3 heartbeat periods (15 s)          whatever gossip says, as in Swarm: it cannot receive assignments
+    3 heartbeat periods (15 s)          regardless of gossip, as in Swarm: it cannot receive assignments
 
 A *closed* connection means that the host's kernel is alive but the agent is restarting or being upgraded. Its
-containers keep running, so the node gets RESTART periods, whatever gossip says.
+containers keep running, so the node gets RESTART periods, regardless of gossip.
 
 A node that has not reported to this leader yet may still be reconnecting after a leader change. It gets REGISTRATION
 periods if gossip has no verdict, and twice Swarm's timeout if gossip says that it is alive.

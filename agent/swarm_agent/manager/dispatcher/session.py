@@ -56,7 +56,7 @@ MAX_TURN_WAIT = 2.0
 
 
 class Channel(Protocol):
-    """A connection to a node, authenticated by whoever opened it."""
+    """A connection to a node. The caller has already authenticated the node."""
 
     async def send(self, data: bytes) -> None: ...
 
@@ -65,12 +65,12 @@ class Channel(Protocol):
 
 
 class SessionError(Exception):
-    """The session cannot go on. The text says why."""
+    """The session cannot continue. The text says why."""
 
 
 @dataclass
 class SessionContext:
-    """What all sessions of one leader share. `clock`: nanoseconds since the epoch."""
+    """The state that all sessions of one leader share. `clock`: nanoseconds since the epoch."""
 
     store: Store
     clock: Callable[[], int]

@@ -25,7 +25,7 @@ BATCH_DELAY = 0.002
 """Seconds between the first report and the write. Containers of one service tend to start together."""
 
 RETRY = 0.2
-"""Seconds before a write that failed is tried again."""
+"""Seconds before a failed write is retried."""
 
 _REPORTABLE = {state for state in TaskState if TaskState.ACCEPTED.rank <= state.rank <= TaskState.REJECTED.rank}
 

@@ -17,7 +17,7 @@ STOP_TIMEOUT = 60 * SECOND
 
 
 def restart_policy(spec: TaskSpec) -> RestartPolicy:
-    """When an ended task is replaced. No `max_attempts` means no limit; no `window` means the whole history."""
+    """The restart policy with defaults. No `max_attempts` means no limit; no `window` means the whole history."""
     policy = spec.restart_policy or RestartPolicy()
     delay = specs.RESTART_DELAY if policy.delay is None else policy.delay
     return replace(policy, condition=policy.condition or "any", delay=delay, max_attempts=policy.max_attempts or 0)
@@ -39,8 +39,8 @@ def _update_defaults(config: UpdateConfig | None) -> UpdateConfig:
 
 
 def history_limit(cluster: Cluster | None, spec: TaskSpec) -> int:
-    """How many tasks a slot keeps, the live one included; negative: all. A service that counts its restart attempts
-    keeps what it needs to count them."""
+    """How many tasks a slot keeps, the live one included; negative: all. A service that limits its restart attempts
+    keeps enough tasks to count them."""
     attempts = restart_policy(spec).max_attempts
     if attempts:
         return attempts + 1

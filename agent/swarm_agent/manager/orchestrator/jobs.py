@@ -3,8 +3,8 @@
 Each update of a job starts its next *iteration* (`JobStatus.job_iteration`, raised by the API); tasks of earlier ones
 are removed. A failed task is replaced under the restart policy.
 
-replicated-job: slots 0..total-1, each to complete once, at most `max_concurrent` unfinished at a time.
-global-job: once on each node that is up, active and meets the constraints, also on those that join later.
+replicated-job: each of the slots 0..total-1 must complete once. At most `max_concurrent` are unfinished at a time.
+global-job: runs once on each node that is up, active and meets the constraints, including nodes that join later.
 
 A job with the label `swarm.job.cron` runs on that schedule (moby #23880). Each due time starts the job's next
 iteration. Two labels decide the edge cases:
@@ -106,8 +106,8 @@ def what_is_due(
 
 
 def _follow_schedule(plan: ServicePlan) -> bool:
-    """Start the run that is due, if any. Returns True if tasks of the current iteration may be created, which is always
-    so for a job without a schedule."""
+    """Start the run that is due, if any. Returns True if tasks of the current iteration may be created. That is always
+    True for a job without a schedule."""
     service = plan.service
     cron = schedule(service.spec.labels)
     if cron is None:

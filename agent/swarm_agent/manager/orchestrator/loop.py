@@ -148,7 +148,7 @@ class Orchestrator:
         except TooLarge:
             if used == 1:
                 raise
-            # Tasks with large specs: fewer at a time.
+            # The tasks have large specs, so write fewer at a time.
             self._room[service_id] = used // 2
             self._services.mark(service_id)
             return

@@ -3,8 +3,8 @@
 * Tasks with desired state REMOVE (scaled down, service removed, old job runs) are deleted as soon as no node can still
   be running them.
 * Each slot keeps a limited number of tasks (5 by default), including the live one. Beyond that, the oldest ended tasks
-  are deleted. Two kinds are kept: the newest task of a slot without a live task (it marks the slot as not to be
-  refilled), and the tasks of an update in progress.
+  are deleted. Two kinds are kept: the newest task of a slot without a live task (it shows that the slot must
+  stay empty), and the tasks of an update in progress.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from .service_plan import ServicePlan
 
 
 def reap_removed(plan: ServicePlan) -> None:
-    """Delete tasks that are to be removed and have stopped."""
+    """Delete tasks that have desired state REMOVE and have stopped."""
     removed = [task for task in plan.tasks.values() if task.desired_state is TaskState.REMOVE]
     # A node that left the cluster will never report on its tasks.
     plan.delete(task for task in removed if has_ended(task) or not was_assigned(task) or plan.node_of(task) is None)
 
 
 def reap_history(plan: ServicePlan) -> None:
-    """Delete the oldest ended tasks of each slot that has more than it may keep."""
+    """Delete the oldest ended tasks of each slot that exceeds its history limit."""
     service = plan.service
     limit = history_limit(plan.cluster, service.spec.task_template)
     if limit < 0:

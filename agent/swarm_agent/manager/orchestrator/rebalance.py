@@ -41,7 +41,7 @@ Part = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """One task to be replaced; `target` is where the scheduler would put its replacement now."""
+    """One task to replace; `target` is where the scheduler would put its replacement now."""
 
     service_id: str
     task_id: str
@@ -78,7 +78,7 @@ def _keeps_data(service: Service) -> bool:
 
 
 def find_move(nodes: NodeSet, service: Service, tasks: Iterable[Task], *, now: int) -> Move | None:
-    """The best move of one of these tasks, or None if no move helps. `nodes` has its original load again on return."""
+    """The best move of one of these tasks, or None if no move helps. Restores the load in `nodes` before it returns."""
     template = service.spec.task_template
     preferences = template.placement.preferences if template.placement is not None else []
     labels = descriptors(preferences)

@@ -124,7 +124,7 @@ class Rebalancer(SingleLoop):
         self._next_scan = now + PERIOD
         task = view.get(Task, self._replacement_id)
         if task is not None and is_live(task) and not is_running(task) and not has_ended(task):
-            return  # its change wakes us
+            return  # the task's next change wakes this loop
         nodes = await self._load_node_set(view)
         for service in view.all(Service):
             tasks = view.find(Task, service_id=service.id)

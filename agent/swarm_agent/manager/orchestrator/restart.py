@@ -175,7 +175,7 @@ def _is_spare(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> bool:
 
 
 def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> None:
-    """Stop a task on a lost or drained node, and replace it without delay unless its slot is that node."""
+    """Stop a task on a lost or drained node, and replace it without delay unless the service is global."""
     plan.desire(task, TaskState.SHUTDOWN)
     if not plan.mode.is_per_node and not _is_covered(plan, task, tasks) and should_restart(task, tasks):
         _replacement(plan, task, cause, 0)

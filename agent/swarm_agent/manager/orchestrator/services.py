@@ -5,8 +5,9 @@ nodes with the most tasks of the service: non-running ones first, then the highe
 get desired state REMOVE.
 
 For a global service, each node that is up, not drained, and meets the constraints is a slot. Its task is shut down when
-that is no longer so, and removed when the node leaves the cluster. A paused node keeps its task even if its labels
-change, but gets no new task or update. Only a change of the service's constraints stops that task, as in SwarmKit.
+the node is no longer eligible, and removed when the node leaves the cluster. A paused node keeps its task even if its
+labels change, but gets no new task or update. Only a change of the service's constraints stops that task, as in
+SwarmKit.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ def _filled_slots(plan: ServicePlan) -> dict[SlotKey, list[Task]]:
 
 
 def _scale(plan: ServicePlan, wanted: int) -> None:
-    # A large service grows in many plans, so look closely only at the slots that have no live task.
+    # A large service grows in many plans, so check the history only of the slots that have no live task.
     filled: set[SlotKey] = {task.slot for task in plan.tasks.values() if is_live(task)}
     slots = by_slot((task for task in plan.tasks.values() if task.slot not in filled), plan.mode)
     filled.update(key for key, tasks in slots.items() if updatable(tasks, rolling_back=is_rolling_back(plan.service)))

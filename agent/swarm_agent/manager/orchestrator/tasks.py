@@ -29,18 +29,18 @@ SlotKey = int | str
 class Cause(enum.StrEnum):
     """Why a task was created."""
 
-    SCALE = "scale"  # the service wants more slots than it has
-    NODE = "node"  # a global service reached a node
+    SCALE = "scale"  # the service needs more slots than it has
+    NODE = "node"  # a node became eligible for a global service
     UPDATE = "update"  # an update replaced its predecessor
     RESTART = "restart"  # its predecessor ended
     DRAIN = "drain"  # its predecessor's node is being drained
     NODE_LOST = "node-lost"  # its predecessor's node is down or gone
     JOB = "job"  # a job's run
-    REBALANCE = "rebalance"  # its predecessor's node has more than its share
+    REBALANCE = "rebalance"  # its predecessor's node has more than its share of tasks
 
 
 def replicas_of(service: Service) -> int:
-    """How many tasks a replicated service wants; one unless it says otherwise."""
+    """The desired number of replicas of a replicated service. The default is 1."""
     mode = service.spec.mode.replicated
     return 1 if mode is None or mode.replicas is None else mode.replicas
 
@@ -112,7 +112,7 @@ def is_waiting(task: Task) -> bool:
 
 
 def ended_by_itself(task: Task) -> bool:
-    """It ended without having been asked to."""
+    """Whether the task ended without a request to stop."""
     return task.status.state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
@@ -121,7 +121,7 @@ def constraints_of(spec: TaskSpec) -> list[str]:
 
 
 def may_run_on(service: Service, node: Node) -> bool:
-    """Whether the node satisfies the service's present constraints."""
+    """Whether the node satisfies the service's current constraints."""
     wanted = constraints_of(service.spec.task_template)
     return not wanted or constraints.node_satisfies(wanted, node)
 

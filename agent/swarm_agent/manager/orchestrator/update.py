@@ -160,7 +160,7 @@ def _is_starting(task: Task) -> bool:
 
 
 def _made_by(plan: ServicePlan, update_id: str) -> dict[SlotKey, Task]:
-    """The newest task that this update made in each slot."""
+    """The newest task that this update created in each slot."""
     found: dict[SlotKey, Task] = {}
     for task in plan.tasks.values():
         if task.update != update_id or task.desired_state is TaskState.REMOVE:
@@ -188,7 +188,7 @@ def _idle_since(plan: ServicePlan, task: Task, memory: UpdateMemory) -> int | No
 
 def _failed(task: Task, config: UpdateConfig, memory: UpdateMemory) -> bool:
     """Whether the task ended by itself before it ran or within the monitor period. If it ended before this leader took
-    over, its creation time stands in for its start time."""
+    over, use its creation time as its start time."""
     if not ended_by_itself(task):
         return False
     ended = changed_ns(task)
@@ -220,7 +220,7 @@ def _pause_or_roll_back(plan: ServicePlan, status: UpdateStatus, config: UpdateC
     if config.failure_action == "rollback" and not rollback and service.previous_spec is not None:
         plan.change_service(
             spec=service.previous_spec,
-            # The API always sets a spec version. If it is missing, any version that no task has will do.
+            # The API always sets a spec version. If it is missing, use any version that no task has.
             spec_version=service.previous_spec_version or Version(index=service.version.index + 1),
             previous_spec=None,
             previous_spec_version=None,

@@ -133,7 +133,7 @@ class SchedulerCore:
         return task
 
     def _block(self, tasks: list[Task], reason: str, stamp: str) -> list[Task]:
-        """Let tasks of one group wait. Returns new versions of those that do not show the reason as their error yet."""
+        """Block tasks of one group. Returns new versions of those that do not show the reason as their error yet."""
         group = self._blocked.setdefault(_group(tasks[0]), {})
         reports = [
             replace(task, status=replace(task.status, timestamp=stamp, err=reason))

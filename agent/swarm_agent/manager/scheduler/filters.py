@@ -2,7 +2,7 @@
 
 A `Demand` holds the requirements of one task group (same service, same spec version). `refuses(info)` returns the first
 filter that rejects the node, or None. `explain` counts the rejections per filter; `docker service ps` shows the result
-as the error of a pending task. `objections` tells a user what to change on one node: which constraint fails, how much
+as the error of a pending task. `objections` lists why one node rejects a task: which constraint fails, how much
 memory is missing, which task holds the port.
 
 The plugin, encryption, constraint and platform filters depend only on the spec and the node object. Their verdicts are

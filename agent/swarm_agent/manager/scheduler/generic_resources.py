@@ -41,7 +41,7 @@ def free(offered: Iterable[GenericResource], held: Iterable[GenericResource]) ->
 
 
 def has(left: Free, held: Iterable[GenericResource]) -> bool:
-    """Whether `left` covers all that a task holds: every named resource, and enough of each discrete one."""
+    """Whether `left` covers the resources that a task holds: every named resource, and enough of each discrete one."""
     return all(_covers(left.get(kind), value) for kind, value in _values(held))
 
 

@@ -36,7 +36,7 @@ FailureKey = tuple[str, int]
 
 
 def host_ports(task: Task) -> tuple[HostPort, ...]:
-    """The fixed ports of its host that the task occupies."""
+    """The fixed host ports that the task occupies."""
     if task.endpoint is None or not task.endpoint.ports:
         return ()
     return tuple(
@@ -77,7 +77,7 @@ class NodeInfo:
             self.add(task)
 
     def add(self, task: Task) -> None:
-        """Charge the node with a task that it does not have yet."""
+        """Add a new task to the node and to its totals."""
         self.tasks[task.id] = task
         self._count(task, 1)
 
@@ -133,7 +133,7 @@ class NodeSet:
     def __init__(self) -> None:
         self.nodes: dict[str, NodeInfo] = {}
         self.by_load: list[NodeInfo] = []
-        """The nodes that accept tasks, those with the fewest first."""
+        """The nodes that accept tasks, sorted by task count, lowest first."""
         self.verdicts: Verdicts = {}
         self._tasks: dict[str, Task] = {}
         self._turns = itertools.count(1)

@@ -23,7 +23,7 @@ from .filters import Demand
 from .node_set import NodeInfo, NodeSet
 
 MAX_LEVELS = 64
-"""The most preferences that the search uses. It recurses once for each, and Python limits recursion."""
+"""Maximum number of preferences that the search uses. It recurses once for each, and Python limits recursion."""
 
 Rank = tuple[Any, ...]
 """Orders the nodes, smaller is better: the service's tasks in the node's part on each level, failure penalty, tasks of

@@ -196,6 +196,7 @@ REFUSED_NETWORKS: list[tuple[dict[str, Any], type[ClusterError], str]] = [
     ({"Ingress": True, "Attachable": True}, InvalidArgument, "ingress network cannot be attachable"),
     ({"Labels": {"com.docker.swarm.predefined": "true"}}, PermissionDenied, "cannot be applied by users"),
     ({"Driver": "macvlan", "Scope": "swarm"}, Unimplemented, "cannot span hosts"),
+    ({"Driver": "overlay", "ConfigFrom": {"Network": "base"}}, Unimplemented, "cannot use --config-from"),
     ({"Options": {"encrypted": ""}}, Unimplemented, "no node of this cluster has it"),
     ({"EnableIPv4": False}, Unimplemented, "networks without IPv4 are not supported"),
     ({"EnableIPv6": True, "Ingress": True}, Unimplemented, "published ports are IPv4 only"),

@@ -54,8 +54,12 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
         raise Forbidden("Ingress network can only be global scope network")
     if request.ingress and request.driver not in ("", OVERLAY):
         raise Unimplemented("only overlay driver is currently supported for ingress network")
-    if request.driver not in ("", OVERLAY) or request.config_from is not None:
+    if request.driver not in ("", OVERLAY):
         raise Unimplemented(f'networks of driver "{request.driver}" cannot span hosts; use the overlay driver')
+    if request.config_from is not None:
+        raise Unimplemented(
+            f"network {request.name}: overlay networks cannot use --config-from; set the options directly"
+        )
     if OPTION in request.options and not any(can_encrypt(node) for node in tx.all(Node)):
         raise Unimplemented(f"network {request.name}: {NO_ENCRYPTION}")
     if request.enable_ipv4 is False:

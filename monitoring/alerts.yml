@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No manager leads the cluster
+          summary: The cluster has no leader
           description: >-
             Services keep running, but failed tasks are not replaced and nothing can be changed. Check that most managers
             run and reach each other on port 2377/tcp.
@@ -18,14 +18,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Hosts that are down: {{ $value }}"
-          description: Their tasks run on other hosts. `docker node ls` shows the hosts, `swarmctl explain NODE` the reason.
+          description: Their tasks run on other hosts. `docker node ls` lists the hosts. `swarmctl explain NODE` says why.
 
       - alert: SwarmManagerUnreachable
         expr: swarm_raft_members_active < sum without (kind) (swarm_raft_members)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Managers that the leader reaches, itself included: {{ $value }}"
+          summary: "Reachable managers, including the leader: {{ $value }}"
           description: The cluster needs more than half of its managers. `docker node ls` shows which one is unreachable.
 
       - alert: SwarmHostNotConnected
@@ -34,7 +34,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no connection to the leader"
-          description: It gets no new tasks. Check that it reaches the managers on port 2377/tcp.
+          description: The host gets no new tasks. Check that it reaches the managers on port 2377/tcp.
 
       - alert: SwarmAgentNotScraped
         expr: up{job="swarm"} == 0
@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Tasks have been failing for 20 minutes
-          description: "`docker service ls` shows services with too few tasks, `swarmctl explain SERVICE` the reason."
+          description: "`docker service ls` shows services with too few tasks. `swarmctl explain SERVICE` says why."
 
       - alert: SwarmWritesSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(swarm_raft_transaction_latency_seconds_bucket[10m]))) > 0.5
@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 1 % of the cluster's changes take longer than {{ $value | humanizeDuration }}
-          description: The managers' disks are slow or overloaded, or the network between them is.
+          description: The managers' disks or the network between the managers are slow or overloaded.
 
       - alert: SwarmGossipWithoutUdp
         expr: rate(swarm_gossip_probes_tcp_only_total[10m]) > 0

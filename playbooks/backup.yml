@@ -20,7 +20,7 @@
     - name: Check that a key is given
       ansible.builtin.assert:
         that: swarm_backup_key_file | length > 0
-        fail_msg: Set swarm_backup_key_file to a file with a secret text on the controller.
+        fail_msg: Set swarm_backup_key_file to a file on the controller that holds a passphrase.
         quiet: true
 
     - name: Choose the name of the backup

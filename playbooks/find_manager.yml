@@ -15,7 +15,7 @@
       ignore_unreachable: true
       register: manager_state
 
-    - name: Group managers by whether they answer for the cluster
+    - name: Group managers by whether they are active
       ansible.builtin.group_by:
         key: "swarm_{{ 'answering' if manager_state.control_available | default(false) else 'silent' }}"
       changed_when: false
@@ -24,7 +24,7 @@
       ansible.builtin.assert:
         that: groups['swarm_answering'] | default([]) | length > 0
         fail_msg: >-
-          No host of the group managers answers for a cluster. Check them with: systemctl status swarm-agent. If there is
+          No host in the group managers is an active manager. Check them with: systemctl status swarm-agent. If there is
           no cluster yet, run site.yml.
         quiet: true
       run_once: true

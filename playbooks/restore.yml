@@ -29,12 +29,12 @@
       swarm.cluster.swarm_info:
       register: restore_state
 
-    - name: Check that the host is in no cluster
+    - name: Check that the host is not in a cluster
       ansible.builtin.assert:
         that: restore_state.local_state == 'inactive'
         fail_msg: >-
-          {{ inventory_hostname }} is in a cluster ({{ restore_state.local_state }}). If that one is lost, first let the
-          host leave it with: docker swarm leave --force.
+          {{ inventory_hostname }} is in a cluster ({{ restore_state.local_state }}). If that cluster is lost, first run
+          this on the host: docker swarm leave --force.
         quiet: true
 
     - name: Restore the backup and clean up

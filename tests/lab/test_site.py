@@ -86,7 +86,7 @@ def test_a_second_cluster_is_refused(agents: Lab) -> None:
     cluster(agents)
     agents.host("host1").docker("swarm leave --force", timeout=120)
     done = play("site.yml", "-e", archive(agents), check=False)
-    assert done.returncode != 0 and "whose managers are not among the hosts of this run" in done.stdout, done.stdout
+    assert done.returncode != 0 and "This run includes no manager of the cluster" in done.stdout, done.stdout
 
 
 def test_a_service_from_creation_to_removal(agents: Lab) -> None:

@@ -48,7 +48,7 @@ def test_check_mode_reports_an_upgrade_and_an_unknown_version_is_refused(first: 
     code, output = engine("--check", wanted=NEWEST)
     assert code == 0 and f"replaced docker.io {was}" in output and version(first) == was, output
     code, output = engine(wanted="27.5")
-    assert code != 0 and "No version 27.5 of docker.io is known to apt" in output and NEWEST in output
+    assert code != 0 and "apt cannot find version 27.5 of docker.io" in output and NEWEST in output
 
 
 def test_hosts_are_drained_upgraded_and_reactivated(first: Host, lab: Lab) -> None:

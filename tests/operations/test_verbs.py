@@ -176,7 +176,7 @@ def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab
         [task] = running(first, "guarded")
         assert first.docker("exec", task["id"], "cat", "/run/secrets/legacy_key").out == "s3cret"
         again = verb("adopt", "-e", "swarm_adopt_from=host3", "-e", "swarm_adopt_apply=true", "-e", f"@{file}")
-        assert changes(again) == 0 and "All of it is there already" in again
+        assert changes(again) == 0 and "all objects already exist" in again
     finally:
         third.exec("docker swarm leave --force", check=False, timeout=120)
 

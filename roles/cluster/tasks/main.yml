@@ -14,7 +14,7 @@
   register: cluster_absent_managers
 
 # Use a fact, because it is computed once. A variable would be computed again for each host and task.
-- name: Plan who creates the cluster and who joins it
+- name: Plan which host creates the cluster and which hosts join it
   ansible.builtin.set_fact:
     cluster_plan: "{{ cluster_states | swarm.cluster.membership_plan(groups['managers'], cluster_nodes) }}"
   run_once: true

@@ -2,7 +2,7 @@
 - name: Check that the lab runs as root
   ansible.builtin.assert:
     that: lab_driver == 'qemu' or lookup('ansible.builtin.pipe', 'id -u') == '0'
-    fail_msg: The lab makes network namespaces and starts an engine. Run it as root.
+    fail_msg: The lab creates network namespaces and starts an engine. Run it as root.
     quiet: true
 
 - name: Create or remove the lab

@@ -53,7 +53,7 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
         plan = await take(check=True)
         assert plan["actions"] == ["created network back", "created config ini", "created service web"]
-        assert plan["skipped"] == ["service db lacks secret key: give its value in secrets"]
+        assert plan["skipped"] == ["service db lacks secret key: set its value in secrets"]
         assert "  created service web" in adoption_text(plan)
         assert (await new.call("GET", "/services"))[1] == []
 
@@ -68,10 +68,10 @@ async def test_another_cluster_imports_the_export(swarm: Door, module: Module, t
 
         again = await take(secrets={"key": "s3cret"})
         assert again["changed"] is False and again["conflicts"] == [], again
-        assert adoption_text(again) == ["All of it is there already."]
+        assert adoption_text(again) == ["Nothing to import: all objects already exist."]
         export["services"][1]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
-        assert (await take())["conflicts"] == ["service web is there and differs"]
-        assert (await take(services=["gone"]))["skipped"] == ["there is no service gone in what was exported"]
+        assert (await take())["conflicts"] == ["service web already exists and differs"]
+        assert (await take(services=["gone"]))["skipped"] == ["there is no service gone in the export"]
 
 
 def test_missing_references_are_reported() -> None:
@@ -110,7 +110,7 @@ def service(running: int, desired: int, update: str = "", mode: str = "Replicate
         (service(2, 2, "completed"), ""),
         (service(0, 1, mode="ReplicatedJob"), ""),
         (service(1, 2), "service web has 1 of 2 tasks running"),
-        (service(2, 2, "updating"), "service web is being changed (updating)"),
+        (service(2, 2, "updating"), "service web is being updated (updating)"),
     ],
 )
 def test_the_gate_reports_unhealthy_services(found: dict[str, Any], text: str) -> None:

@@ -77,9 +77,7 @@ def test_the_agent_gets_the_python_that_ansible_uses(tmp_path: Path, monkeypatch
 
 def test_an_agent_that_cannot_run_is_rejected_before_activation(tmp_path: Path) -> None:
     home = Home(Module(), str(tmp_path / "home"))
-    with pytest.raises(
-        SystemExit, match=r"(?s)does not run with Python .*, so the installed one stays.*No module named"
-    ):
+    with pytest.raises(SystemExit, match=r"(?s)does not run with Python .*, so it was not activated.*No module named"):
         home.install("swarm-agent-1", str(tiny(tmp_path, "import _compiled_for_another_python")))
     assert not home.has("swarm-agent-1")
 

@@ -66,7 +66,7 @@ def test_networks_secrets_and_stacks() -> None:
     [
         ("swarm_service", {"docker_host": "tcp://10.0.0.1:2376"}, "run the task on a manager"),
         ("swarm_network", {"connected": ["web"]}, "docker network connect"),
-        ("swarm_network", {"scope": "local"}, "a network of a cluster is an overlay"),
+        ("swarm_network", {"scope": "local"}, "cluster networks are overlay networks"),
         ("swarm_stack", {"with_registry_auth": True}, "log in to the registry on each host"),
     ],
 )

@@ -169,19 +169,19 @@ def test_keys_that_docker_ignores_give_a_warning() -> None:
     ("text", "message"),
     [
         ("services: {}", "declares no services"),
-        ("services: {web: {build: .}}", "services.web: a service of a stack needs an image"),
+        ("services: {web: {build: .}}", "services.web: the service needs an image"),
         ("services: {web: {image: w, colour: red}}", "services.web: unknown: colour"),
         ("services: {web: {image: w, networks: [x]}}", "network x is used, but not declared"),
         ("services: {web: {image: w, secrets: [x]}}", "secret x is used, but not declared"),
         ("services: {web: {image: w, volumes: ['x:/x']}}", "services.web.volumes: x is not declared"),
-        ("services: {web: {image: w, ports: ['127.0.0.1:80:80']}}", "publishes on all addresses"),
+        ("services: {web: {image: w, ports: ['127.0.0.1:80:80']}}", "publishes on all host addresses"),
         ("services: {web: {image: w, ports: ['a:80']}}", "'a:80' is not"),
         ("services: {web: {image: w, environment: {ON: true}}}", "write it in quotes"),
-        ("services: {web: {image: w}}\nsecrets: {x: {}}", "say where the content comes from"),
+        ("services: {web: {image: w}}\nsecrets: {x: {}}", "the content has no source"),
         ("services: {web: {image: w, networks: {a: {ipv4_address: 10.0.0.1}}}}\nnetworks: {a: }", "ipv4_address"),
         ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: bridge}}", "overlays"),
         ("services: {web: {image: w, restart: soon}}", "'soon' is not no, always"),
-        ("service: {}", "unknown at the top of the file: service"),
+        ("service: {}", "unknown top-level keys: service"),
     ],
 )
 def test_an_invalid_file_is_rejected_with_a_specific_error(text: str, message: str) -> None:

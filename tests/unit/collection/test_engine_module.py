@@ -211,5 +211,5 @@ def test_an_unavailable_version_is_rejected_with_the_available_ones(host: Host) 
     host.engine("docker.io", "26.1.5")
     host.offer(docker_io="28.5.2")
     told = host.run(version="27")
-    assert told["failed"] and "No version 27 of docker.io" in told["msg"] and "It knows 28.5.2" in told["msg"]
+    assert told["failed"] and "find version 27 of docker.io" in told["msg"] and "versions: 28.5.2" in told["msg"]
     assert host.installed == []

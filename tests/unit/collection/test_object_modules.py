@@ -95,7 +95,7 @@ async def test_an_unmanaged_secret_is_kept_with_a_warning(swarm: Door, module: M
     body = {"Name": "db_password", "Labels": {}, "Data": base64.b64encode(b"other").decode()}
     assert (await swarm.call("POST", "/secrets/create", body))[0] == 201
     kept = await module("swarm_secret", **SECRET)
-    assert kept["changed"] is False and "cannot be compared" in str(kept["warnings"])
+    assert kept["changed"] is False and "cannot compare" in str(kept["warnings"])
     assert (await module("swarm_secret", **SECRET, force=True))["actions"] == ["replaced secret db_password"]
 
 
@@ -109,7 +109,7 @@ async def test_a_configs_diff_shows_its_text(swarm: Door, module: Module) -> Non
 
 
 async def test_invalid_contents_are_rejected(swarm: Door, module: Module) -> None:
-    assert "0 bytes; a secret holds 1 to 511999" in (await module("swarm_secret", name="x", data=""))["msg"]
+    assert "0 bytes, but must have 1 to 511999" in (await module("swarm_secret", name="x", data=""))["msg"]
     assert "is not base64" in (await module("swarm_secret", name="x", data_base64="%"))["msg"]
     assert "data" in (await module("swarm_secret", name="x"))["msg"]
 
@@ -410,7 +410,7 @@ async def test_a_root_certificate_is_created_once_and_accepted_by_the_cluster(
     }
     assert (await module("swarm_cluster", **brought))["changed"] is True
     (tmp_path / "root.key").unlink()
-    assert "without its key" in (await certificate(**root))["msg"]
+    assert "exists, but its key" in (await certificate(**root))["msg"]
 
 
 async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: Path) -> None:
@@ -424,13 +424,15 @@ async def test_a_node_certificate_is_issued_and_reissued_when_needed(tmp_path: P
     made = await certificate(**node)
     assert made["changed"] and (await certificate(**node))["changed"] is False
     other = await certificate(**{**node, "role": "manager"})
-    assert other["actions"] == ["made n.pem: its subject differs"]
+    assert other["actions"] == ["created n.pem: its subject differs"]
     soon = await certificate(**{**node, "role": "manager", "renew_days": 365})
-    assert soon["actions"][0].startswith("made n.pem: it ends ")
+    assert soon["actions"][0].startswith("created n.pem: it expires on ")
     (tmp_path / "root.pem").unlink()
     (tmp_path / "root.key").unlink()
     await certificate(**root)
-    assert (await certificate(**{**node, "role": "manager"}))["actions"] == ["made n.pem: it is not signed by the root"]
+    assert (await certificate(**{**node, "role": "manager"}))["actions"] == [
+        "created n.pem: it is not signed by the root"
+    ]
 
 
 async def test_check_mode_reports_a_root_rotation(swarm: Door, module: Module) -> None:

@@ -134,7 +134,7 @@ def test_a_good_host_has_no_findings() -> None:
         ({"python": "3.10.12"}, "python", "Python 3.10.12"),
         ({"python": "3.15.0"}, "python", "Python 3.15.0"),
         ({"engine_version": "19.03.15"}, "engine", "Docker 19.03.15"),
-        ({"engine_path": ""}, "engine", "runs without a program dockerd"),
+        ({"engine_path": ""}, "engine", "dockerd is missing"),
         ({"engine_firewall": "nftables+firewalld"}, "firewall", "no chain DOCKER-USER"),
         ({"engine_change": {"firewall-backend": "nftables"}}, "firewall", "no chain DOCKER-USER"),
         ({"engine_change": {"iptables": False}}, "firewall", "iptables is false"),
@@ -301,9 +301,9 @@ def test_only_nodes_that_differ_from_the_inventory_change(
 @pytest.mark.parametrize(
     ("hosts", "text"),
     [
-        ({"a": outside(), "w": worker("3")}, "w: in a cluster whose managers are not among the hosts"),
+        ({"a": outside(), "w": worker("3")}, "no manager of the cluster that these hosts are in: w"),
         ({"a": manager("1", "x"), "b": manager("2", "y")}, "different clusters: a in x; b in y"),
-        ({"a": manager("1", "x"), "w": worker("9")}, "w: in a cluster, but not in that of a"),
+        ({"a": manager("1", "x"), "w": worker("9")}, "in a different cluster than a: w"),
         ({"a": {**outside(), "local_state": "locked"}}, "a (locked)"),
         (
             {"a": {"msg": "No route to host"}, "b": outside()},

@@ -145,7 +145,7 @@ async def test_a_name_prefix_does_not_match_another_service(swarm: Door, module:
 
 async def test_errors_name_the_problem_and_the_fix(swarm: Door, module: Module) -> None:
     refused = await module("swarm_service", name="web", wait=False)
-    assert refused["failed"] and "say which image it runs" in refused["msg"]
+    assert refused["failed"] and "set image to create it" in refused["msg"]
     await module(
         "swarm_service", name="web", image="web", wait=False, publish=[{"published_port": 80, "target_port": 8}]
     )

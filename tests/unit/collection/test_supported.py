@@ -44,7 +44,7 @@ def test_the_oldest_python_is_the_one_that_both_packages_require() -> None:
 
 
 def test_the_roles_name_the_distributions_of_the_table() -> None:
-    names = {"bookworm": "Debian 12", "trixie": "Debian 13", "noble": "Ubuntu 24.04", '"9"': "RHEL 9 and its kin"}
+    names = {"bookworm": "Debian 12", "trixie": "Debian 13", "noble": "Ubuntu 24.04", '"9"': "RHEL 9 and derivatives"}
     for role in ("preflight", "engine", "agent", "cluster", "node"):
         text = (ROOT / "roles" / role / "meta" / "main.yml").read_text()
         found = re.findall(r"versions: \[(.*)\]", text)

@@ -60,7 +60,9 @@ def cluster_text(info, host):
     """Summarize a cluster's nodes and services, and suggest a next command. `info` is swarm_info's result on `host`."""
     if not info.get("nodes"):
         return (
-            f"{host} is in no cluster" if not info.get("cluster_id") else f"cluster {info['cluster_id']} has no nodes"
+            f"{host} is not in a cluster"
+            if not info.get("cluster_id")
+            else f"cluster {info['cluster_id']} has no nodes"
         )
     managers = sum(node["role"] == "manager" for node in info["nodes"])
     lines = [f"cluster {info['cluster_id']}: {len(info['nodes'])} nodes, {managers} of them managers"]
@@ -99,12 +101,12 @@ def named_node(nodes, name, hosts):
 def adoption_text(plan):
     """A result of swarm_import in check mode, as readable lines."""
     parts = (
-        ("To be done, with -e swarm_adopt_apply=true:", plan.get("actions")),
-        ("Left out:", plan.get("skipped")),
-        ("There already, and left as it is:", plan.get("conflicts")),
+        ("Planned (apply with -e swarm_adopt_apply=true):", plan.get("actions")),
+        ("Skipped:", plan.get("skipped")),
+        ("Conflicts, left unchanged:", plan.get("conflicts")),
     )
     lines = [line for title, entries in parts if entries for line in (title, *(f"  {entry}" for entry in entries))]
-    return lines or ["All of it is there already."]
+    return lines or ["Nothing to import: all objects already exist."]
 
 
 class FilterModule:

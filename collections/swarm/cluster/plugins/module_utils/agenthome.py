@@ -81,8 +81,8 @@ class Home:
             said = "\n".join((errors or output).strip().splitlines()[-8:])
             self.module.fail_json(
                 msg=f"The new agent does not run with Python {platform.python_version()} ({sys.executable}) on "
-                f"{platform.machine()}, so the installed one stays. Let the role agent build the archive "
-                f"(swarm_agent_archive empty), or name one that was built for this host. It said:\n{said}"
+                f"{platform.machine()}, so it was not activated. Leave swarm_agent_archive empty to let the "
+                f"role build the archive, or set it to an archive built for this host. Output:\n{said}"
             )
 
     def _compile(self, python, packages):
@@ -161,6 +161,6 @@ def toml(settings):
             escaped = value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
             text = f'"{escaped}"'
         else:
-            raise ValueError(f"setting {key}: {value!r} is neither text, number nor boolean")
+            raise ValueError(f"setting {key}: {value!r} is not a string, number or boolean")
         lines.append(f"{key} = {text}")
     return "\n".join(lines) + "\n"

@@ -100,7 +100,7 @@ class Blobs:
         """Create or update the object. Returns the name that services must use for this content."""
         if not 1 <= len(wanted.data) <= LARGEST[self.kind]:
             raise ClientError(
-                f"{self.kind} {wanted.name}: {len(wanted.data)} bytes; a {self.kind} holds 1 to {LARGEST[self.kind]}"
+                f"{self.kind} {wanted.name} has {len(wanted.data)} bytes, but must have 1 to {LARGEST[self.kind]}"
             )
         objects = self.listed()
         if wanted.versioned:
@@ -116,8 +116,8 @@ class Blobs:
         state = compare(self.kind, newest, wanted.data)
         if state == UNKNOWN and not wanted.force:
             self.declaration.warnings.append(
-                f"secret {name} was not made by this module, so its content cannot be compared; it is left as it is. "
-                f"With force: true it counts as another content."
+                f"secret {name} was left unchanged: this module did not create it and cannot compare its content. "
+                f"Set force: true to treat the content as changed."
             )
         if state == DIFFERENT or (state == UNKNOWN and wanted.force):
             if not wanted.versioned:
@@ -163,9 +163,9 @@ class Blobs:
         users = users_of(self.kind, found["ID"], self.declaration.ask("/services", []))
         if users:
             raise ClientError(
-                f"{self.kind} {name} has other content and is in use by {', '.join(users)}. The content of a "
-                f"{self.kind} is fixed: declare it with versioned: true and let the services use the name that the "
-                f"module returns, or declare it under another name."
+                f"{self.kind} {name} has different content and is in use by {', '.join(users)}. The content of a "
+                f"{self.kind} cannot change. Set versioned: true and give the services the name that the "
+                f"module returns, or use another name."
             )
         self.declaration.before.update(
             {f"{self.kind} {name}": {"labels": own_labels(found), "content": self._shown_of(found)}}

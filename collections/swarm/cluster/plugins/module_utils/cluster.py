@@ -41,7 +41,7 @@ def find_node(nodes, name):
         return (living or named)[0]
     if named:
         listed = ", ".join(f"{node['ID']} ({read(node, 'Status.State')})" for node in named)
-        raise ClientError(f"{len(named)} nodes have the hostname {name}: {listed}. Name the one you mean by its id.")
+        raise ClientError(f"{len(named)} nodes have the hostname {name}: {listed}. Specify the node by its id.")
     return None
 
 

@@ -55,7 +55,7 @@ class Reader:
         unknown = set(self.document) - {"version", "name", "services", "networks", "volumes", "secrets", "configs"}
         unknown = sorted(key for key in unknown if not key.startswith("x-"))
         if unknown:
-            raise ComposeError(f"unknown at the top of the file: {', '.join(unknown)}")
+            raise ComposeError(f"unknown top-level keys: {', '.join(unknown)}")
         declared = mapping(self.document.get("services"), "services")
         if not declared:
             raise ComposeError("the file declares no services")
@@ -105,7 +105,7 @@ class Reader:
                 continue
             driver = entry.get("driver") or "overlay"
             if driver != "overlay":
-                raise ComposeError(f"networks.{key}: driver {driver}; networks of a stack are overlays")
+                raise ComposeError(f"networks.{key}: driver {driver} is not supported; use overlay")
             ipam = mapping(entry.get("ipam"), f"networks.{key}.ipam")
             found[key].update(
                 labels=self.labels(entry.get("labels")),
@@ -143,7 +143,7 @@ class Reader:
             return str(value).encode()
         if kind == "configs" and entry.get("content") is not None:
             return str(entry["content"]).encode()
-        raise ComposeError(f"{kind}.{key}: say where the content comes from (file, environment, or external: true)")
+        raise ComposeError(f"{kind}.{key}: the content has no source; set file, environment, or external: true")
 
     def path(self, text):
         """Resolve a path from the compose file against `folder`."""
@@ -173,7 +173,7 @@ class Reader:
         if unknown:
             raise ComposeError(f"{where}: unknown: {', '.join(unknown)}")
         if not body.get("image"):
-            raise ComposeError(f"{where}: a service of a stack needs an image; it is not built on deployment")
+            raise ComposeError(f"{where}: the service needs an image; deploying a stack does not build images")
         deploy = mapping(body.get("deploy"), f"{where}.deploy")
         params = {
             "image": body["image"],

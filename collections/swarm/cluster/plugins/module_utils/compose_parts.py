@@ -78,7 +78,7 @@ def _short_ports(text, where):
     if not match:
         raise ComposeError(f"{where}.ports: {text!r} is not [PUBLISHED:]TARGET[/PROTOCOL]")
     if match.group("address"):
-        raise ComposeError(f"{where}.ports: {text!r}: a cluster publishes on all addresses of its hosts; leave it out")
+        raise ComposeError(f"{where}.ports: {text!r}: remove the address; a cluster publishes on all host addresses")
     targets = _range(match.group("target"))
     published = _range(match.group("published")) if match.group("published") else [None] * len(targets)
     if len(published) != len(targets):
@@ -116,7 +116,7 @@ def file_reference(item, kind, reader, where):
     entry = {"source": item} if isinstance(item, str) else mapping(item, f"{where}.{kind}")
     key = entry.get("source")
     if not key:
-        raise ComposeError(f"{where}.{kind}: an entry without a source")
+        raise ComposeError(f"{where}.{kind}: an entry has no source")
     name, _external = reader.object_name(kind, key)
     mode = entry.get("mode")
     return {

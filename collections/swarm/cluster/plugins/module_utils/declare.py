@@ -82,7 +82,7 @@ class Declaration:
         found = (swarm.get("Cluster") or {}).get("ID")
         if found and found != wanted:
             raise ClientError(
-                f"this host manages cluster {found}, not {wanted}: nothing was changed. Ask a manager of {wanted}."
+                f"this host manages cluster {found}, not {wanted}: nothing was changed. Use a manager of {wanted}."
             )
 
     def result(self):

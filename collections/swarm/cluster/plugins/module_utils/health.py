@@ -35,5 +35,5 @@ def problems(nodes, services, names=None, ignore_services=()):
         if brief["running"] < brief["desired"]:
             found.append(f"service {brief['name']} has {brief['running']} of {brief['desired']} tasks running")
         elif state in ("updating", "rollback_started"):
-            found.append(f"service {brief['name']} is being changed ({state})")
+            found.append(f"service {brief['name']} is being updated ({state})")
     return found

@@ -34,10 +34,10 @@ def check_recovery(client, before):
     except ClientError as error:
         return False, str(error)
     if state not in (before[0], "active"):
-        return False, f"it is {state}"
+        return False, f"its state is {state}"
     if before[1] is None:
         return True, ""
     if found is None:
-        return False, "the managers have no majority"
+        return False, "the managers have no quorum"
     new = [problem for problem in found if problem not in before[1]]
     return not new, "; ".join(new)

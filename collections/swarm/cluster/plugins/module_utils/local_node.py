@@ -96,7 +96,7 @@ class LocalNode(Declaration):
         if self.check:
             return
         if not remotes or not token:
-            raise ClientError("joining needs join_token and remote_addrs; swarm_join_token_info on a manager has them")
+            raise ClientError("joining needs join_token and remote_addrs; run swarm_join_token_info on a manager")
         failures = []
         for remote in remotes:
             try:
@@ -169,4 +169,4 @@ class LocalNode(Declaration):
             done, swarm = ask()
             return done, swarm if done else f"{self.state(swarm)} {swarm.get('Error', '')}".strip()
 
-        return self.wait_until(told, "this host's membership is not settled")
+        return self.wait_until(told, "this host's membership is still changing")

@@ -68,16 +68,16 @@ def _state_problem(states):
     if not stuck:
         return ""
     return (
-        f"These hosts are neither inside nor outside of a cluster: {', '.join(stuck)}. Unlock a locked manager, "
-        f"wait for a pending host, or let the host leave with: docker --context swarm swarm leave --force"
+        f"These hosts are locked, pending or in an error state: {', '.join(stuck)}. Unlock a locked manager, "
+        f"wait for a pending host, or run on the host: docker --context swarm swarm leave --force"
     )
 
 
 def _cluster_problem(inside, ruling):
     if inside and not ruling:
         return (
-            f"{', '.join(inside)}: in a cluster whose managers are not among the hosts of this run. Add one of its "
-            f"managers to the group managers, or let the hosts leave with: docker --context swarm swarm leave --force"
+            f"This run includes no manager of the cluster that these hosts are in: {', '.join(inside)}. Add one of its "
+            f"managers to the group managers, or run on the hosts: docker --context swarm swarm leave --force"
         )
     clusters = {}
     for name in ruling:
@@ -91,7 +91,7 @@ def _cluster_problem(inside, ruling):
     strangers = [name for name, info in inside.items() if info.get("node_id") not in known]
     if strangers:
         return (
-            f"{', '.join(strangers)}: in a cluster, but not in that of {ruling[0]}. Let them leave it with: "
+            f"These hosts are in a different cluster than {ruling[0]}: {', '.join(strangers)}. Run on each of them: "
             f"docker --context swarm swarm leave --force"
         )
     return ""

@@ -123,7 +123,7 @@ def evaluate(reports, managers):
                 found = ", ".join(f"{port} ({told.get(port, 'nothing arrives')})" for port in lost)
                 ports, fro = ", ".join(lost), sender["address"]
                 add("ports", [source, target], f"from {source} to {target}: {found}",
-                    f"on {target}, and in every filter on the way, let {ports} in from {fro}")  # fmt: skip
+                    f"allow {ports} from {fro} on {target} and in every firewall on the path")  # fmt: skip
             seen = sorted(set(receiver["heard"].get(source, {}).get("sources", [])) - {sender["address"]})
             if seen:
                 add("address", [source, target],
@@ -133,8 +133,8 @@ def evaluate(reports, managers):
             usable, expected = usable_mtu(sender, receiver), expected_mtu(sender, receiver)
             if usable and usable < expected:
                 add("mtu", [source, target],
-                    f"packets of {usable} bytes get from {source} to {target}, larger ones do not, though both "
-                    f"interfaces carry {min(sender['mtu'], receiver['mtu'])}",
+                    f"packets of {usable} bytes get from {source} to {target}, but larger ones do not, although both "
+                    f"interfaces have an MTU of {min(sender['mtu'], receiver['mtu'])}",
                     f"repair the path, or create overlays with an MTU of at most {usable - VXLAN_COST} "
                     f"(--opt com.docker.network.driver.mtu={usable - VXLAN_COST})")  # fmt: skip
     return findings

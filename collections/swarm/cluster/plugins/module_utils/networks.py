@@ -120,10 +120,10 @@ def declare(declaration, name, params, recreate=False):
         if users or not recreate:
             raise ClientError(
                 f"network {name} differs in {differs}, and a network cannot be changed. "
-                + (f"It is in use by {', '.join(users)}: take them off it first, or declare another network."
-                   if users else "Nothing uses it: with recreate: true it is removed and made anew.")
+                + (f"It is in use by {', '.join(users)}: detach these services first, or use another network."
+                   if users else "No service uses it. Set recreate: true to remove and recreate it.")
             )  # fmt: skip
-        declaration.note(f"made network {name} anew for its {differs}", {f"network {name}": change.before},
+        declaration.note(f"recreated network {name} to change {differs}", {f"network {name}": change.before},
                          {f"network {name}": change.after})  # fmt: skip
         if not declaration.check:
             remove(declaration, found)

@@ -137,7 +137,7 @@ def engine_plan(packages, wanted, names, dockerd, docker):
     version = wanted or upstream(packages.candidate(names[0]))
     if not version:
         raise LookupError(
-            f"{packages.manager} knows no package {names[0]} on this host: add the repository that has it"
+            f"{packages.manager} cannot find the package {names[0]} on this host: add the repository that has it"
         )
     client = CLIENTS.get(names[0], "")
     plan = {}
@@ -148,8 +148,8 @@ def engine_plan(packages, wanted, names, dockerd, docker):
         offered = choose(packages.available(name), version)
         if name == names[0] and not offered:
             raise LookupError(
-                f"No version {version} of {name} is known to {packages.manager} on this host. It knows "
-                f"{', '.join(packages.available(name)) or 'none'}. Name one of these, or add the repository that has "
+                f"{packages.manager} cannot find version {version} of {name} on this host. Available versions: "
+                f"{', '.join(packages.available(name)) or 'none'}. Choose one of these, or add the repository that has "
                 "it."
             )
         if offered or (name in names and not found):

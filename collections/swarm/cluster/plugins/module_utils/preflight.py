@@ -101,7 +101,7 @@ def engine_findings(facts):
         found.append(finding("engine", text, "a plain engine", "docker swarm leave --force"))
     if not facts["engine_path"] and facts["engine_version"]:
         fix = "remove it, for example with snap remove docker; this playbook then installs a package"
-        text = f"Docker {facts['engine_version']} runs without a program dockerd: it is a snap, or not Docker"
+        text = f"Docker {facts['engine_version']} runs, but dockerd is missing: the engine is a snap or is not Docker"
         found.append(finding("engine", text, "an engine that runs as docker.service", fix))
     elif not facts["engine_path"] and not facts["package_manager"]:
         fix = "install Docker by hand: https://docs.docker.com/engine/install"
@@ -140,7 +140,7 @@ def host_findings(facts, ports):
     """Findings on one host. `ports` are those the agent will use here: [(protocol, number)]."""
     found = []
     if not facts["root"]:
-        found.append(finding("root", f"user {facts['user']}", "root", "add --become (and -K if sudo wants a password)"))
+        found.append(finding("root", f"user {facts['user']}", "root", "add --become (and -K if sudo needs a password)"))
     if not facts["systemd"]:
         found.append(
             finding("systemd", f"process 1 is {facts['init']}", "systemd", "use a system that boots with systemd")
@@ -206,7 +206,7 @@ def fleet_findings(hosts, now):
         for value, names in owners.items():
             for name in names if len(names) > 1 else []:
                 others = ", ".join(other for other in names if other != name)
-                result[name].append(finding(key, f"{word} {value}, as on {others}", f"a {word} of its own", fix))
+                result[name].append(finding(key, f"{word} {value}, as on {others}", f"a unique {word}", fix))
     return result
 
 

@@ -34,11 +34,11 @@ def service_plan(name, params, current, whole=False):
     mode = params["mode"] or mode_of(spec)
     if current is not None and mode != mode_of(spec):
         raise ClientError(
-            f"service {name} is {mode_of(spec)} and cannot become {mode}: a service's mode is fixed. "
+            f"service {name} is {mode_of(spec)} and cannot become {mode}: a service's mode cannot change. "
             f"Remove it first (state: absent), which ends its tasks."
         )
     if current is None and not params["image"]:
-        raise ClientError(f"there is no service {name}; to create it, say which image it runs")
+        raise ClientError(f"there is no service {name}; set image to create it")
     if params["replicas"] is not None and MODES[mode][1] is None:
         raise ClientError(f"replicas cannot be set: service {name} is {mode}")
     # An omitted replica count stays unchanged, even with `whole`.
@@ -165,7 +165,7 @@ class Services:
             if time.monotonic() > deadline:
                 states = ", ".join(f"{task['ID']} {task['Status']['State']}" for task in left)
                 raise ClientError(
-                    f"{service['Spec']['Name']} is removed, but its tasks are still there after {timeout} s: {states}"
+                    f"{service['Spec']['Name']} is removed, but its tasks still exist after {timeout} s: {states}"
                 )
             time.sleep(0.2)
 

@@ -88,7 +88,7 @@ class Stack(Declaration):
         if entry["external"]:
             if networks.find(self, entry["name"]) is None and not self.check:
                 raise ClientError(
-                    f"network {entry['name']} is declared as external, but the cluster has none of that name. "
+                    f"network {entry['name']} is declared as external, but it does not exist in the cluster. "
                     f"Create it first (swarm_network)."
                 )
             return
@@ -165,7 +165,7 @@ class Stack(Declaration):
                     else users_of(kind, item["ID"], services)
                 )
                 if users and tolerant:
-                    self.warnings.append(f"{kind} {self._name(item)} stays: {', '.join(users)} uses it")
+                    self.warnings.append(f"{kind} {self._name(item)} was kept: it is in use by {', '.join(users)}")
                     continue
                 self._remove(kind, item)
 

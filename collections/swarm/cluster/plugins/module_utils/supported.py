@@ -29,7 +29,7 @@ DISTRIBUTIONS = (
     Distribution("Debian 12", "3.11", "`docker.io` 20.10", "on every change, in containers"),
     Distribution("Debian 13", "3.13", "`docker.io` 26.1", "on every change, in containers"),
     Distribution("Ubuntu 24.04", "3.12", "`docker.io`", "no"),
-    Distribution("RHEL 9 and its kin", "3.9, too old: install `python3.12`", "Docker's repository", "no"),
+    Distribution("RHEL 9 and derivatives", "3.9, too old: install `python3.12`", "Docker's repository", "no"),
 )
 
 PYTHONS = {"3.11": "2.19", "3.12": "2.21", "3.13": "2.22", "3.14": "2.22"}

@@ -58,7 +58,7 @@ def cpus(value):
 def text_of(value):
     """Convert an env or label value to a string. Raises ValueError for booleans, often an unquoted `on` or `yes`."""
     if isinstance(value, bool):
-        raise ValueError(f"{value!r} is a boolean; write it in quotes to say which text is meant")
+        raise ValueError(f"{value!r} is a boolean; write it in quotes to make it a string")
     return "" if value is None else str(value)
 
 

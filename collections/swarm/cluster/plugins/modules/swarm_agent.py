@@ -212,7 +212,7 @@ def wait_for_return(module, client, before):
     except TimedOut as error:
         module.fail_json(
             msg=f"The agent restarted, but this host is not back in its cluster within {module.params['wait_timeout']} "
-            f"seconds: {error.last}. Look at the agent's log: journalctl -u {SERVICE}"
+            f"seconds: {error.last}. Check the agent's log: journalctl -u {SERVICE}"
         )
 
 
@@ -275,7 +275,7 @@ def main():
     name = os.path.basename(module.params["archive"])
     version = name[: -len(".tar.gz")]
     if not name.startswith("swarm-agent-") or not name.endswith(".tar.gz"):
-        module.fail_json(msg=f"{name} is no archive of the agent; agent/package.py makes swarm-agent-HASH.tar.gz")
+        module.fail_json(msg=f"{name} is not an agent archive; build swarm-agent-HASH.tar.gz with agent/package.py")
     try:
         settings = toml(module.params["settings"])
     except ValueError as error:

@@ -123,7 +123,7 @@ actions:
   type: list
   elements: str
   returned: always
-  sample: [made root.key, made root.pem]
+  sample: [created root.key, created root.pem]
 """
 
 import datetime
@@ -218,10 +218,10 @@ def names(params):
 def reissue_reason(params, cert, key, root, now):
     """Return why the certificate must be issued again, or "" if it is still good."""
     if cert is None:
-        return "there is none"
+        return "it does not exist"
     public = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     if key is None or cert.public_key().public_bytes(*public) != key.public_key().public_bytes(*public):
-        return "it is not of this key"
+        return "it does not match the key"
     if params["kind"] == "root":
         return ""
     if cert.subject != subject(params):
@@ -234,7 +234,7 @@ def reissue_reason(params, cert, key, root, now):
     except (ValueError, TypeError, InvalidSignature):
         return "it is not signed by the root"
     if cert.not_valid_after_utc < now + datetime.timedelta(days=params["renew_days"]):
-        return f"it ends {cert.not_valid_after_utc:%Y-%m-%d}"
+        return f"it expires on {cert.not_valid_after_utc:%Y-%m-%d}"
     return ""
 
 
@@ -276,11 +276,11 @@ def declare(module, now):
             raise ValueError(f"there is no root certificate: {params['root_cert']} and {params['root_key']} must exist")
     elif cert is not None and key is None:
         raise ValueError(
-            f"{params['cert']} is there without its key {params['key']}. Bring the key back, or remove the certificate "
-            f"to make another root."
+            f"{params['cert']} exists, but its key {params['key']} is missing. Restore the key, or remove the certificate "
+            f"to create a new root."
         )
     if key is None:
-        actions.append(f"made {os.path.basename(params['key'])}")
+        actions.append(f"created {os.path.basename(params['key'])}")
         key = ec.generate_private_key(ec.SECP256R1())
         pem = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -290,10 +290,10 @@ def declare(module, now):
     reason = reissue_reason(params, cert, key, root, now)
     if reason and params["kind"] == "root" and cert is not None:
         raise ValueError(
-            f"{params['cert']}: {reason}. Bring the right key back, or remove both files for another root."
+            f"{params['cert']}: {reason}. Restore the right key, or remove both files to create a new root."
         )
     if reason:
-        actions.append(f"made {os.path.basename(params['cert'])}: {reason}")
+        actions.append(f"created {os.path.basename(params['cert'])}: {reason}")
         before["certificate"] = cert.subject.rfc4514_string() if cert else None
         after["certificate"] = subject(params).rfc4514_string()
         if not module.check_mode:

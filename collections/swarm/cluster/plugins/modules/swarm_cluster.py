@@ -299,7 +299,7 @@ class Cluster(LocalNode):
         if not swarm.get("ControlAvailable"):
             raise ClientError(
                 "this host is a worker of a cluster and cannot manage one: promote it on a manager "
-                "(swarm_node, role manager), or let it leave first"
+                "(swarm_node, role manager), or leave the cluster first"
             )
         self.retry(self._keep)
         if self.params["rotate_root"] and not self.check:
@@ -329,7 +329,7 @@ class Cluster(LocalNode):
         if settings.changed:
             self.note(f"set {', '.join(sorted(settings.after))}", settings.before, settings.after)
         if self.params["rotate_root"] and not self._has_root(cluster):
-            self.note("rotated the root certificate", {"root": "the present one"}, {"root": "a new one"})
+            self.note("rotated the root certificate", {"root": "the current one"}, {"root": "a new one"})
             ca = settings.wanted.setdefault("CAConfig", {})
             if self.params["signing_ca_cert"]:
                 ca.update(
@@ -356,7 +356,7 @@ class Cluster(LocalNode):
                 for node in self.client.get("/nodes")
                 if read(node, "Description.TLSInfo.CertIssuerPublicKey") != key
             ]
-            return False, f"nodes without a certificate by the new root: {', '.join(old) or 'none'}"
+            return False, f"nodes without a certificate signed by the new root: {', '.join(old) or 'none'}"
 
         self.wait_until(ask, "the root certificate is not rotated")
 

@@ -112,7 +112,7 @@ def read(module, path):
     try:
         return engineconfig.read(path)
     except ValueError as error:
-        module.fail_json(msg=f"{path} cannot be read as the engine's options: {error}. Fix it or move it away.")
+        module.fail_json(msg=f"Cannot read the engine's options from {path}: {error}. Fix it or move it away.")
 
 
 def lacking(module, packages, dockerd):
@@ -153,7 +153,7 @@ def reload_options(module, unit, live_restore):
         if time.monotonic() > deadline:
             module.fail_json(
                 msg=f"The engine does not keep containers during a restart (live-restore): {reason}. "
-                f"It was not restarted. Look at its log: journalctl --unit {unit.name}"
+                f"It was not restarted. Check its log: journalctl --unit {unit.name}"
             )
         time.sleep(0.1)
 
@@ -188,7 +188,7 @@ def main():
     after = engineconfig.overlay(before, asked["options"])
     keys = engineconfig.changed_keys(before, after)
     if dockerd and not state["exists"]:
-        module.fail_json(msg=f"{dockerd} is there, but no unit {unit.name} that runs it. Set its unit, or create one.")
+        module.fail_json(msg=f"{dockerd} exists, but the unit {unit.name} does not. Create it, or name the right unit.")
     brought = lacking(module, packages, dockerd)
     was = {name: packages.installed(name) for name in brought}
     actions = [

@@ -78,13 +78,13 @@ skipped:
   type: list
   elements: str
   returned: always
-  sample: ["service db lacks secret db_password: give its value in secrets"]
+  sample: ["service db lacks secret db_password: set its value in secrets"]
 conflicts:
   description: Existing objects that differ from the export and were not changed.
   type: list
   elements: str
   returned: always
-  sample: ["service web is there and differs"]
+  sample: ["service web already exists and differs"]
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -106,7 +106,7 @@ class Import(Declaration):
     def work(self):
         """Networks, configs and secrets first, then the services that refer to them."""
         services, unknown = select_services(self.export.get("services") or [], self.params["services"])
-        self.skipped += [f"there is no service {name} in what was exported" for name in unknown]
+        self.skipped += [f"there is no service {name} in the export" for name in unknown]
         for network in self.export.get("networks") or []:
             self._network(network)
         for config in self.export.get("configs") or []:
@@ -125,7 +125,7 @@ class Import(Declaration):
         found = next((item for item in self.ask("/networks", []) if item["Name"] == wanted["Name"]), None)
         if found:
             if found.get("Driver") != wanted["Driver"] or found.get("Scope") != "swarm":
-                self.conflicts.append(f"network {wanted['Name']} is there and differs")
+                self.conflicts.append(f"network {wanted['Name']} already exists and differs")
             return
         if wanted["Driver"] != "overlay":
             self.conflicts.append(f"network {wanted['Name']} has the driver {wanted['Driver']}, not overlay")
@@ -142,7 +142,7 @@ class Import(Declaration):
         found = self.named("/configs", wanted["Name"])
         if found:
             if found["Spec"].get("Data", "") != wanted["Data"]:
-                self.conflicts.append(f"config {wanted['Name']} is there and has other content")
+                self.conflicts.append(f"config {wanted['Name']} already exists with different content")
             return
         self.note(f"created config {wanted['Name']}", {}, {f"config {wanted['Name']}": "new"})
         if not self.check:
@@ -171,13 +171,13 @@ class Import(Declaration):
         name = wanted["Name"]
         spec, missing = resolve_ids(wanted, ids)
         if missing:
-            hint = ": give its value in secrets" if any(item.startswith("secret") for item in missing) else ""
+            hint = ": set its value in secrets" if any(item.startswith("secret") for item in missing) else ""
             self.skipped.append(f"service {name} lacks {', '.join(missing)}{hint}")
             return
         found = self.named("/services", name)
         if found:
             if not same_service(found["Spec"], spec):
-                self.conflicts.append(f"service {name} is there and differs")
+                self.conflicts.append(f"service {name} already exists and differs")
             return
         replicated = (spec.get("Mode") or {}).get("Replicated")
         if replicated is not None and self.params["replicas"] is not None:

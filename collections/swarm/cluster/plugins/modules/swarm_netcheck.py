@@ -136,7 +136,7 @@ def main():
     except LookupError as error:
         module.fail_json(msg=f"{error}; set swarm_cluster_address of {asked['name']}")
     except PermissionError as error:
-        module.fail_json(msg=f"cannot hear probes on {asked['name']}: {error}; the check needs root there")
+        module.fail_json(msg=f"cannot receive probes on {asked['name']}: {error}; the check needs root there")
     except OSError as error:
         module.fail_json(msg=f"cannot send or receive probes at {address} on {asked['name']}: {error}")
     module.exit_json(changed=False, report={**report, "machine_id": machine_id()})

@@ -297,7 +297,9 @@ class NodeState(LocalNode):
 
         def ask():
             status = (self.find() or {}).get("ManagerStatus")
-            return bool(status) == (role == "manager"), f"manager, {status['Reachability']}" if status else "no manager"
+            return bool(status) == (
+                role == "manager"
+            ), f"manager, {status['Reachability']}" if status else "not a manager"
 
         self.wait_until(ask, f"{self.name} is not a {role}")
 

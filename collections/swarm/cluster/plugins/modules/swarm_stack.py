@@ -168,7 +168,7 @@ def main():
         supports_check_mode=True,
     )
     if module.params["state"] == "present" and module.params["desired"] is None:
-        module.fail_json(msg="swarm_stack is run by its action plugin, which reads the file on the controller")
+        module.fail_json(msg="swarm_stack must run through its action plugin, which reads the file on the controller")
     stack = Stack(module)
     run_and_exit(module, stack, getattr(stack, module.params["state"]))
 

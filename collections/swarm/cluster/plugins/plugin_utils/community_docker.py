@@ -50,7 +50,7 @@ def network(given, read):
         {"network_name": "name", "enable_ipv6": "ipv6", "ipam_config": "subnets", "force": "recreate"},
     )
     refuse(options, {"scope": "swarm", "enable_ipv4": True, "ipam_driver": "default", "config_only": False},
-           "a network of a cluster is an overlay with IPv4")  # fmt: skip
+           "cluster networks are overlay networks with IPv4")  # fmt: skip
     refuse(options, dict.fromkeys(("connected", "containers", "appends", "incremental", "config_from")),
            "attach containers with docker network connect")  # fmt: skip
     if options.get("subnets"):
@@ -120,7 +120,7 @@ def refuse(options, harmless, why):
     for name, value in harmless.items():
         found = options.pop(name, None)
         if found and found != value:
-            raise ValueError(f"{name}: {found!r} is not possible here: {why}")
+            raise ValueError(f"{name}: {found!r} is not supported: {why}")
 
 
 def listed(value):
@@ -165,5 +165,5 @@ def mount(entry):
 def subnet(entry):
     """An address range of a network."""
     found = renamed(entry, {"iprange": "ip_range"})
-    refuse(found, {"aux_addresses": None}, "the cluster gives out all addresses of a subnet")
+    refuse(found, {"aux_addresses": None}, "the cluster allocates all addresses of a subnet")
     return found

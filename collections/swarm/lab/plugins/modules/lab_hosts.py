@@ -64,7 +64,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.state import Home
 def actions_of(plan):
     """Describe each action of the plan."""
     words = [f"removed {name}" for name in plan.remove]
-    words += ["made the network"] if plan.network else []
+    words += ["created the network"] if plan.network else []
     return words + [f"created {name}" for name in plan.create] + [f"started {name}" for name in plan.start]
 
 

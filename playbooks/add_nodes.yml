@@ -1,5 +1,5 @@
 ---
-# Adds hosts of the inventory that are in no cluster yet. Existing nodes are only checked.
+# Adds hosts of the inventory that are not in a cluster yet. Existing nodes are only checked.
 #   ansible-playbook -i inventories/mine.yml playbooks/add_nodes.yml
 - name: Check the inventory
   ansible.builtin.import_playbook: check_inventory.yml

@@ -1,5 +1,5 @@
 ---
-# Shows nodes, services and problems, as the first manager that answers sees them. It changes nothing.
+# Shows nodes, services and problems, as reported by the first reachable manager. It changes nothing.
 - name: Find a manager
   ansible.builtin.import_playbook: find_manager.yml
 

@@ -5,10 +5,10 @@ version: 0.1.0
 readme: README.md
 authors:
   - swarm.cluster contributors
-description: Makes hosts on one machine, as containers or virtual machines, to try and test a cluster on
+description: Creates hosts for a test cluster on one machine, as containers or virtual machines
 license:
   - GPL-3.0-or-later
 tags: [docker, qemu, testing, infrastructure]
 dependencies: {}
-# Where it is published; nothing reads it until then.
+# Where the collection will be published. Nothing reads this value until then.
 repository: https://example.com/swarm/lab

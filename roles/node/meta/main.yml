@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: node
   author: swarm.cluster contributors
-  description: Lets a host join the cluster, and sets role, availability and labels of its node
+  description: Joins a host to the cluster, and sets role, availability and labels of its node
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

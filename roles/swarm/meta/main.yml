@@ -2,7 +2,7 @@
 galaxy_info:
   role_name: swarm
   author: swarm.cluster contributors
-  description: Gives all variables their defaults and checks what you set
+  description: Sets the defaults of all variables and validates your values
   license: Apache-2.0
   min_ansible_version: "2.16"
   platforms:

@@ -11,56 +11,55 @@ releases:
     changes:
       minor_changes:
       - New modules ``swarm_network``, ``swarm_secret``, ``swarm_config``, ``swarm_stack``,
-        ``swarm_join_token``, ``swarm_certificate``, and one to read each kind of
-        object.
-      - The gate ``swarm_ready``, ``swarm_export_info`` and ``swarm_import`` to take
-        over a Docker Swarm, the inventory plugin ``nodes`` and the callback ``times``
-        are new, too.
-      - swarm_agent - can be absent.
-      - swarm_cluster - rotates the root, unlocks a manager, and knows external authorities
-        and all settings of Raft.
-      - swarm_node - knows the states ``joined`` and ``left``, hands a manager's office
-        over before the node goes, and refuses when the managers that are left could
-        decide nothing.
-      - swarm_service - knows every option of the API, and the states ``scaled``,
+        ``swarm_join_token``, ``swarm_certificate``, and an info module for each kind
+        of object.
+      - New inventory plugin ``nodes``, callback ``times`` and module ``swarm_ready``.
+        The new modules ``swarm_export_info`` and ``swarm_import`` migrate a Docker
+        Swarm.
+      - swarm_agent - ``state=absent`` removes the agent.
+      - swarm_cluster - rotates the root certificate, unlocks a manager, and supports
+        external certificate authorities and all raft settings.
+      - swarm_node - supports the states ``joined`` and ``left``. It demotes a manager
+        before the node leaves, and refuses if the remaining managers would have no
+        quorum.
+      - swarm_service - supports every option of the API, and the states ``scaled``,
         ``restarted`` and ``rolled_back``.
     release_date: '2026-11-20'
   0.3.0:
     changes:
       minor_changes:
-      - membership_plan - founds no cluster while a manager does not answer.
+      - membership_plan - does not create a cluster while a manager is unreachable.
       - named_node - new filter that finds a node by its host's name in the inventory,
         its hostname or its id.
-      - swarm_agent - the option ``defer_restart`` leaves agents of nodes running,
-        so that they can restart one by one.
+      - swarm_agent - the option ``defer_restart`` postpones the restart on cluster
+        members, so that the agents can restart one by one.
       - swarm_agent - uses the Python that Ansible uses on the host, and waits until
         a restarted host is back in its cluster.
-      - swarm_engine - installs an engine where there is none, and brings a version
-        of the engine's packages. It never replaces an engine by that of another package
-        unasked.
+      - swarm_engine - installs a missing engine, and can install a specific version.
+        It replaces an engine with a different package only on request.
       - swarm_host_facts - prefers the only private address of a host to its public
-        one, and knows ``data_path_address``.
+        one, and supports ``data_path_address``.
     release_date: '2026-12-21'
   0.4.0:
     changes:
       deprecated_features:
-      - Names of variables without ``swarm_`` in front work in 0.4 and will be removed
+      - Variable names without the prefix ``swarm_`` work in 0.4 and will be removed
         in 0.5.
       major_changes:
       - All variables of the playbooks and roles begin with ``swarm_``. They are checked
         before anything is changed.
-      - The collection has all playbooks, roles and agents, so that ``ansible-playbook
+      - The collection includes all playbooks, roles and agents, so that ``ansible-playbook
         swarm.cluster.site`` works without a clone of the repository and without a
         package index.
       minor_changes:
-      - The collection works from ansible-core 2.16 on.
-      - agent - runs on Docker Engine 20.10 to 28.5, also when the engine is upgraded
-        below it.
-      - agent - writes each change of the cluster to the journal, with who made it.
-      - swarm_agent - the option ``checksum`` makes a host refuse another archive
-        than the controller's.
+      - The collection supports ansible-core 2.16 and later.
+      - agent - runs on Docker Engine 20.10 to 28.5, and keeps working when the engine
+        is upgraded.
+      - agent - logs each cluster change and its author to the journal.
+      - swarm_agent - the option ``checksum`` makes a host reject an archive that
+        differs from the controller's.
       - swarm_service, swarm_network, swarm_secret, swarm_config, swarm_stack - accept
-        the options of the modules of ``community.docker`` for the same things.
+        the options of the equivalent ``community.docker`` modules.
       security_fixes:
       - The agent's systemd unit is a sandbox. The agent keeps only the capabilities
         and folders that it needs.

@@ -1,4 +1,4 @@
 ---
 bugfixes:
-  - agent - hosts whose Python is another version than the controller's compiled the managers' code at each start of a
-    manager and at each ``docker swarm init``. Now this is done once, when the agent is installed.
+  - agent - a host with a different Python version than the controller compiled the manager code at each manager start
+    and at each ``docker swarm init``. It now compiles the code once, during installation.

@@ -1,6 +1,6 @@
 ---
 minor_changes:
-  - agent - tasks ask their host's DNS server directly. 127.0.0.11 still works and is the second server in their
+  - agent - tasks query their host's DNS server directly. 127.0.0.11 still works and is the second server in their
     ``resolv.conf``. Tasks no longer resolve containers that joined a cluster network through the plain engine.
   - agent - tasks without cluster networks start and stop without waiting for other hosts.
   - agent - the leader places the tasks of very large services about twice as fast.

@@ -1,6 +1,6 @@
 ---
 minor_changes:
-  - agent - images go from host to host with about half of the processor time.
+  - agent - image transfers between hosts need about half the CPU time.
 bugfixes:
-  - agent - when an engine refuses an image from another host, the task's error has the engine's reason instead of
+  - agent - when an engine refuses an image from another host, the task's error shows the engine's reason instead of
     "Broken pipe".

@@ -1,3 +1,3 @@
 ---
 bugfixes:
-  - agent - a host whose data plane starts late contacts the hosts that the leader named last, not those that it named first.
+  - agent - a host whose data plane starts late uses the leader's latest list of hosts to contact, not the first list.

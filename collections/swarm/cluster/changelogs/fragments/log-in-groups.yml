@@ -1,4 +1,4 @@
 ---
 minor_changes:
-  - agent - the audit log costs less processor time, so a manager carries out more changes in a second. Lines reach the
-    journal in groups, after 20 ms at the latest. Warnings and errors do not wait.
+  - agent - the audit log needs less CPU time, so a manager handles more changes per second. Lines reach the
+    journal in batches, after 20 ms at the latest. Warnings and errors do not wait.

@@ -1,4 +1,4 @@
 ---
 removed_features:
-  - The names that variables had up to version 0.3, without ``swarm_`` in front, no longer have an effect. A run that finds one
+  - The variable names of version 0.3 and earlier, without the prefix ``swarm_``, no longer have an effect. A run that finds one
     says so.

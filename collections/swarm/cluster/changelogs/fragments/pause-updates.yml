@@ -1,3 +1,3 @@
 ---
 minor_changes:
-  - agent - ``swarmctl update pause SERVICE`` stops a service's update where it is, and ``swarmctl update continue SERVICE`` lets it go on.
+  - agent - ``swarmctl update pause SERVICE`` pauses a service's update, and ``swarmctl update continue SERVICE`` resumes it.

@@ -4,9 +4,9 @@ minor_changes:
   - agent - the task states C(preparing) and C(starting) can reach the managers up to 0.5 s later.
 security_fixes:
   - agent - a compromised host could add its address to a service's DNS name through a hostname or a container alias.
-    Names of services and tasks now win over these names.
+    Names of services and tasks now take precedence over these names.
   - agent - a gossip packet with a very old sequence number could make the agent allocate gigabytes.
-  - agent - after autolock was turned on, a key that had been on disk in clear could stay in use or on disk.
+  - agent - after autolock was turned on, a key that had been on disk unencrypted could stay in use or on disk.
 bugfixes:
   - swarm_netcheck - a packet with IP options and a short UDP header ended the check with a traceback.
   - agent - a TCP segment outside the window could reset a connection to a published port. The agent now sets

@@ -1,3 +1,3 @@
 ---
 minor_changes:
-  - swarmctl - ``swarmctl top`` shows the cluster live in a terminal, with what is wrong and why.
+  - swarmctl - ``swarmctl top`` shows the cluster live in a terminal, including problems and their causes.

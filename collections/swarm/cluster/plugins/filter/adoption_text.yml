@@ -5,7 +5,7 @@ DOCUMENTATION:
   version_added: 0.2.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
-    - Writes what M(swarm.cluster.swarm_import) would do as readable lines.
+    - Formats the plan of M(swarm.cluster.swarm_import) as readable lines.
   positional: _input
   options:
     _input:

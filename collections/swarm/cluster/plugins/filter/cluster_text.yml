@@ -5,7 +5,7 @@ DOCUMENTATION:
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
-    - Writes nodes and services as readable lines, and shows the next command.
+    - Formats nodes and services as readable lines, and shows the next command.
   positional: host
   options:
     _input:

@@ -5,7 +5,7 @@ DOCUMENTATION:
   version_added: 0.1.0
   author: swarm.cluster contributors (@swarm-cluster)
   description:
-    - Writes findings as readable lines.
+    - Formats findings as readable lines.
   positional: _input
   options:
     _input:

@@ -14,7 +14,7 @@ VARIABLE = re.compile(
     r"\{(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:\}|(?P<operator>:?[-?+])(?=[^}]*\}))|)"
 )
 MAPPINGS = {"environment": None, "labels": "", "sysctls": ""}
-"""Keys that take a mapping or a list of NAME=VALUE, each with the value of a NAME that stands alone."""
+"""Keys that accept a mapping or a list of NAME=VALUE. Each maps to the default for a NAME without a value."""
 
 
 def interpolate(value, environment, where="the file"):

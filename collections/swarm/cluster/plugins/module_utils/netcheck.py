@@ -60,7 +60,7 @@ def parse(packet):
 
 
 def tcp_ports(name, managers):
-    """The TCP ports that others have to reach on a host."""
+    """The TCP ports of a host that other hosts must reach."""
     return [MANAGER_PORT, GOSSIP_PORT] if name in managers else [GOSSIP_PORT]
 
 

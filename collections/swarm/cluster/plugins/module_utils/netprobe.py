@@ -36,7 +36,7 @@ _SIOCGIFMTU = 0x8921
 
 
 class Prober:
-    """One host's part in the check. `peers` maps every host's name to its address, this one's included."""
+    """One host's part in the check. `peers` maps host names to addresses, including this host."""
 
     def __init__(self, name, peers, managers, run, mtu):
         self.name, self.address = name, peers[name]

@@ -3,7 +3,7 @@
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
 
-"""Installs, configures and runs the agent. The action plugin of the same name brings the archive to the host."""
+"""Installs, configures and runs the agent. The action plugin of the same name copies the archive to the host."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ description:
     that connect to managers on port 2377 or that take over from an external certificate authority (CA).
   - Existing files that match the options are kept. A certificate that no longer matches or expires soon is reissued
     with the same key.
-  - A root certificate is never reissued, because those who trust it would see a different root. To replace it, remove
+  - A root certificate is never reissued, because its clients would then see a different root. To replace it, remove
     its files.
 version_added: 0.2.0
 author:

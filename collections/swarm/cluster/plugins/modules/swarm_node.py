@@ -230,14 +230,14 @@ class NodeState(LocalNode):
             self.client.delete(f"/nodes/{node['ID']}", force=1 if self.params["force"] else None)
 
     def joined(self):
-        """Bring this host into the cluster."""
+        """Join this host to the cluster."""
         tokens = self.params["tokens"] or {}
         if self.params["remote_addrs"] is None:
             self.params["remote_addrs"] = tokens.get("remote_addrs")
         self.join(tokens.get(self.params["role"] or "worker"))
 
     def left(self):
-        """Take this host out of the cluster. A manager is demoted first."""
+        """Leave the cluster. A manager is demoted first."""
         swarm = self.swarm()
         if swarm.get("ControlAvailable"):
             self.check_cluster(swarm)

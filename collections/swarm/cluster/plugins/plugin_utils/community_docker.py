@@ -21,7 +21,7 @@ def service(given, read):
     options = connection(given)
     if "resolve_image" in options:
         options["resolve_image"] = "always" if options["resolve_image"] else "never"
-    if options.get("replicas") == -1:  # leaves the number as it is
+    if options.get("replicas") == -1:  # keeps the replica count
         del options["replicas"]
     if "command" in options and isinstance(options["command"], str):
         options["command"] = shlex.split(options["command"])

@@ -23,7 +23,7 @@ def value(variables, name, default=None):
 
 
 def outline(found):
-    """A plain value of the same type, for the validator. It looks at the items of lists, but not into dictionaries.
+    """A plain value of the same type, for the validator. The validator checks list items, but not dict contents.
 
     The validator makes a deep copy. For one of Ansible's lazy containers, that copies all variables of all hosts.
     """

@@ -78,7 +78,7 @@ class Plan:
         return not (self.create or self.start or self.remove or self.network)
 
 
-# --- looking ----------------------------------------------------------------------------------------------------------
+# --- queries ----------------------------------------------------------------------------------------------------------
 
 
 def machines(home: Home) -> dict[str, Machine]:
@@ -134,7 +134,7 @@ def decide(wanted: Mapping[str, str], present: Mapping[str, Machine], *, new_net
     )
 
 
-# --- changing ---------------------------------------------------------------------------------------------------------
+# --- changes ----------------------------------------------------------------------------------------------------------
 
 
 def ensure(home: Home, count: int, subnet: str, image: str) -> Plan:

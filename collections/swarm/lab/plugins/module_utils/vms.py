@@ -207,7 +207,7 @@ def mark(settings: Settings, name: str, folder: Path) -> str:
     return hashlib.sha256("\0".join(arguments).encode()).hexdigest()[:16]
 
 
-# --- changing ---------------------------------------------------------------------------------------------------------
+# --- changes ----------------------------------------------------------------------------------------------------------
 
 
 def plan(fleet: Fleet, settings: Settings) -> Plan:

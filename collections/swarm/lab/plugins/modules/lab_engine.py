@@ -21,7 +21,7 @@ author: swarm.cluster contributors (@swarm-cluster)
 """
 
 EXAMPLES = r"""
-- name: Have a container engine running
+- name: Start a container engine
   swarm.lab.lab_engine:
     root: "{{ playbook_dir | dirname }}"
 """

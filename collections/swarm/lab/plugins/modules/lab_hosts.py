@@ -33,7 +33,7 @@ author: swarm.cluster contributors (@swarm-cluster)
 """
 
 EXAMPLES = r"""
-- name: Have three hosts
+- name: Run three hosts
   swarm.lab.lab_hosts:
     root: "{{ playbook_dir | dirname }}"
     image: "{{ image.tag }}"

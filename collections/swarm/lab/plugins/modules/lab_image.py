@@ -17,7 +17,7 @@ author: swarm.cluster contributors (@swarm-cluster)
 """
 
 EXAMPLES = r"""
-- name: Have the image of the hosts
+- name: Build the image of the hosts
   swarm.lab.lab_image:
     root: "{{ playbook_dir | dirname }}"
     source: "{{ role_path }}/files/host-image"

@@ -21,7 +21,7 @@ author: swarm.cluster contributors (@swarm-cluster)
 """
 
 EXAMPLES = r"""
-- name: Have the image of the VMs
+- name: Build the image of the VMs
   swarm.lab.lab_vm_image:
     cache: "{{ lab_root }}/.cache/lab"
     source: "{{ role_path }}/files/vm-image"

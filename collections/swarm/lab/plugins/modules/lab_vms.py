@@ -44,12 +44,12 @@ author: swarm.cluster contributors (@swarm-cluster)
 """
 
 EXAMPLES = r"""
-- name: Have three VMs
+- name: Run three VMs
   swarm.lab.lab_vms:
     directory: "{{ lab_root }}/.lab/vms"
     image: "{{ image.directory }}"
 
-- name: Let one lose its power
+- name: Power off one VM
   swarm.lab.lab_vms:
     directory: "{{ lab_root }}/.lab/vms"
     state: "off"

@@ -5,7 +5,7 @@
     apply:
       check_mode: true
   vars:
-    agent_only_look: true
+    agent_check_only: true
 
 - name: Check whether the engine must change
   swarm.cluster.swarm_engine:

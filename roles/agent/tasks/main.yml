@@ -1,6 +1,6 @@
 ---
 # Variables for playbooks that use this role:
-# - agent_only_look: in check mode, do not report a change. `agent_run.actions` lists what a real run would do.
+# - agent_check_only: in check mode, do not report a change. `agent_run.actions` lists what a real run would do.
 # - agent_defer_restart: do not restart the agent of a host that is in a cluster. If a restart is needed,
 #   `agent_run.deferred` is true, and the role must run again on those hosts, one at a time.
 
@@ -34,7 +34,7 @@
     context: "{{ swarm_engine_context }}"
     defer_restart: "{{ agent_defer_restart | default(false) }}"
   register: agent_run
-  changed_when: agent_run is changed and not (agent_only_look | default(false))
+  changed_when: agent_run is changed and not (agent_check_only | default(false))
   vars:
     agent_build: >-
       {{ agent_archives.results | selectattr('item', 'eq', ansible_facts['swarm_host']['platform']) | first }}

@@ -18,7 +18,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Hosts that are down: {{ $value }}"
-          description: Their tasks run on other hosts. `docker node ls` lists the hosts. `swarmctl explain NODE` says why.
+          description: Their tasks run elsewhere. `docker node ls` lists the hosts. `swarmctl explain NODE` says why.
 
       - alert: SwarmManagerUnreachable
         expr: swarm_raft_members_active < sum without (kind) (swarm_raft_members)

@@ -179,7 +179,7 @@ def test_keys_that_docker_ignores_give_a_warning() -> None:
         ("services: {web: {image: w, environment: {ON: true}}}", "write it in quotes"),
         ("services: {web: {image: w}}\nsecrets: {x: {}}", "the content has no source"),
         ("services: {web: {image: w, networks: {a: {ipv4_address: 10.0.0.1}}}}\nnetworks: {a: }", "ipv4_address"),
-        ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: bridge}}", "overlays"),
+        ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: bridge}}", "use overlay"),
         ("services: {web: {image: w, restart: soon}}", "'soon' is not no, always"),
         ("service: {}", "unknown top-level keys: service"),
     ],

@@ -276,8 +276,8 @@ def declare(module, now):
             raise ValueError(f"there is no root certificate: {params['root_cert']} and {params['root_key']} must exist")
     elif cert is not None and key is None:
         raise ValueError(
-            f"{params['cert']} exists, but its key {params['key']} is missing. Restore the key, or remove the certificate "
-            f"to create a new root."
+            f"{params['cert']} exists, but its key {params['key']} is missing. Restore the key, or remove the "
+            f"certificate to create a new root."
         )
     if key is None:
         actions.append(f"created {os.path.basename(params['key'])}")

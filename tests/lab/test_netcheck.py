@@ -80,7 +80,7 @@ def test_one_way_filters_are_reported_per_port(lab: Lab) -> None:
     assert "from host1 to host3: 4789/udp (nothing arrives)" in text
     assert "from host2 to host3: 7946/udp (nothing arrives)" in text
     assert "from host2 to host1: 2377/tcp (no answer)" in text
-    assert f"let 4789/udp in from {first.address}" in text
+    assert f"allow 4789/udp from {first.address}" in text
     assert "from host3 to" not in text
 
 

@@ -13,7 +13,6 @@ bugfixes:
     C(net.netfilter.nf_conntrack_tcp_be_liberal=1).
   - agent - a manager that was killed between a write and its sync could later acknowledge the unsynced entry.
   - agent - an idle host sent new endpoints to the other hosts 0.2 s late.
-  - agent - with a custom gossip port, the leader still told nodes to gossip with port 7946.
   - agent - a superscript digit in a network's MTU option stopped updates of the data plane.
   - agent - a DNS query for a name of more than 255 bytes logged a traceback. It now gets FORMERR.
   - agent - two simultaneous snapshot requests for one manager left a file open.

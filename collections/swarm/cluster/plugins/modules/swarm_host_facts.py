@@ -95,7 +95,7 @@ ansible_facts:
           sample:
             - check: port
               found: 7946/tcp is in use by nginx
-              wanted: that port free for the cluster
+              wanted: a free port
               fix: "stop nginx, or give it another port: ss -lnp sport = :7946"
 """
 

@@ -11,6 +11,7 @@ import random
 import time
 from collections.abc import Iterable
 
+from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.store.store import Store
 
 from .allocator.core import Allocator
@@ -41,7 +42,7 @@ class Leader:
         rng: random.Random,
         clock: Clock = time.time_ns,
         liveness: Gossip = lambda _: None,
-        gossip_port: int = 7946,
+        gossip_port: int = DEFAULT_GOSSIP_PORT,
         more: Iterable[BackgroundLoop] = (),
     ) -> None:
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 import msgspec
 
+from swarm_agent.model.addresses import DEFAULT_MANAGEMENT_PORT
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links
@@ -61,7 +62,7 @@ def resolve(
     data_path: str,
     interfaces: Sequence[Interface],
     engine_subnets: Sequence[Subnet] = (),
-    default_port: int = 2377,
+    default_port: int = DEFAULT_MANAGEMENT_PORT,
 ) -> Resolved:
     """Apply Swarm's rules. Raises BadRequest with Swarm's messages.
 

@@ -21,6 +21,7 @@ from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
 from swarm_agent.manager.leader import Leader
+from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.specs import RaftConfig
@@ -81,7 +82,7 @@ class ManagerRole:
     liveness: Callable[[str], bool | None]  # whether gossip considers a node alive
     keys_settled: Callable[[Sequence[bytes], Container[str]], bool]  # see DataPlane.all_hold
     relocked: Callable[[], None]  # called when a new unlock key encrypts this node's keys
-    gossip_port: int = 7946
+    gossip_port: int = DEFAULT_GOSSIP_PORT
 
     def __post_init__(self) -> None:
         self.node_id, self.cluster_id = self.state.node_id, self.state.cluster_id

@@ -7,6 +7,8 @@ import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
+from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT, DEFAULT_MANAGEMENT_PORT
+
 BALANCERS = ("auto", "ipvs", "iptables")
 DEFAULT_FILE = Path("/etc/swarm-agent/agent.toml")
 
@@ -24,8 +26,8 @@ class Settings:
     engine_socket: Path = Path("/run/docker.sock")  # the Docker Engine's own socket
     state_dir: Path = Path("/var/lib/swarm-agent")  # certificates, log, snapshots: survives restarts
     run_dir: Path = Path("/run/swarm-agent")  # secrets and configs of tasks: a tmpfs
-    gossip_port: int = 7946  # udp and tcp, must be the same on all hosts
-    management_port: int = 2377  # tcp, managers; used unless the request names another port
+    gossip_port: int = DEFAULT_GOSSIP_PORT  # udp and tcp, must be the same on all hosts
+    management_port: int = DEFAULT_MANAGEMENT_PORT  # tcp, managers; used unless the request names another port
     dns_port: int = 7953  # udp and tcp on 127.0.0.1: names for the host itself; 0: off
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)

@@ -21,6 +21,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control.nodes import REMOVED_TEXT
 from swarm_agent.manager.predicates import node_is_lost, occupies_node
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop, SingleLoop
+from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Task
 from swarm_agent.model.session import ToNode
@@ -58,7 +59,7 @@ class Dispatcher(SingleLoop):
         *,
         clock: Callable[[], int] = time.time_ns,
         liveness: Gossip = lambda _: None,
-        gossip_port: int = 7946,
+        gossip_port: int = DEFAULT_GOSSIP_PORT,
     ) -> None:
         super().__init__(store, retry=RETRY)
         self._gossip = liveness

@@ -297,9 +297,8 @@ class NodeState(LocalNode):
 
         def ask():
             status = (self.find() or {}).get("ManagerStatus")
-            return bool(status) == (
-                role == "manager"
-            ), f"manager, {status['Reachability']}" if status else "not a manager"
+            found = f"manager, {status['Reachability']}" if status else "not a manager"
+            return bool(status) == (role == "manager"), found
 
         self.wait_until(ask, f"{self.name} is not a {role}")
 

@@ -60,7 +60,7 @@ COVERS = (
     Cover(r"git clone … swarm && cd swarm", ".ci/run", "from a clean clone"),
     Cover(r"git pull", ".ci/run", "make test"),
     Cover(r"make up|make status|make down|make test", "tests/unit/docs/test_docs.py", "test_targets_of_make"),
-    Cover(r"export DOCKER_HOST=unix://\$PWD/\.lab/host1/docker\.sock", "tests/lab/labkit.py", "docker.sock"),
+    Cover(r"export DOCKER_HOST=unix://\$PWD/\.lab/host1/docker\.sock", "tests/support/labkit.py", "docker.sock"),
     Cover(r"python3 -m venv \.venv && \.venv/bin/pip install \.", "Makefile", "-m venv"),
     Cover(r"cp inventories/three-nodes\.yml inventories/mine\.yml", "tests/unit/docs/test_docs.py", "three-nodes.yml"),
     # The cluster.
@@ -69,7 +69,7 @@ COVERS = (
     Cover(r"ansible-playbook -i inventories/mine\.yml site\.yml --tags preflight",
           "tests/operations/test_verbs.py", '"site.yml", "--tags", "preflight"'),
     Cover(r"ansible-playbook -i inventories/mine\.yml site\.yml --skip-tags cluster",
-          "tests/lab/clusterkit.py", '"site.yml", "--skip-tags", "cluster"'),
+          "tests/support/clusterkit.py", '"site.yml", "--skip-tags", "cluster"'),
     Cover(r"ANSIBLE_CALLBACKS_ENABLED=swarm\.cluster\.times ansible-playbook .*", "tests/operations/test_verbs.py",
           "swarm.cluster.times"),
     Cover(r"ansible-inventory -i inventories/mine\.swarm\.yml --graph", "tests/operations/test_verbs.py",
@@ -82,7 +82,7 @@ COVERS = (
     Cover(r"ansible-playbook -i mine\.yml swarm\.cluster\.site", "tests/operations/test_first_hour.py", 'play("site")'),
     Cover(r"ufw allow from \S+", "tests/engines/test_engines.py", "ufw allow from"),
     # The docker command.
-    Cover(r"docker( --context swarm)? node ls", "tests/lab/clusterkit.py", '"node", "ls"'),
+    Cover(r"docker( --context swarm)? node ls", "tests/support/clusterkit.py", '"node", "ls"'),
     Cover(r"docker( --context swarm)? service create --name hello .*", "tests/compat/test_tutorial.py",
           "service create"),
     Cover(r"docker service (ps hello|scale hello=5)", "tests/compat/test_tutorial.py", '"scale", "hello=5"'),

@@ -20,11 +20,11 @@ from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor, listen
 from swarm_agent.api.message import Request
 from swarm_agent.api.metrics_port import serve_metrics
+from swarm_agent.identity import settings as node_settings
+from swarm_agent.identity.settings import DEFAULT_FILE, Settings, SettingsError
+from swarm_agent.identity.state import StateError
 from swarm_agent.journal import JournalHandler
-from swarm_agent.node import settings as node_settings
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.node.settings import DEFAULT_FILE, Settings, SettingsError
-from swarm_agent.node.state import StateError
 from swarm_agent.worker.engine_calls import Engine
 
 if TYPE_CHECKING:

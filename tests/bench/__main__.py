@@ -16,8 +16,8 @@ import os
 import time
 from pathlib import Path
 
-from tests.lab.clusterkit import with_agents
-from tests.lab.labkit import ROOT, Lab
+from tests.support.clusterkit import with_agents
+from tests.support.labkit import ROOT, Lab
 
 from . import cases, report, systems, traffic
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.lab.labkit import Host
+from tests.support.labkit import Host
 
 from .services import Record, now, runs, spec, tasks
 from .systems import OURS, Stage, until

@@ -11,7 +11,7 @@ import statistics
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from tests.lab.apiclient import Api, ApiError, Unanswered
+from tests.support.apiclient import Api, ApiError, Unanswered
 
 from . import rate
 from .accidents import agent_start, crash, cut_link, lost_host, lost_leader

@@ -11,8 +11,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 
-from tests.lab.clusterkit import with_agents
-from tests.lab.labkit import Host, Lab
+from tests.support.clusterkit import with_agents
+from tests.support.labkit import Host, Lab
 
 from . import systems
 from .cases import usage

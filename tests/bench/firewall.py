@@ -15,7 +15,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from tests.lab.network_bed import Bed, run
+from tests.support.network_bed import Bed, run
 
 SAMPLES, ROUND_TRIPS = 150, 200
 ENGINE_RULES = (

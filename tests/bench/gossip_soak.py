@@ -19,8 +19,9 @@ import time
 from collections import Counter
 from typing import Any
 
-from tests.lab.clusterkit import cluster, nodes, outside, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 TASKS = 12
 COUNTERS = ("suspicions", "deaths", "deaths_averted", "refutations", "pauses")

@@ -17,9 +17,10 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from tests.lab import labkit
-from tests.lab.clusterkit import cluster, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support import labkit
+from tests.support.clusterkit import cluster, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 COPY_PORT = 5999
 PATIENCE = 1800

@@ -18,9 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path[:0] = [str(Path(__file__).parents[2] / "agent"), str(Path(__file__).parents[1] / "lab")]
-
-from network_host import BridgeMaker  # noqa: E402
+sys.path[:0] = [str(Path(__file__).parents[2] / "agent"), str(Path(__file__).parents[2])]
 
 from swarm_agent.model.addresses import mac_of  # noqa: E402
 from swarm_agent.model.objects import Network, NetworkDriverState  # noqa: E402
@@ -34,6 +32,7 @@ from swarm_agent.network.plan.tables import (  # noqa: E402
     NetworkTables,
 )
 from swarm_agent.network.reconciler import NetworkReconciler  # noqa: E402
+from tests.support.network_host import BridgeMaker  # noqa: E402
 
 HOSTS = {"n1": "10.99.0.1", "n2": "10.99.0.2", "n3": "10.99.0.3"}
 NETWORK = Network(

@@ -17,7 +17,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.lab.labkit import ROOT, Host, Lab, Result, eventually, run
+from tests.support.labkit import ROOT, Host, Lab, Result, run
+from tests.support.waiting import eventually
 
 from . import report, systems, traffic
 

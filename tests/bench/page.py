@@ -19,8 +19,8 @@ from pathlib import Path
 
 from playwright.sync_api import Browser
 
-from tests.lab.browserkit import browser
-from tests.lab.labkit import ROOT
+from tests.support.browserkit import browser
+from tests.support.labkit import ROOT
 
 TASKS_PER_HOST = 30
 

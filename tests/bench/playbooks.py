@@ -15,10 +15,11 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.lab.clusterkit import running
-from tests.lab.labkit import ROOT, Lab, eventually
-from tests.lab.playbooks import play
-from tests.lab.upgrading import Load, containers, next_version
+from tests.support.clusterkit import running
+from tests.support.labkit import ROOT, Lab
+from tests.support.playbooks import play
+from tests.support.upgrading import Load, containers, next_version
+from tests.support.waiting import eventually
 
 PORT, REPLICAS, REPEATS = 8080, 6, 3
 

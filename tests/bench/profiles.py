@@ -19,8 +19,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from tests.lab.clusterkit import with_agents
-from tests.lab.labkit import ROOT, Host, Lab
+from tests.support.clusterkit import with_agents
+from tests.support.labkit import ROOT, Host, Lab
 
 from . import rate, systems
 from .services import remove, runs, spec

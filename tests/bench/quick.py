@@ -16,9 +16,9 @@ import shutil
 import subprocess
 import sys
 
-from tests.lab.clusterkit import with_agents
-from tests.lab.labkit import ROOT, Lab
-from tests.lab.playbooks import play
+from tests.support.clusterkit import with_agents
+from tests.support.labkit import ROOT, Lab
+from tests.support.playbooks import play
 
 from . import cases, paired, report, systems, traffic
 

@@ -13,7 +13,7 @@ import statistics
 import time
 from pathlib import Path
 
-from tests.lab.apiclient import VERSION
+from tests.support.apiclient import VERSION
 
 from .services import spec
 

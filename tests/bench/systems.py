@@ -14,8 +14,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
-from tests.lab.apiclient import Api, ApiError, Unanswered
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.apiclient import Api, ApiError, Unanswered
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 DAEMON_JSON = "/etc/docker/daemon.json"
 

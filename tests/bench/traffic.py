@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
-from tests.lab.labkit import Host, Result
+from tests.support.labkit import Host, Result
 
 from . import web
 from .services import Record, drop_network, remove, runs, spec, tasks

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.lab.labkit import ROOT, Host, Result, run
+from tests.support.labkit import ROOT, Host, Result, run
 
 IMAGE = "web-bench:latest"
 PORT = 8000

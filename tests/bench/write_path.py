@@ -19,8 +19,8 @@ from statistics import median
 from unittest.mock import AsyncMock, patch
 
 from swarm_agent import daemon
+from swarm_agent.identity.settings import Settings
 from swarm_agent.journal import JournalHandler
-from swarm_agent.node.settings import Settings
 from tests.unit.ports import free_port
 
 from . import rate

@@ -15,8 +15,8 @@ import pytest
 from tests.bench import systems
 from tests.beside import story
 from tests.beside.cli_story import CHAPTERS, FILES
-from tests.lab.clusterkit import outside
-from tests.lab.labkit import Lab
+from tests.support.clusterkit import outside
+from tests.support.labkit import Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1200)]
 

@@ -8,8 +8,9 @@ from __future__ import annotations
 import pytest
 
 from tests.bench import systems
-from tests.lab.clusterkit import http
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import http
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

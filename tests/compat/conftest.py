@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.lab.clusterkit import with_agents
-from tests.lab.labkit import Lab
-from tests.lab.labkit import lab as hosts_only
+from tests.support.clusterkit import with_agents
+from tests.support.labkit import Lab
+from tests.support.labkit import lab as hosts_only
 
 __all__ = ["hosts_only"]
 

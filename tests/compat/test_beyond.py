@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from swarm_agent.model.times import parse_rfc3339
-from tests.lab.clusterkit import cluster, create, running, tasks
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, create, running, tasks
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

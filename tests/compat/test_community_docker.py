@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from tests.compat.community import collection, run_module
-from tests.lab.clusterkit import cluster, outside, running
-from tests.lab.labkit import Host, Lab, eventually, run
+from tests.support.clusterkit import cluster, outside, running
+from tests.support.labkit import Host, Lab, run
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 

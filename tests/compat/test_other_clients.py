@@ -13,8 +13,9 @@ import docker.errors
 import docker.types
 import pytest
 
-from tests.lab.clusterkit import cluster, running
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, running
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 

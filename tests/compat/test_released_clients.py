@@ -10,8 +10,8 @@ import pytest
 
 from tests.compat.clients import CLIENTS, COMMUNITY, Client, environment, install
 from tests.compat.community import collection
-from tests.lab.clusterkit import cluster
-from tests.lab.labkit import Host, Lab
+from tests.support.clusterkit import cluster
+from tests.support.labkit import Host, Lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.clusterkit import cluster, create, running, tasks
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, create, running, tasks
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

@@ -6,8 +6,9 @@ import json
 
 import pytest
 
-from tests.lab.clusterkit import cluster, http, running
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, http, running
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

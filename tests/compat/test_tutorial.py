@@ -10,8 +10,8 @@ import shlex
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, http, outside, running, task_containers, tasks
-from tests.lab.labkit import eventually
+from tests.support.clusterkit import BRIEFLY, http, outside, running, task_containers, tasks
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

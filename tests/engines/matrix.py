@@ -20,7 +20,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from tests.lab.labkit import ROOT, run
+from tests.support.labkit import ROOT, run
 
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST  # isort: skip (labkit finds it)
 

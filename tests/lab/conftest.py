@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from tests.lab.bed_fixture import bed
-from tests.lab.labkit import lab
-from tests.lab.playbooks import PLAYED
+from tests.support.bed_fixture import bed
+from tests.support.labkit import lab
+from tests.support.playbooks import PLAYED
 
 __all__ = ["bed", "lab"]
 

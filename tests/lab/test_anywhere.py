@@ -8,8 +8,9 @@ import subprocess
 
 import pytest
 
-from tests.lab.clusterkit import nodes, outside, running, tasks, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import nodes, outside, running, tasks, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(180)]
 

@@ -12,7 +12,8 @@ import pytest
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.network.plan.names import MESH_VNI, mesh_mac
-from tests.lab.network_bed import PATIENCE, Bed, eventually
+from tests.support.network_bed import Bed
+from tests.support.waiting import PATIENCE, eventually
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),

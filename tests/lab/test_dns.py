@@ -8,8 +8,9 @@ import pytest
 from dnslib import DNSRecord
 
 from swarm_agent.dns.forward import nameservers
-from tests.lab.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

@@ -8,18 +8,16 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-
-sys.path.insert(0, os.path.dirname(__file__))
-
-from network_bed import PATIENCE, Bed, Container, Host, eventually
 from scapy.layers.inet import ICMP, IP, UDP
 from scapy.layers.l2 import Ether
 from scapy.layers.vxlan import VXLAN
-from wire import Frame, Wire
 
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.names import WIREGUARD_LINK
+from tests.support.network_bed import Bed, Container, Host
+from tests.support.waiting import PATIENCE, eventually
+from tests.support.wire import Frame, Wire
 
 LACKING = wireguard.available() if os.geteuid() == 0 else "network namespaces need root"
 pytestmark = [pytest.mark.skipif(bool(LACKING), reason=LACKING), pytest.mark.timeout(180 * PATIENCE)]

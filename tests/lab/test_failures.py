@@ -6,9 +6,20 @@ import re
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, cluster, http, nodes, outside, running, task_containers, tasks, with_agents
-from tests.lab.labkit import Host, Lab, eventually
 from tests.prometheus import metrics_named, promtool
+from tests.support.clusterkit import (
+    BRIEFLY,
+    cluster,
+    http,
+    nodes,
+    outside,
+    running,
+    task_containers,
+    tasks,
+    with_agents,
+)
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

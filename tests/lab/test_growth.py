@@ -6,7 +6,7 @@ import json
 import subprocess
 import sys
 
-from tests.lab.labkit import ROOT
+from tests.support.labkit import ROOT
 
 
 def test_three_nodes_place_run_lose_and_remove_six_tasks() -> None:

@@ -13,8 +13,9 @@ import time
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, cluster, http, nodes, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import BRIEFLY, cluster, http, nodes, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 MESSAGES, SEED = int(os.environ.get("MESSAGES", "20000")), int(os.environ.get("SEED", "1"))
 LISTS = ("node ls", "service ls", "network ls", "secret ls", "config ls", "service ps honest")
@@ -51,7 +52,7 @@ def test_a_hostile_member_does_not_disrupt_the_cluster(lab: Lab) -> None:
     volume = ["--messages", str(MESSAGES), "--seed", str(SEED)]
     starts = []
     with subprocess.Popen(
-        [sys.executable, "-m", "tests.lab.hostile", *manager, *volume], stdout=subprocess.PIPE, text=True
+        [sys.executable, "-m", "tests.support.hostile", *manager, *volume], stdout=subprocess.PIPE, text=True
     ) as attack:
         while attack.poll() is None:
             begun = time.monotonic()

@@ -34,7 +34,7 @@ from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
-from tests.lab.private_engine import IMAGE, PrivateEngine, missing
+from tests.support.private_engine import IMAGE, PrivateEngine, missing
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 

@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, cluster, running, task_containers, tasks, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers, tasks, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
 
-from tests.lab.private_engine import IMAGE, PrivateEngine, missing
+from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.unit.collection.conftest import run_module
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing() or "-"), pytest.mark.timeout(180)]

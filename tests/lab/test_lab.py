@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import tiny
-from tests.lab.labkit import ROOT, Host, Lab, eventually, run
+from tests.support import tiny
+from tests.support.labkit import ROOT, Host, Lab, run
+from tests.support.waiting import eventually
 
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home  # isort: skip (labkit finds it)
 

@@ -5,8 +5,8 @@ three ways, and powered off. With three managers, only the leader fails. With fi
 leave the smallest possible quorum.
 
 Clients update the label of a config, conditional on the version that they read, as `docker` does. The history must be
-linearizable with one register per config (tests/lab/linearizability.py). Each client also creates and removes secrets
-with unique names. At the end, all acknowledged secrets must exist and the removed ones must not.
+linearizable with one register per config (tests/support/linearizability.py). Each client also creates and removes
+secrets with unique names. At the end, all acknowledged secrets must exist and the removed ones must not.
 
 Network faults do not separate the clients from the hosts' sockets, so clients still reach a leader that is cut off.
 That leader must fail or wait. It must never answer from its local state.
@@ -26,10 +26,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from tests.lab.apiclient import Api, ApiError, Unanswered
-from tests.lab.clusterkit import nodes, outside, with_agents
-from tests.lab.labkit import Host, Lab, eventually
-from tests.lab.linearizability import Operation, Read, Register, Swap, check
+from tests.support.apiclient import Api, ApiError, Unanswered
+from tests.support.clusterkit import nodes, outside, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.linearizability import Operation, Read, Register, Swap, check
+from tests.support.waiting import eventually
 
 SWEEPS = int(os.environ.get("SWEEPS", "1"))
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.labkit import Host, Lab
-from tests.lab.playbooks import play
+from tests.support.labkit import Host, Lab
+from tests.support.playbooks import play
 
 pytestmark = pytest.mark.lab
 

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.lab.clusterkit import BRIEFLY, cluster, http, outside, running, task_containers, tasks, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import BRIEFLY, cluster, http, outside, running, task_containers, tasks, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

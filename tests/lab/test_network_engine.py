@@ -14,14 +14,12 @@ from dataclasses import dataclass
 import msgspec
 import pytest
 
-sys.path.insert(0, os.path.dirname(__file__))
-
-from network_bed import CLIENT, HERE, ROOT, SERVER, eventually, make_network, run
-from private_engine import IMAGE, PrivateEngine, missing
-
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow
 from swarm_agent.network.plan.tables import NetworkTables
+from tests.support.network_bed import CLIENT, HERE, ROOT, SERVER, make_network, run
+from tests.support.private_engine import IMAGE, PrivateEngine, missing
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.skipif(bool(missing()), reason=missing() or "-"), pytest.mark.timeout(180)]
 UNDERLAY = "10.98.0.1"

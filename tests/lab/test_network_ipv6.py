@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 import os
-import sys
 from collections.abc import Iterator
 
 import pytest
 
-sys.path.insert(0, os.path.dirname(__file__))
-
-from network_bed import PATIENCE, SAMPLE, Bed, Container, Host, eventually
-
 from swarm_agent.network.choice import lacking_for_ipv6
+from tests.support.network_bed import SAMPLE, Bed, Container, Host
+from tests.support.waiting import PATIENCE, eventually
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),

@@ -11,8 +11,9 @@ import msgspec
 import pytest
 
 from swarm_agent.model.rows import PortRow
-from tests.lab.mesh_fixtures import call, made, remote
-from tests.lab.network_bed import PATIENCE, SAMPLE, Bed, Container, Host, eventually, run
+from tests.support.mesh_fixtures import call, made, remote
+from tests.support.network_bed import SAMPLE, Bed, Container, Host, run
+from tests.support.waiting import PATIENCE, eventually
 
 __all__ = ["made", "remote"]
 

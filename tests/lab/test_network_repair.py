@@ -6,8 +6,9 @@ import os
 
 import pytest
 
-from tests.lab.mesh_fixtures import LACKING, call, made, remote
-from tests.lab.network_bed import PATIENCE, SAMPLE, Bed, Container, Host, eventually
+from tests.support.mesh_fixtures import LACKING, call, made, remote
+from tests.support.network_bed import SAMPLE, Bed, Container, Host
+from tests.support.waiting import PATIENCE, eventually
 
 __all__ = ["made", "remote"]
 

@@ -11,8 +11,9 @@ from typing import Any
 import aiohttp
 import pytest
 
-from tests.lab.clusterkit import outside, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import outside, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

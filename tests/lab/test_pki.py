@@ -19,9 +19,10 @@ from cryptography.x509.oid import NameOID
 
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
-from tests.lab.clusterkit import cluster, nodes, outside, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
-from tests.lab.playbooks import play
+from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

@@ -14,13 +14,14 @@ from typing import Any
 
 import pytest
 
-from tests.lab.clusterkit import cluster, nodes, outside, running, task_containers, with_agents
-from tests.lab.labkit import ROOT, Host, Lab, eventually
+from tests.support.clusterkit import cluster, nodes, outside, running, task_containers, with_agents
+from tests.support.labkit import ROOT, Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
 PORT = 8095
-LOAD = ROOT / "tests" / "lab" / "load.py"
+LOAD = ROOT / "tests" / "support" / "load.py"
 REPLICAS = 6
 PAUSE = 2.5  # seconds; the others suspect a host sooner than this, and declare it dead later
 

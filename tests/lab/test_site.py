@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.clusterkit import cluster, outside, running, with_agents
-from tests.lab.labkit import Lab, eventually, run
-from tests.lab.playbooks import play
+from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.labkit import Lab, run
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.lab
 

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.lab.browserkit import PATIENCE, browser, opened, served
-from tests.lab.clusterkit import BRIEFLY, cluster, outside, running, tasks, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.browserkit import PATIENCE, browser, opened, served
+from tests.support.clusterkit import BRIEFLY, cluster, outside, running, tasks, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 

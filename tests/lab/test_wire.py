@@ -7,16 +7,14 @@ from __future__ import annotations
 
 import ipaddress
 import os
-import sys
 from collections.abc import Iterator
 
 import pytest
-
-sys.path.insert(0, os.path.dirname(__file__))
-
-from network_bed import PATIENCE, Bed
 from scapy.layers.inet import ICMP, IP
-from wire import Frame, Wire
+
+from tests.support.network_bed import Bed
+from tests.support.waiting import PATIENCE
+from tests.support.wire import Frame, Wire
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0, reason="network namespaces need root"),

@@ -28,8 +28,8 @@ from swarm_agent.model.specs import (
 )
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.files import filesystem_of
-from tests.lab.private_engine import PrivateEngine, missing
-from tests.lab.workerkit import Bench, make_task, wanting
+from tests.support.private_engine import PrivateEngine, missing
+from tests.support.workerkit import Bench, make_task, wanting
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 

@@ -13,9 +13,10 @@ import pytest
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import NEWEST
 
-from tests.lab.clusterkit import cluster, outside, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually, run
-from tests.lab.playbooks import play
+from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.labkit import Host, Lab, run
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 

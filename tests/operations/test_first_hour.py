@@ -17,9 +17,10 @@ from typing import Any
 
 import pytest
 
-from tests.lab.clusterkit import nodes, running
-from tests.lab.labkit import ROOT, Host, Lab, eventually, run
-from tests.lab.upgrading import Load, containers, next_version, python_of
+from tests.support.clusterkit import nodes, running
+from tests.support.labkit import ROOT, Host, Lab, run
+from tests.support.upgrading import Load, containers, next_version, python_of
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 

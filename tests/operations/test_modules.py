@@ -14,8 +14,9 @@ import pytest
 import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
 
-from tests.lab.clusterkit import cluster, outside, running, with_agents
-from tests.lab.labkit import Host, Lab, eventually
+from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.waiting import eventually
 from tests.unit.collection.conftest import run_module
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]

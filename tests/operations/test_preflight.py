@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.clusterkit import outside, with_agents
-from tests.lab.labkit import Host, Lab, eventually
-from tests.lab.playbooks import play
+from tests.support.clusterkit import outside, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 

@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.docs_commands import of_page
-from tests.lab.clusterkit import cluster, http, outside, running, with_agents
-from tests.lab.labkit import ROOT, Host, Lab, eventually, run
-from tests.lab.playbooks import play
-from tests.lab.upgrading import Load, containers, next_version
+from tests.support.clusterkit import cluster, http, outside, running, with_agents
+from tests.support.labkit import ROOT, Host, Lab, run
+from tests.support.playbooks import play
+from tests.support.upgrading import Load, containers, next_version
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 DAEMON_JSON = "/etc/docker/daemon.json"

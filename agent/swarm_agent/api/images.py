@@ -16,12 +16,12 @@ from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
+from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control.lookup import find as find_object
 from swarm_agent.model.base import Object, always
 from swarm_agent.model.errors import BadRequest, NotFound
 from swarm_agent.model.images import SHARING
 from swarm_agent.model.objects import Node
-from swarm_agent.node.engine_streams import ask_engines
 
 from .context import Context, LocalContext
 from .message import Response, json_response

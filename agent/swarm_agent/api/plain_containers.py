@@ -12,11 +12,11 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.dataplane.attachments import Attachments, ReservedEndpoint
+from swarm_agent.management.management_client import RemoteError
 from swarm_agent.model.addresses import is_ipv4
 from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
-from swarm_agent.node.attachments import Attachments, ReservedEndpoint
-from swarm_agent.node.management_client import RemoteError
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 
 from .context import LocalContext

@@ -13,7 +13,7 @@ from dnslib import QTYPE, RR, DNSError, DNSRecord
 from rich.console import Console
 from rich.table import Table
 
-from swarm_agent.node.settings import SettingsError, load
+from swarm_agent.identity.settings import SettingsError, load
 
 from .client import Agent, CommandError, Commands, add_command, plain_table
 

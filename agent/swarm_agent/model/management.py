@@ -1,4 +1,4 @@
-"""Request and response bodies of the HTTP calls that nodes make to managers outside the session (node/server/)."""
+"""Request and response bodies of the HTTP calls that nodes make to managers outside the session."""
 
 from __future__ import annotations
 

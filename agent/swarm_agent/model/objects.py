@@ -308,7 +308,7 @@ class Cluster(Stored, frozen=True):
     next_ca_key: str = msgspec.field(default="", name="_NextCAKey")
     cross_signed: str = msgspec.field(default="", name="_CrossSigned")
     gossip_keys: list[str] = msgspec.field(default_factory=list, name="_GossipKeys")
-    gossip_step: int = msgspec.field(default=0, name="_GossipStep")  # key rotation step, see node/gossip_keys.py
+    gossip_step: int = msgspec.field(default=0, name="_GossipStep")  # key rotation step, see manager/gossip_keys.py
     gossip_changed_at: str = msgspec.field(default="", name="_GossipChangedAt")
     # A removed node knows the current gossip keys, so they must be rotated immediately.
     gossip_exposed: bool = msgspec.field(default=False, name="_GossipExposed")

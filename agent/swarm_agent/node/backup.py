@@ -18,6 +18,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.state import SavedState, StateFolder, first_manager
+from swarm_agent.management.server.signing import sign
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Node, NodeDescription
@@ -35,11 +38,8 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import View
 
-from .addresses import Resolved
 from .bootstrap import NewCluster, as_leader, sole_manager
 from .manager_role import ManagerRole
-from .server.signing import sign
-from .state import SavedState, StateFolder, first_manager
 
 MIN_SECRET = 8  # bytes; scrypt slows guessing, but cannot protect a four-letter password
 

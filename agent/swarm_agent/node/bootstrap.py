@@ -15,6 +15,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.control import cluster as cluster_control
 from swarm_agent.manager.control import roots
 from swarm_agent.manager.control.roots import public_ca, tls_info
@@ -31,10 +34,6 @@ from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.pki.tokens import new_token
 from swarm_agent.store.tx import Tx
-
-from .addresses import Resolved
-from .keys import NodeKeys
-from .state import SavedState, StateFolder, first_manager
 
 DEFAULT_POOL = "10.0.0.0/8"
 DEFAULT_SUBNET_SIZE = 24

@@ -26,6 +26,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
 from swarm_agent.background import end, spawn
+from swarm_agent.dataplane.attachments import Attachments
+from swarm_agent.identity import address_change, addresses
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.keys import load_certificate
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder, state_at
+from swarm_agent.management.management_client import request_admission
 from swarm_agent.model import errors
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unauthorized, Unavailable, reason_of
 from swarm_agent.model.ids import new_id
@@ -36,15 +43,9 @@ from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.engine_calls import Engine
 
-from . import address_change, addresses, bootstrap
-from .addresses import Resolved
-from .attachments import Attachments
+from . import bootstrap
 from .introspection import Introspection
-from .keys import load_certificate
-from .management_client import request_admission
 from .membership import Host, Membership
-from .settings import Settings
-from .state import SavedState, StateFolder, state_at
 
 if TYPE_CHECKING:
     from .manager_role import ApiHandler, ManagerRole

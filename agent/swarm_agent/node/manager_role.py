@@ -17,10 +17,18 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from swarm_agent.background import end
+from swarm_agent.identity.autolock import Autolock
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.management.raft_transport import PeerTransport
+from swarm_agent.management.server.server import ManagementServer
+from swarm_agent.management.server.signing import reaches
 from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
+from swarm_agent.manager.gossip_keys import GossipKeys
 from swarm_agent.manager.leader import Leader
+from swarm_agent.manager.role_manager import UNREACHABLE, RoleManager, can_remove
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
@@ -31,15 +39,6 @@ from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
-
-from .autolock import Autolock
-from .certificates import CertificateHolder
-from .gossip_keys import GossipKeys
-from .raft_transport import PeerTransport
-from .role_manager import UNREACHABLE, RoleManager, can_remove
-from .server.server import ManagementServer
-from .server.signing import reaches
-from .state import SavedState, StateFolder
 
 T = TypeVar("T")
 

@@ -18,8 +18,17 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from swarm_agent.background import end, spawn
+from swarm_agent.dataplane.attachments import Attachments
+from swarm_agent.dataplane.container_names import configure_task
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.management.engine_streams import EngineStreams
+from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model.encryption import described
 from swarm_agent.model.objects import NodeDescription
 from swarm_agent.model.session import Assignments, Welcome
@@ -29,17 +38,8 @@ from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.samples import Samples
 from swarm_agent.worker.worker import Worker
 
-from .attachments import Attachments
-from .certificates import CertificateHolder
-from .container_names import configure_task
-from .data_plane import DataPlane
-from .engine_streams import EngineStreams
-from .keys import NodeKeys
-from .management_client import LeaderClient
 from .own_role import OwnRole
 from .session import SessionClient
-from .settings import Settings
-from .state import SavedState, StateFolder
 
 if TYPE_CHECKING:
     from swarm_agent.store.tx import Tx

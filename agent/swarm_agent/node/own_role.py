@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 
 from swarm_agent.background import is_set_within, spawn
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.state import SavedState, StateFolder, new_raft_id
+from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
-
-from .certificates import CertificateHolder
-from .management_client import LeaderClient
-from .state import SavedState, StateFolder, new_raft_id
 
 if TYPE_CHECKING:
     from .manager_role import ManagerRole

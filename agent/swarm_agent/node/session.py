@@ -21,7 +21,13 @@ import aiohttp
 import msgspec
 
 from swarm_agent.background import is_set_within, race
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity.addresses import join_host_port, split_host_port
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.state import SavedState
 from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.management.engine_streams import EngineStreams
+from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import (
@@ -40,13 +46,6 @@ from swarm_agent.model.session import (
     encode_message,
 )
 from swarm_agent.model.states import TaskState
-
-from .addresses import join_host_port, split_host_port
-from .certificates import CertificateHolder
-from .data_plane import DataPlane
-from .engine_streams import EngineStreams
-from .management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
-from .state import SavedState
 
 log = logging.getLogger(__name__)
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.bench import report
-from tests.lab.labkit import ROOT
+from tests.support.labkit import ROOT
 
 SETTLING = 3.0  # seconds to wait before measuring idle cost
 POLL = 0.1

@@ -20,15 +20,15 @@ from typing import Any
 
 from swarm_agent.api.cluster import handle
 from swarm_agent.api.message import Request
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.state import StateFolder
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.states import TaskState
 from swarm_agent.node import bootstrap
-from swarm_agent.node.addresses import Resolved
-from swarm_agent.node.certificates import CertificateHolder
-from swarm_agent.node.keys import NodeKeys
 from swarm_agent.node.manager_role import ManagerRole
-from swarm_agent.node.state import StateFolder
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 

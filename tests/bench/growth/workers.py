@@ -19,15 +19,15 @@ from types import SimpleNamespace
 
 import aiohttp
 
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.state import state_at
+from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.objects import NodeDescription, Task, TaskStatus
 from swarm_agent.model.session import Assignments, DataPath, FromNode, ManagerPeer, TaskStatusUpdate
 from swarm_agent.model.specs import Platform, Resources
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
-from swarm_agent.node.addresses import Resolved
-from swarm_agent.node.management_client import request_admission
 from swarm_agent.node.session import SessionClient
-from swarm_agent.node.state import state_at
 from swarm_agent.pki import tls
 
 MANAGER = "127.0.0.1:2377"

@@ -14,7 +14,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.lab.private_engine import IMAGE, root_filesystem
+from tests.support.private_engine import IMAGE, root_filesystem
 from tests.unit.api.kit import Door, open_door
 
 NEXT = b"GET /v1.41/configs HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -14,7 +14,7 @@ from swarm_agent.cli import network
 from swarm_agent.cli.client import Agent, CommandError
 from swarm_agent.cli.main import build_parser, execute
 from swarm_agent.dns.service import DnsService
-from swarm_agent.node.settings import Settings
+from swarm_agent.identity.settings import Settings
 from tests.unit.dns.tables import NETWORKS, row
 from tests.unit.ports import free_port
 

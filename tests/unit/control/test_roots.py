@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from msgspec.structs import replace
 
+from swarm_agent.management.server import signing
 from swarm_agent.manager.control import roots
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Cluster, JoinTokens, Node, NodeDescription, NodeTLSInfo
 from swarm_agent.model.specs import CAConfig, ExternalCA, SwarmSpec
-from swarm_agent.node.server import signing
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

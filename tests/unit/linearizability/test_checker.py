@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.lab.linearizability import Operation, Read, Register, Swap, Write, check
+from tests.support.linearizability import Operation, Read, Register, Swap, Write, check
 
 REGISTER = Register(start="0")
 

@@ -3,11 +3,11 @@
 import pytest
 
 from swarm_agent.engine import EngineGone
+from swarm_agent.identity import address_change
+from swarm_agent.identity.addresses import Resolved
+from swarm_agent.identity.state import SavedState, state_at
+from swarm_agent.management.raft_transport import PeerTransport
 from swarm_agent.model.session import ManagerPeer
-from swarm_agent.node import address_change
-from swarm_agent.node.addresses import Resolved
-from swarm_agent.node.raft_transport import PeerTransport
-from swarm_agent.node.state import SavedState, state_at
 from swarm_agent.pki.authority import Identity
 
 GONE = "192.0.2.7"  # for documentation (RFC 5737): no host has it

@@ -4,8 +4,8 @@ import ipaddress
 
 import pytest
 
+from swarm_agent.identity.addresses import Interface, interfaces, join_host_port, resolve, split_host_port
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.node.addresses import Interface, interfaces, join_host_port, resolve, split_host_port
 
 LO = Interface("lo", (ipaddress.ip_address("127.0.0.1"),), loopback=True)
 

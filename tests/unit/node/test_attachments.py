@@ -8,15 +8,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.engine import EngineRefusal
+from swarm_agent.management.server import attachment_routes
 from swarm_agent.model.errors import Forbidden, NoLeader, NotFound, PermissionDenied, UnknownError
 from swarm_agent.model.objects import Network, NetworkAttachment, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments
 from swarm_agent.model.specs import NetworkAttachmentSpec, NetworkSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.node.attachments import Attachments
-from swarm_agent.node.server import attachment_routes
 from swarm_agent.worker.engine_calls import Container, ListedContainer
 from tests.memory_store import memory_store
 
@@ -356,7 +356,7 @@ async def test_a_release_that_fails_is_retried(attachments, plane, monkeypatch):
         attachments._ask = plane.ask
         raise NoLeader
 
-    monkeypatch.setattr("swarm_agent.node.attachments.RETRY", 0.01)
+    monkeypatch.setattr("swarm_agent.dataplane.attachments.RETRY", 0.01)
     attachments._ask = no_leader
     attachments.assign(assigned(placed(attachment(id="a1"), "removed-container")))
     await until(lambda: released(plane) == ["a1"])

@@ -4,13 +4,13 @@ import random
 
 import pytest
 
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeDescription, Secret
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import NodeSpec, SecretSpec
 from swarm_agent.node import backup
-from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.store import archive

@@ -10,9 +10,11 @@ import time
 
 import pytest
 
+from swarm_agent.identity import address_change
+from swarm_agent.management import management_client
 from swarm_agent.model.errors import Unauthorized, Unavailable
 from swarm_agent.model.requests import JoinRequest
-from swarm_agent.node import address_change, cluster_node, management_client
+from swarm_agent.node import cluster_node
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.locking import format_unlock_key
 from swarm_agent.pki.tokens import new_token

@@ -5,11 +5,11 @@ import random
 
 import pytest
 
+from swarm_agent.identity.state import SavedState
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest, ClusterError
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.node import bootstrap
-from swarm_agent.node.state import SavedState
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.tokens import parse_token, root_digest
 

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.requests import InitRequest, JoinRequest
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.membership import Membership
 from swarm_agent.node.own_role import OwnRole
-from swarm_agent.node.settings import Settings
-from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

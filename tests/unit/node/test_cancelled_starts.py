@@ -9,7 +9,7 @@ import pytest
 
 from swarm_agent.dns.server import Listener
 from swarm_agent.gossip import GossipNode
-from swarm_agent.node.server.server import ManagementServer
+from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.identity.certificates import CertificateHolder, renewal_time
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import CAConfig, NodeSpec, SwarmSpec
-from swarm_agent.node.certificates import CertificateHolder, renewal_time
-from swarm_agent.node.keys import NodeKeys
 from swarm_agent.node.membership import Host, Membership
 from swarm_agent.node.own_role import OwnRole
-from swarm_agent.node.server.server import ManagementServer
-from swarm_agent.node.settings import Settings
-from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

@@ -15,11 +15,11 @@ import msgspec
 import pytest
 from dnslib import DNSRecord
 
+from swarm_agent.dataplane.container_names import MARK, configure_container, configure_task, with_servers
 from swarm_agent.dns.forward import Forwarder, nameservers
 from swarm_agent.dns.messages import read_question
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
-from swarm_agent.node.container_names import MARK, configure_container, configure_task, with_servers
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.sockets import socket_inside
 

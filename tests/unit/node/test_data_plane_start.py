@@ -7,12 +7,12 @@ import socket
 
 from msgspec.structs import replace
 
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState
 from swarm_agent.model.objects import Node
 from swarm_agent.model.rows import ENDPOINTS, EndpointRow
 from swarm_agent.model.session import ManagerPeer, Welcome
-from swarm_agent.node.data_plane import DataPlane
-from swarm_agent.node.settings import Settings
-from swarm_agent.node.state import SavedState
 from tests.unit.ports import free_port
 
 
@@ -45,7 +45,7 @@ def plane_at(port, tmp_path, monkeypatch, network) -> DataPlane:
         node_id="n1", cluster_id="c1", role="worker", listen="127.0.0.1", listen_port=2377, advertise="127.0.0.1",
         advertise_port=2377, data_path="127.0.0.1", managers=[],
     )  # fmt: skip
-    monkeypatch.setattr("swarm_agent.node.data_plane.START_RETRY", 0.02)
+    monkeypatch.setattr("swarm_agent.dataplane.data_plane.START_RETRY", 0.02)
     plane = DataPlane(state, settings)
     monkeypatch.setattr(plane, "_network_part", lambda: network)
     return plane

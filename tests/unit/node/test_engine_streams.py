@@ -11,13 +11,13 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from swarm_agent.management.engine_streams import EngineStreams
+from swarm_agent.management.server import engine_streams
+from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.session import OpenStream
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node.engine_streams import EngineStreams
-from swarm_agent.node.server import engine_streams
-from swarm_agent.node.server.server import ManagementServer
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

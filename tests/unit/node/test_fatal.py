@@ -9,7 +9,7 @@ AGENT = """
 import asyncio, logging, os, signal, sys, threading
 from pathlib import Path
 from swarm_agent import daemon
-from swarm_agent.node.settings import Settings
+from swarm_agent.identity.settings import Settings
 from swarm_agent.raft.errors import DiskFailed
 from swarm_agent.raft.files import _guard
 

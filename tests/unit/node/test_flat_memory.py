@@ -5,13 +5,13 @@ from __future__ import annotations
 import gc
 import tracemalloc
 
+from swarm_agent.dataplane.data_plane import TrustedRows
 from swarm_agent.gossip.types import Row
 from swarm_agent.model.addresses import mac_of
 from swarm_agent.model.rows import ENDPOINTS, AddressRow, EndpointRow, PortRow, decode_endpoint, encode_row
 from swarm_agent.network.plan.plan import plan
 from swarm_agent.network.plan.plan_cache import PlanCache
 from swarm_agent.network.plan.tables import HostFacts, NetworkTables
-from swarm_agent.node.data_plane import TrustedRows
 from tests.unit.network.test_plan import HOSTS, INGRESS
 
 

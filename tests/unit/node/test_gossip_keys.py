@@ -6,10 +6,19 @@ import contextlib
 from types import SimpleNamespace
 
 from swarm_agent.gossip import GossipNode
+from swarm_agent.manager import gossip_keys
+from swarm_agent.manager.gossip_keys import (
+    PERIOD,
+    GossipKeys,
+    decode_meta,
+    encode_meta,
+    have_all,
+    is_due,
+    next_step,
+    raw,
+)
 from swarm_agent.model.objects import Cluster
 from swarm_agent.model.times import rfc3339
-from swarm_agent.node import gossip_keys
-from swarm_agent.node.gossip_keys import PERIOD, GossipKeys, decode_meta, encode_meta, have_all, is_due, next_step, raw
 from tests.memory_store import memory_store
 
 OLD = base64.b64encode(b"o" * 32).decode()

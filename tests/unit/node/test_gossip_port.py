@@ -1,7 +1,7 @@
 """The leader uses the setting `gossip_port` in the gossip seeds that it sends to nodes."""
 
+from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.model.objects import Node, NodeStatus
-from swarm_agent.node.data_plane import DataPlane
 from tests.unit.node.two_managers import until
 from tests.unit.node.whole_node import init_request
 

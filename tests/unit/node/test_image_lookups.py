@@ -3,10 +3,10 @@
 import asyncio
 from types import SimpleNamespace
 
+from swarm_agent.management.server import image_routes
 from swarm_agent.model.images import ImageRequest
 from swarm_agent.model.objects import Cluster, Node, NodeStatus
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node.server import image_routes
 from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
 from tests.unit.node.two_managers import until

@@ -10,16 +10,16 @@ import aiohttp
 import msgspec
 import pytest
 
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.state import StateFolder
+from swarm_agent.management import management_client
+from swarm_agent.management.management_client import LeaderClient, request_admission
+from swarm_agent.management.server import server
+from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import BadRequest, ClusterError, Unavailable
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.specs import CAConfig, SwarmSpec
-from swarm_agent.node import management_client
-from swarm_agent.node.certificates import CertificateHolder
-from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.management_client import LeaderClient, request_admission
-from swarm_agent.node.server import server
-from swarm_agent.node.server.server import ManagementServer
-from swarm_agent.node.state import StateFolder
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.node.membership import Host, Membership
-from swarm_agent.node.settings import Settings
-from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

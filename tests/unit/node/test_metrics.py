@@ -10,15 +10,15 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.api.metrics_port import serve_metrics
+from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.gossip import GossipNode
 from swarm_agent.histogram import BOUNDS
 from swarm_agent.manager.counts import Counts
+from swarm_agent.manager.gossip_keys import encode_meta
 from swarm_agent.model.objects import Network, NetworkAttachment, Node, NodeStatus, Service, Task, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.model.states import TaskState
 from swarm_agent.node import metrics
-from swarm_agent.node.data_plane import DataPlane
-from swarm_agent.node.gossip_keys import encode_meta
 from swarm_agent.node.introspection import Introspection, explain_task
 from swarm_agent.node.metrics import LoopLag, counters, gauge
 from swarm_agent.raft.settings import MemberStatus, Status

@@ -9,12 +9,12 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.manager.dispatcher import assignments
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Cluster, Config, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import ConfigSpec, RaftConfig
-from swarm_agent.node.management_client import LeaderClient
 from swarm_agent.node.manager_role import raft_settings
 from swarm_agent.raft.errors import RaftError
 from tests.unit.node.two_managers import PATIENCE, until

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from swarm_agent.dataplane.data_plane import published_here
 from swarm_agent.model.objects import Node
 from swarm_agent.model.rows import EndpointRow, PortRow
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node.data_plane import published_here
 
 EVERYWHERE = PortRow("tcp", 80, 8080, "ingress")
 EDGE = PortRow("tcp", 81, 8081, "ingress", "http", (), ("node.labels.edge==true", "node.role==worker"))

@@ -8,7 +8,7 @@ import socket
 import pytest
 
 from swarm_agent import daemon
-from swarm_agent.node.settings import Settings
+from swarm_agent.identity.settings import Settings
 
 
 @pytest.fixture

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from swarm_agent.dataplane.container_names import resolvers
+from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.dns.service import CustomResolvers
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState
 from swarm_agent.model.objects import Task
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.session import Assignments
 from swarm_agent.model.specs import ContainerSpec, DNSConfig, TaskSpec
-from swarm_agent.node.container_names import resolvers
-from swarm_agent.node.data_plane import DataPlane
-from swarm_agent.node.settings import Settings
-from swarm_agent.node.state import SavedState
 
 
 @pytest.fixture

@@ -3,10 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.manager.role_manager import RoleManager, plan
 from swarm_agent.model.errors import leave_warning
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node.role_manager import RoleManager, plan
 from swarm_agent.raft.settings import MemberStatus, Status
 from tests.memory_store import memory_store
 

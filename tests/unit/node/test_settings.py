@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.node.settings import Settings, SettingsError, load
+from swarm_agent.identity.settings import Settings, SettingsError, load
 
 
 def test_no_file_means_defaults(tmp_path):

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 
+from swarm_agent.dataplane.data_plane import TrustedRows
 from swarm_agent.gossip.types import Row
 from swarm_agent.manager.dispatcher.assignments import Outbox
 from swarm_agent.model.objects import (
@@ -33,7 +34,6 @@ from swarm_agent.model.rows import (
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.model.specs import PortConfig
 from swarm_agent.model.states import TaskState
-from swarm_agent.node.data_plane import TrustedRows
 from swarm_agent.pki.row_signatures import new_key, public_key
 from tests.memory_store import memory_store
 

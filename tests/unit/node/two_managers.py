@@ -7,16 +7,17 @@ import random
 import msgspec
 import pytest
 
+from swarm_agent.identity import address_change
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node, NodeStatus
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import NodeSpec
-from swarm_agent.node import address_change, bootstrap
-from swarm_agent.node.certificates import CertificateHolder
-from swarm_agent.node.keys import NodeKeys
-from swarm_agent.node.management_client import LeaderClient
+from swarm_agent.node import bootstrap
 from swarm_agent.node.manager_role import ManagerRole
-from swarm_agent.node.state import SavedState, StateFolder
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity.settings import Settings
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.node.cluster_node import ClusterNode
-from swarm_agent.node.data_plane import DataPlane
-from swarm_agent.node.settings import Settings
 from swarm_agent.worker.engine_calls import Engine
 from tests.unit.ports import free_port
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from swarm_agent.node.keys import KEY_LIFE, NodeKeys, load_certificate, lock_name, rotation_is_due
-from swarm_agent.node.state import StateFolder
+from swarm_agent.identity.keys import KEY_LIFE, NodeKeys, load_certificate, lock_name, rotation_is_due
+from swarm_agent.identity.state import StateFolder
 from swarm_agent.pki import authority, files, locking
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

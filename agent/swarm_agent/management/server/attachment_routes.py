@@ -1,4 +1,4 @@
-"""The leader's routes for attaching plain containers to cluster networks (node/attachments.py).
+"""The leader's routes for attaching plain containers to cluster networks (dataplane/attachments.py).
 
 | route | what |
 |---|---|

@@ -16,10 +16,12 @@ import sys
 from dataclasses import dataclass
 from types import TracebackType
 
-from network_bed import PATIENCE, Bed, run
 from scapy.layers.inet import IP, TCP, UDP
 from scapy.layers.l2 import Ether
 from scapy.layers.vxlan import VXLAN
+
+from tests.support.network_bed import Bed, run
+from tests.support.waiting import PATIENCE
 
 END = b"the end of the recording"
 WATCHER = """

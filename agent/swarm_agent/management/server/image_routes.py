@@ -17,12 +17,12 @@ from typing import NamedTuple
 from aiohttp import web
 
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
+from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.model.errors import Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest, ImageSource, ImageTicket
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.session import GetImage
-from swarm_agent.node.engine_streams import ask_engines
 from swarm_agent.pki.row_signatures import sign_ticket
 
 from .engine_streams import StreamBroker

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from swarm_agent.network.kernel import ipvs
-from tests.lab.network_bed import Bed, Container, Host
+from tests.support.network_bed import Bed, Container, Host
 
 LACKING = {"iptables": "", "ipvs": ipvs.available()}
 

@@ -25,7 +25,8 @@ from ansible_collections.swarm.lab.plugins.module_utils.identity import (
     registry_address,
 )
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home
-from tiny import Archive
+
+from tests.support.tiny import Archive
 
 _START_SECONDS = 30
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"

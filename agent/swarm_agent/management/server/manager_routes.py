@@ -16,11 +16,11 @@ import logging
 from aiohttp import WSMsgType, web
 from msgspec.structs import replace
 
+from swarm_agent.identity.addresses import split_host_port
+from swarm_agent.management.raft_transport import MAX_MESSAGE
 from swarm_agent.model.errors import FailedPrecondition, Forbidden, InvalidArgument, NotFound
 from swarm_agent.model.management import RaftJoin
 from swarm_agent.model.objects import Node
-from swarm_agent.node.addresses import split_host_port
-from swarm_agent.node.raft_transport import MAX_MESSAGE
 from swarm_agent.pki.authority import issued_at
 from swarm_agent.store.tx import Tx
 

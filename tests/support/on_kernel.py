@@ -1,6 +1,6 @@
 """Runs the data plane tests on Debian's kernel, which has features that this machine's may lack (IPVS, WireGuard).
 
-    python -m tests.lab.on_kernel [pytest arguments]
+    python -m tests.support.on_kernel [pytest arguments]
 
 The script boots one lab VM (roles/lab, driver qemu), copies this tree and the required packages to it, runs pytest and
 removes the VM. The VM cannot download anything, so the packages are copied from this environment. Their compiled parts
@@ -103,7 +103,7 @@ def main(arguments: list[str]) -> int:
         playbook("lab_state=present")
         copy()
         # The conftest is for tests with lab hosts and would need Ansible.
-        options = "--noconftest -p tests.lab.bed_fixture -p no:cacheprovider -o timeout=0"
+        options = "--noconftest -p tests.support.bed_fixture -p no:cacheprovider -o timeout=0"
         pytest = f"timeout {MINUTES * 60} python3 -m pytest {options}"
         settings = f"PYTHONPATH=/root/tree/agent PATIENCE={PATIENCE}"
         command = f"cd /root/tree && uname -r && {settings} {pytest} {shlex.join(chosen)}"

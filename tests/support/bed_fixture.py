@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.network_bed import Bed
+from tests.support.network_bed import Bed
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ import socket
 
 from aiohttp import web
 
+from swarm_agent.management.engine_streams import MAX_CHUNK, OPEN_TIMEOUT, pump, socket_pair, unavailable
 from swarm_agent.model.errors import Forbidden, NotFound
 from swarm_agent.model.session import OpenStream
-from swarm_agent.node.engine_streams import MAX_CHUNK, OPEN_TIMEOUT, pump, socket_pair, unavailable
 
 from .peers import ServedManager, manager_of_leader, member_of, websocket
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import ansible_runner
 
-from tests.lab.labkit import ROOT, Home
+from tests.support.labkit import ROOT, Home
 
 PATIENCE = 900  # seconds for a playbook
 BIN = ROOT / ".venv" / "bin"

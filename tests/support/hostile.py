@@ -1,6 +1,6 @@
 """A malicious member: it has a valid worker certificate and the gossip key, and sends invalid messages.
 
-    python -m tests.lab.hostile --manager 10.0.0.1:2377 --token SWMTKN-… --address 10.0.0.254 --messages 20000 --seed 1
+    python -m tests.support.hostile --manager 10.0.0.1:2377 --token SWMTKN-… --address 10.0.0.254 --messages 20000
 
 It joins as a worker. Then it sends malformed messages and well-formed but false ones, of every kind: gossip packets and
 streams under its own id and those of other nodes, session messages, and requests to the management plane. It prints how
@@ -31,6 +31,7 @@ from swarm_agent.gossip.seal import HELLO_SIZE, Keyring, PacketSealer, StreamSea
 from swarm_agent.images import exchange
 from swarm_agent.images.cache import SourceError
 from swarm_agent.images.sharing import ROUTE as IMAGE
+from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.images import ImageRequest, ImageTicket
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS, PEERS, AddressRow, EndpointRow, PeerRow, PortRow, encode_row
@@ -48,7 +49,6 @@ from swarm_agent.model.session import (
 )
 from swarm_agent.model.specs import Resources
 from swarm_agent.model.states import TaskState
-from swarm_agent.node.management_client import request_admission
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
 

@@ -12,7 +12,6 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import time
 import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -29,9 +28,9 @@ from swarm_agent.model.rows import AddressRow, EndpointRow, PeerRow, PortRow
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.network.plan.names import bridge_name
 from swarm_agent.network.plan.tables import VNI_OPTION, NetworkTables, own_peer_rows
+from tests.support.waiting import PATIENCE
 
 HERE = Path(__file__).parent
-PATIENCE = int(os.environ.get("PATIENCE", "1"))  # timeout multiplier for emulated processors
 ROOT = HERE.parent.parent
 SAMPLE = 60  # this many random choices miss one of three tasks less than once in a billion runs
 
@@ -416,13 +415,3 @@ class Bed:
         return subprocess.run(
             command, capture_output=True, text=True, timeout=120 * PATIENCE, check=True
         ).stdout.splitlines()
-
-
-def eventually(check: object, timeout: float = 30) -> bool:
-    """Whether a callable becomes true in time."""
-    end = time.monotonic() + timeout * PATIENCE
-    while time.monotonic() < end:
-        if check():  # type: ignore[operator]
-            return True
-        time.sleep(0.05)
-    return False

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from playwright.sync_api import Browser, Page, sync_playwright
 
-from tests.lab.labkit import ROOT, Host
+from tests.support.labkit import ROOT, Host
 
 QUIET = ("background-networking", "component-update", "sync", "quic", "extensions")  # these contact other hosts
 PATIENCE = 30_000  # milliseconds that the page may take on a busy machine

@@ -1,6 +1,7 @@
 """Lab hosts for tests: `lab` is a fixture, and hosts are objects that run commands and inject faults.
 
-    from tests.lab.labkit import lab, eventually          # in a conftest.py: the fixture; in a test: the helpers
+    from tests.support.labkit import lab                # in a conftest.py
+    from tests.support.waiting import eventually        # in a test
 
     def test_tasks_move(lab):
         first = lab.host("host1")
@@ -20,26 +21,24 @@ import os
 import shlex
 import subprocess
 import sys
-import time
 import urllib.request
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "collections"), str(ROOT / "tests" / "lab")]
+sys.path.insert(0, str(ROOT / "collections"))
 
-import registry  # noqa: E402
-import tiny  # noqa: E402
 from ansible_collections.swarm.lab.plugins.module_utils import engine, hosts, links  # noqa: E402
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError, environment  # noqa: E402
 from ansible_collections.swarm.lab.plugins.module_utils.identity import machine_address  # noqa: E402
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home  # noqa: E402
 
-T = TypeVar("T")
+from tests.support import registry, tiny  # noqa: E402
+
 ON_HOSTS = ("PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root")
 """The environment of commands on hosts."""
 
@@ -67,27 +66,6 @@ class Result:
 
     def __str__(self) -> str:
         return f"$ {self.command}\n{self.out}\n{self.err}\n[code {self.code}]"
-
-
-def eventually(question: Callable[[], T], timeout: float = 60, every: float = 0.2) -> T:
-    """Poll `question` until its result is true, and return it. A failed assertion or lookup counts as false.
-
-    Raises AssertionError with the last result after `timeout` seconds. The timeout is a generous limit, not a
-    performance requirement. The pause starts at `every` seconds and grows to three times that, because most questions
-    start a process.
-    """
-    deadline, pause = time.monotonic() + timeout, every
-    while True:
-        try:
-            last: object = question()
-            if last:
-                return last  # type: ignore[return-value]
-        except (AssertionError, LookupError, OSError, ValueError) as error:
-            last = error
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not so after {timeout:.0f} s; last answer: {last!r}")
-        time.sleep(pause)
-        pause = min(pause * 1.1, 3 * every)
 
 
 def run(

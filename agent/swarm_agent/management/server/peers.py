@@ -11,12 +11,12 @@ from weakref import WeakSet
 import msgspec
 from aiohttp import web
 
+from swarm_agent.management.management_client import REDIRECT
+from swarm_agent.management.raft_transport import PeerTransport
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.objects import Cluster, Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.node.management_client import REDIRECT
-from swarm_agent.node.raft_transport import PeerTransport
 from swarm_agent.pki.authority import Identity, identity_of_der
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store

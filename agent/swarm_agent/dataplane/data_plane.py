@@ -24,6 +24,10 @@ import msgspec
 from swarm_agent.background import end
 from swarm_agent.dns.service import DnsService
 from swarm_agent.gossip import Alive, GossipNode, Guest
+from swarm_agent.identity.addresses import is_here, source_address, split_host_port
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState
+from swarm_agent.manager.gossip_keys import decode_meta, encode_meta, have_all
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
 from swarm_agent.model.errors import Unavailable
@@ -35,11 +39,7 @@ from swarm_agent.network.reconciler import NetworkReconciler
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
-from .addresses import is_here, source_address, split_host_port
 from .container_names import ContainerNames
-from .gossip_keys import decode_meta, encode_meta, have_all
-from .settings import Settings
-from .state import SavedState
 
 R = TypeVar("R", EndpointRow, PeerRow)
 

@@ -18,7 +18,7 @@ from swarm_agent.model.specs import ContainerSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.worker import Worker
-from tests.lab.private_engine import IMAGE, PrivateEngine
+from tests.support.private_engine import IMAGE, PrivateEngine
 from tests.unit.worker.standalone import standalone_worker
 
 NODE_ID = "n" * 25

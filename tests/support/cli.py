@@ -15,14 +15,14 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import registry
-import tiny
 from ansible_collections.swarm.lab.plugins.module_utils import engine, hosts, links
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
 from ansible_collections.swarm.lab.plugins.module_utils.identity import host_names
 from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
+
+from tests.support import registry, tiny
 
 
 def main(root: Path, argv: Sequence[str]) -> int:

@@ -11,7 +11,8 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from tests.lab.labkit import ROOT, Host, Lab, eventually
+from tests.support.labkit import ROOT, Host, Lab
+from tests.support.waiting import eventually
 
 
 class Load:

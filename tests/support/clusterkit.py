@@ -7,8 +7,9 @@ import os
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from tests.lab.labkit import Host, Lab, Result, eventually
-from tests.lab.playbooks import play
+from tests.support.labkit import Host, Lab, Result
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
 
 _with_agent: set[str] = set()
 """Hosts that got the agent in this test run."""

@@ -1,0 +1,1 @@
+"""Who and where this host is: its stored state, keys, certificate, settings and addresses."""

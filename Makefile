@@ -114,7 +114,7 @@ test-vm: $(VENV)/.made ## a quarter of an hour: three managers on virtual machin
 	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --scenario-name default
 
 test-kernel: $(VENV)/.made ## minutes: the data plane on Debian's kernel, with IPVS and WireGuard, in one virtual machine
-	$(BIN)/python -m tests.lab.on_kernel $(KERNEL_TESTS)
+	$(BIN)/python -m tests.support.on_kernel $(KERNEL_TESTS)
 
 molecule: $(VENV)/.made ## half an hour: all scenarios on virtual machines, one after the other
 	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --all

@@ -21,6 +21,8 @@ agent_unit: |
   TimeoutStartSec=10min
   # Stop only the agent. Containers belong to the engine.
   KillMode=process
+  # systemd keeps the DNS sockets, two for each network, while the agent restarts.
+  FileDescriptorStoreMax=4096
   RuntimeDirectory=swarm-agent
   RuntimeDirectoryMode=0755
   # Keep the secrets of running tasks when the agent restarts.

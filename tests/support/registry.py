@@ -2,17 +2,19 @@
 
 It is Debian's docker-registry from the host image, in its own container on the lab's network. It has no TLS, so an
 engine must list it in `insecure-registries`. Images are pushed from their archives through the registry's HTTP API, so
-an image can be in the registry without being on any host.
+an image can be in the registry without being on any host. `private` runs it with a login.
 """
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import hashlib
 import http.client
 import json
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 from ansible_collections.swarm.lab.plugins.module_utils import hosts
 from ansible_collections.swarm.lab.plugins.module_utils.command import LabError
@@ -33,9 +35,34 @@ _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar"
 ADDRESS = f"{REGISTRY_NAME}:{REGISTRY_PORT}"
+USER, PASSWORD = "lab", "lab-password"
+_HTPASSWD = f"{USER}:$2b$04$abcdefghijklmnopqrstuuRmh8HtELSGLRIbn8Tav9ZLLfCC8wwMW"  # bcrypt of PASSWORD
+_BASIC = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
+_SERVE = "exec /usr/bin/docker-registry serve /etc/lab/registry.yml"
+_LOGIN = (
+    f"echo '{_HTPASSWD}' > /tmp/htpasswd; "
+    "export REGISTRY_AUTH=htpasswd REGISTRY_AUTH_HTPASSWD_REALM=lab REGISTRY_AUTH_HTPASSWD_PATH=/tmp/htpasswd; "
+)
 
 
-def start(home: Home) -> str:
+@contextlib.contextmanager
+def private(home: Home) -> Iterator[str]:
+    """Run an empty registry that admits only `USER`, in place of the open one. Yield its address."""
+    stop(home)
+    try:
+        yield start(home, login=True)
+    finally:
+        stop(home)
+
+
+def docker_config(folder: Path) -> Path:
+    """Write what `docker login` would into this folder, for DOCKER_CONFIG or `docker --config`. Return the folder."""
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "config.json").write_text(json.dumps({"auths": {ADDRESS: {"auth": _BASIC}}}))
+    return folder
+
+
+def start(home: Home, *, login: bool = False) -> str:
     """Start the registry if necessary and wait until it responds. Return the address that hosts use."""
     with home.locked():
         state = home.load()
@@ -43,8 +70,8 @@ def start(home: Home) -> str:
             raise LabError("the lab does not exist: create it with `tests/lab/lab up`")
         arguments = [
             *("--hostname", "registry", "--network", network_name(home.identity)),
-            *("--ip", registry_address(state.network), "--entrypoint", "/usr/bin/docker-registry"),
-            *(state.image, "serve", "/etc/lab/registry.yml"),
+            *("--ip", registry_address(state.network), "--entrypoint", "/bin/sh"),
+            *(state.image, "-c", _LOGIN + _SERVE if login else _SERVE),
         ]
         name, config = container_name(home.identity, "registry"), hosts.fingerprint(arguments)
         known = hosts.machines(home).get("registry")
@@ -65,9 +92,11 @@ def stop(home: Home) -> None:
             docker("rm", "--force", "--volumes", container_name(home.identity, "registry"))
 
 
-def push(home: Home, archive: Archive) -> str:
-    """Push an image and return the reference that hosts pull. Raises LabError if the registry rejects it."""
-    repository, tag = archive.name.split(":")
+def push(home: Home, archive: Archive, name: str = "") -> str:
+    """Push an image, under its own name or as `name` ("app:latest"), and return the reference that hosts pull. Raises
+    LabError if the registry rejects it."""
+    name = name or archive.name
+    repository, tag = name.split(":")
     config, layers = archive.members()
     with _connection(home) as connection:
         manifest = {
@@ -78,7 +107,7 @@ def push(home: Home, archive: Archive) -> str:
         }
         headers = {"Content-Type": _MANIFEST}
         _ask(connection, "PUT", f"/v2/{repository}/manifests/{tag}", json.dumps(manifest).encode(), headers)
-    return f"{ADDRESS}/{archive.name}"
+    return f"{ADDRESS}/{name}"
 
 
 def _upload(connection: http.client.HTTPConnection, repository: str, content: bytes) -> dict[str, object]:
@@ -97,7 +126,7 @@ def _ask(
     body: bytes = b"",
     headers: dict[str, str] | None = None,
 ) -> http.client.HTTPResponse:
-    connection.request(method, path, body, headers or {})
+    connection.request(method, path, body, {"Authorization": f"Basic {_BASIC}", **(headers or {})})
     response = connection.getresponse()
     said = response.read()
     if response.status >= 300:

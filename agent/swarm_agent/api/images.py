@@ -74,6 +74,11 @@ async def distribution(context: LocalContext) -> Response:
     return json_response({"Descriptor": descriptor, "Platforms": [platform]})
 
 
+async def declare(ask_cluster: Callable[[LocalContext], Awaitable[Response]], context: LocalContext) -> Response:
+    """Create or update a service."""
+    return await ask_cluster(context)
+
+
 def _sharing_is_off(context: LocalContext) -> bool:
     cluster = context.node.manager().cluster
     return cluster is None or cluster.spec.labels.get(SHARING) == "off"

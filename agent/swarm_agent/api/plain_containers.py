@@ -34,6 +34,12 @@ def balancer(network: str) -> str:
     return f"{network}-endpoint"
 
 
+async def create_container(context: LocalContext) -> Response:
+    """POST /containers/create, in a cluster or outside."""
+    attachments = context.node.attachments
+    return await (create(attachments, context) if attachments else context.forward())
+
+
 async def create(attachments: Attachments, context: LocalContext) -> Response:
     """POST /containers/create. The reserved addresses are released again unless the engine creates the container."""
     request = context.request

@@ -129,7 +129,7 @@ class LayerCache:
 
     def serve(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
         """Call `send` with the size and the chunks of the requested data. Call `prepare` first. Raises SourceError."""
-        entry = self._entries.get(request.ticket.image)
+        entry = self._entries.get(request.ticket.subject)
         if entry is None or not entry.ready.is_set():
             raise SourceError("it does not have the image any more")
         entry.used = time.monotonic()
@@ -140,7 +140,7 @@ class LayerCache:
         file = entry.files.get(request.digest)
         if file is None:
             if not entry.arriving:
-                self.drop(request.ticket.image)  # at the next request the engine saves all layers
+                self.drop(request.ticket.subject)  # at the next request the engine saves all layers
             raise SourceError(f"it has no copy of layer {request.digest} yet")
         if not 0 <= request.offset <= file.layer.size:
             raise SourceError(f"layer {request.digest} has {file.layer.size} bytes")

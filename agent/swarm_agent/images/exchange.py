@@ -5,7 +5,7 @@ gossip. Each side presents its node certificate, and the client also presents a 
 only members get images, and only the images that the leader allows.
 
     client → server   GREETING, then TLS: LayerRequest as one line of JSON, any number of times
-    server → client   one byte, then TLS: LayerAnswer as one line of JSON, then the bytes
+    server → client   one byte, then TLS: Answer as one line of JSON, then the bytes
 
 The server may send empty lines before a response to signal that it is still preparing the image.
 """
@@ -20,7 +20,8 @@ from typing import IO
 
 import msgspec
 
-from swarm_agent.model.images import ImageTicket, LayerAnswer, LayerRequest
+from swarm_agent.model.images import ImageTicket, LayerRequest
+from swarm_agent.model.transfers import Answer
 from swarm_agent.pki.authority import identity_of_der
 from swarm_agent.pki.row_signatures import is_ticket
 
@@ -94,7 +95,7 @@ class LayerClient:
                     raise SourceError(f"it sent only {got / 1e6:.1f} MB in {now - since:.0f} s")
                 since, got = now, 0
 
-    def _answer(self) -> LayerAnswer:
+    def _answer(self) -> Answer:
         line, deadline = b"", time.monotonic() + ANSWER_TIMEOUT
         while not line.endswith(b"\n"):  # byte by byte, because the layer follows the line
             if not (byte := self._socket.recv(1)) or len(line) > CHUNK:
@@ -103,7 +104,7 @@ class LayerClient:
                 raise SourceError(f"it did not prepare the image in {ANSWER_TIMEOUT:.0f} s")
             line = (line + byte).lstrip()  # empty lines: it is still preparing the image
         try:
-            return msgspec.json.decode(line, type=LayerAnswer)
+            return msgspec.json.decode(line, type=Answer)
         except (ValueError, RecursionError) as error:
             raise SourceError(f"its answer is malformed: {error}") from error
 
@@ -133,7 +134,7 @@ def serve(
         node_id = identity_of_der(certificate).node_id
 
         def send(size: int, chunks: Iterable[bytes]) -> None:
-            secure.sendall(msgspec.json.encode(LayerAnswer(size=size)) + b"\n")
+            secure.sendall(msgspec.json.encode(Answer(size=size)) + b"\n")
             for chunk in chunks:
                 secure.sendall(chunk)
 
@@ -141,11 +142,11 @@ def serve(
             try:
                 check_ticket(request.ticket, node_id, key, time.time())
                 proven()
-                for _ in cache.prepare(request.ticket.image):
+                for _ in cache.prepare(request.ticket.subject):
                     secure.sendall(b"\n")
                 cache.serve(request, send)
             except SourceError as refusal:
-                secure.sendall(msgspec.json.encode(LayerAnswer(error=str(refusal))) + b"\n")
+                secure.sendall(msgspec.json.encode(Answer(error=str(refusal))) + b"\n")
 
 
 def check_ticket(ticket: ImageTicket, node_id: str, key: str, now: float) -> None:

@@ -129,7 +129,7 @@ class ImageSharing:
     async def _get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
         if offer.ticket is None:
             raise ImageUnavailable(offer.reason or "no host has it")
-        image = offer.ticket.image
+        image = offer.ticket.subject
         # An image has one entry in the cache, so a second download would remove the files of the first.
         async with self._locks.setdefault(image, asyncio.Lock()):
             receiver = Receiver(image, await self._tag(image, reference), self._archive, self._cache, report)

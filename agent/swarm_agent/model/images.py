@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import msgspec
 
+from .transfers import Source, Ticket
+
+ImageTicket, ImageSource = Ticket, Source
+
 SHARING = "swarm.images"
 """The cluster label that controls image sharing. "off" disables it."""
 
@@ -20,42 +24,18 @@ class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
 
 
-class ImageTicket(msgspec.Struct, frozen=True, array_like=True):
-    """The leader's permission for a node to download an image (by id) until `expires` (seconds since the epoch)."""
-
-    node_id: str
-    image: str
-    expires: int
-    signature: bytes = b""
-
-
-class ImageSource(msgspec.Struct, frozen=True, array_like=True):
-    """A host that has the image or is downloading it."""
-
-    node_id: str
-    hostname: str
-    address: str
-
-
 class ImageOffer(msgspec.Struct, frozen=True):
     """The hosts that have an image. `exact`: the request gave the image's id, so no registry has to resolve it."""
 
-    ticket: ImageTicket | None = None  # None: no host has it
+    ticket: Ticket | None = None  # None: no host has it
     exact: bool = False
-    sources: list[ImageSource] = []  # the best first
+    sources: list[Source] = []  # the best first
     reason: str = ""  # why there is no ticket, for display
 
 
 class LayerRequest(msgspec.Struct, frozen=True):
     """A request to another host: for a layer from `offset` on, or for the image's contents if `digest` is empty."""
 
-    ticket: ImageTicket
+    ticket: Ticket
     digest: str = ""
     offset: int = 0
-
-
-class LayerAnswer(msgspec.Struct, frozen=True):
-    """The response header, followed by `size` bytes. If the request failed, `error` says why."""
-
-    size: int = 0
-    error: str = ""

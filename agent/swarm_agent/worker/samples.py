@@ -23,7 +23,7 @@ from swarm_agent.model.states import TaskState
 STEP = 10  # seconds
 MAX_SAMPLES = 360
 MAX_TASKS = 1000  # tasks beyond this number get no series
-ENGINE_FILES = Path("/var/lib/docker")
+DATA_ROOT = Path("/var/lib/docker")  # the engine's default
 CGROUPS = Path("/sys/fs/cgroup")
 _VIRTUAL = ("lo", "docker", "br-", "veth", "sw", "wg")  # their traffic is also counted on another interface
 
@@ -54,11 +54,11 @@ def _read(path: Path | str) -> str:
         return file.read(65536).decode(errors="replace")
 
 
-def host_counters() -> Counters:
-    """Read the host's counters. Raises OSError."""
+def host_counters(data_root: Path = DATA_ROOT) -> Counters:
+    """Read the host's counters. The disk is the one that holds the engine's `data_root`. Raises OSError."""
     ticks = [int(part) for part in _read("/proc/stat").partition("\n")[0].split()[1:9]]
     memory = {line.partition(":")[0]: line.split()[1] for line in _read("/proc/meminfo").splitlines()[:3]}
-    files = os.statvfs(ENGINE_FILES if ENGINE_FILES.exists() else "/")
+    files = os.statvfs(data_root if data_root.exists() else "/")
     used = 100 * (1 - files.f_bavail / files.f_blocks) if files.f_blocks else 0
     net_in = net_out = 0
     routed = {line.partition("\t")[0] for line in _read("/proc/net/route").splitlines()[1:]}
@@ -123,9 +123,13 @@ class _SampledTask:
 
 
 class Samples:
-    """Samples the host and its tasks. `tasks()` returns this host's tasks with their states."""
+    """Samples the host and its tasks. `tasks()` returns this host's tasks with their states, and `data_root()`
+    the engine's folder."""
 
-    def __init__(self, tasks: Callable[[], Iterable[TaskStatusUpdate]]) -> None:
+    def __init__(
+        self, tasks: Callable[[], Iterable[TaskStatusUpdate]], data_root: Callable[[], Path] = lambda: DATA_ROOT
+    ) -> None:
+        self._data_root = data_root
         self._tasks = tasks
         self._host = Series("cpu", "memory", "disk", "net_in", "net_out")
         self._sampled: dict[str, _SampledTask] = {}
@@ -143,7 +147,7 @@ class Samples:
     def take(self, now: float, tasks: Iterable[TaskStatusUpdate]) -> None:
         """Read everything once. `now`: monotonic seconds. Raises OSError and others when the host's files are not as
         expected."""
-        host, before, seconds = host_counters(), self._before, max(now - self._at, 0.001)
+        host, before, seconds = host_counters(self._data_root()), self._before, max(now - self._at, 0.001)
         if before is not None:
             self._host.add(
                 cpu=100 * (host.busy - before.busy) / max(host.total - before.total, 1),

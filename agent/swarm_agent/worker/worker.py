@@ -33,6 +33,7 @@ from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
 from .pull import Puller
 from .runner import Runner, RunnerContext, TaskNetworks
+from .samples import DATA_ROOT
 from .statefile import StateFile
 
 log = logging.getLogger(__name__)
@@ -65,6 +66,7 @@ class Worker:
     report: Callable[[list[TaskStatusUpdate]], None]  # gets new observed states, once per iteration of the event loop
     resolvers: Callable[[Task], list[str]]  # the DNS servers of a task on cluster networks
     inspected: Callable[[Task, Container], Awaitable[None]]  # called after each inspection of a task's container
+    agent_socket: Path | None = None  # what tasks get when they mount the engine's socket
 
     def __post_init__(self) -> None:
         self._file = StateFile(self.state_dir / STATE_FILE, self.node_id)
@@ -80,6 +82,7 @@ class Worker:
             changed=self._changed,
             engine_lost=self._engine_lost,
         )
+        self._data_root = DATA_ROOT
         self._runners: dict[str, Runner] = {}
         # Containers with our labels that no assigned task claims (task id → container id), until a complete assignment.
         self._strays: dict[str, str] = {}
@@ -172,10 +175,16 @@ class Worker:
     async def describe(self) -> NodeDescription:
         """The engine's description of this host, or the last known one while the engine is unavailable."""
         try:
-            self._described = describe(await self.engine.info(), await self.engine.plugins())
+            info = await self.engine.info()
+            self._data_root = Path(info.get("DockerRootDir") or DATA_ROOT)
+            self._described = describe(info, await self.engine.plugins())
         except EngineError as error:
             log.warning("cannot read the engine's description of this host: %s", error)
         return self._described
+
+    def data_root(self) -> Path:
+        """The folder of the engine's images, containers and volumes, as of the last `describe`."""
+        return self._data_root
 
     # --- runners ------------------------------------------------------------------------------------------------------
 

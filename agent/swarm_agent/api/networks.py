@@ -7,6 +7,8 @@ Swarm. A search term matches an exact id first, then a name, then an id prefix, 
 
 from __future__ import annotations
 
+import asyncio
+import socket
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -14,13 +16,14 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.networks import LOCAL_DRIVERS, is_swarm_scoped
-from swarm_agent.model import predefined
+from swarm_agent.model import overlaps, predefined
 from swarm_agent.model.addresses import ip_of, mac_of
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Forbidden, InvalidArgument, NotFound
 from swarm_agent.model.objects import OVERLAY, Network, Node, Service, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.network.kernel import host_use
 from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.store.view import View
 
@@ -124,6 +127,18 @@ async def prune(ask_cluster: AskCluster, context: LocalContext) -> Response:
         return own
     names = [name for item in (own, reply) for name in msgspec.json.decode(item.body)["NetworksDeleted"] or ()]
     return json_response({"NetworksDeleted": names or None})
+
+
+async def list_overlaps(context: LocalContext) -> Response:
+    """The overlays that collide with the addresses or routes of hosts. A worker knows only its own host."""
+    view = await _view(context)
+    if view is not None:
+        networks, hosts = view.all(Network), overlaps.hosts_of(view.all(Node))
+    else:
+        networks = _on_this_host(context, [])
+        hosts = {socket.gethostname(): await asyncio.to_thread(host_use.read)}
+    # In a thread, because each network is compared with each host.
+    return json_response(await asyncio.to_thread(overlaps.find, networks, hosts))
 
 
 # --- finding networks -------------------------------------------------------------------------------------------------

@@ -43,7 +43,8 @@ class CustomResolvers:
 
 
 class DnsService:
-    """`port`, ours and the resolvers', is 53 except in tests. `loopback_port` 0 disables the loopback listener.
+    """`port`, the resolvers', is 53 except in tests. `listen_port` is ours on the networks, if it is another one.
+    `loopback_port` 0 disables the loopback listener.
 
     `others(address)` returns the DNS servers of the client at that address, or None to use the host's resolvers.
     """
@@ -53,10 +54,12 @@ class DnsService:
         *,
         loopback_port: int = LOOPBACK_PORT,
         port: int = PORT,
+        listen_port: int = 0,
         resolv_conf: Path = Path("/etc/resolv.conf"),
         others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
         self._port = port
+        self._listen_port = listen_port or port
         self._loopback_port = loopback_port
         self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values()), port)
         self._others = others
@@ -125,7 +128,7 @@ class DnsService:
         self._bind_errors = {key: text for key, text in self._bind_errors.items() if key in wanted}
         for key in sorted(wanted - self._listeners.keys()):
             network_id, address = key
-            port = self._port if network_id else self._loopback_port
+            port = self._listen_port if network_id else self._loopback_port
             self._listeners[key] = Listener(address, port, partial(self._responder, network_id))
             try:
                 await self._listeners[key].start()

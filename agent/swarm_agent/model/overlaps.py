@@ -1,0 +1,107 @@
+"""Compares cluster networks with what hosts use, and words the result for users (pure)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from .addresses import is_address
+from .base import Object, always
+from .errors import InvalidArgument
+from .host_use import MEMBER, HostUse, clash, overlaps
+from .objects import Network, Node
+
+Hosts = Mapping[str, Sequence[HostUse]]
+"""A host's name → what it uses."""
+
+NAMED = 3  # hosts that one message names
+
+
+class Overlap(Object, frozen=True):
+    """A network that collides with hosts. `vital`: they refuse to build it."""
+
+    network: str = always(str)
+    vital: bool = always(bool)
+    problem: str = always(str)
+    remedy: str = always(str)
+
+    def __str__(self) -> str:
+        return f"{self.problem}; {self.remedy}"
+
+
+def uses_of(node: Node) -> list[HostUse]:
+    """What a node uses. Of a node that reports nothing, only its address is known."""
+    known = [HostUse(MEMBER, node.status.addr)] if is_address(node.status.addr) else []
+    return [*known, *node.host_uses]
+
+
+def hosts_of(nodes: Iterable[Node]) -> dict[str, list[HostUse]]:
+    """What these nodes use, by hostname. A node whose hostname is missing or not unique goes by its id."""
+    hosts: dict[str, list[HostUse]] = {}
+    for node in sorted(nodes, key=lambda node: (node.description.hostname, node.created_at)):
+        name = node.description.hostname
+        hosts[name if name and name not in hosts else node.id] = uses_of(node)
+    return hosts
+
+
+def subnets_of(network: Network) -> list[str]:
+    """The subnets of an overlay, as far as they are known."""
+    ipam = network.ipam_options or network.spec.ipam_options
+    return [config.subnet for config in ipam.configs if config.subnet] if ipam and network.is_overlay else []
+
+
+def find(networks: Iterable[Network], hosts: Hosts) -> list[Overlap]:
+    """All overlaps, vital ones first."""
+    found = [_overlap(network, subnet, hosts) for network in networks for subnet in subnets_of(network)]
+    return sorted(filter(None, found), key=lambda overlap: (not overlap.vital, overlap.network))
+
+
+def check_new(network: Network, hosts: Hosts) -> None:
+    """Raises InvalidArgument if a new network would cut a host off."""
+    for overlap in find([network], hosts):
+        if overlap.vital:
+            raise InvalidArgument(f"{overlap.problem}; choose another subnet, or give none to get a free one")
+
+
+def check_joining(networks: Iterable[Network], hostname: str, uses: Sequence[HostUse]) -> list[Overlap]:
+    """The overlaps of a host that wants to join. Raises InvalidArgument if it cannot work in this cluster: it cannot
+    build the ingress network, which every host needs, or a network hides it from the other hosts."""
+    networks, host = list(networks), {hostname or "this host": uses}
+    for network in networks:
+        needed = [use for use in uses if network.spec.ingress or use.kind == MEMBER]
+        if any(clash(subnet, needed) for subnet in subnets_of(network)):
+            raise InvalidArgument(f"this host cannot join: {find([network], host)[0]}")
+    return find(networks, host)
+
+
+def _overlap(network: Network, subnet: str, hosts: Hosts) -> Overlap | None:
+    hit = {name: found for name, uses in hosts.items() if (found := overlaps(subnet, uses))}
+    vital = {name: found for name, found in hit.items() if found[0].is_vital}
+    if not hit:
+        return None
+    listed = [_on_host(name, found) for name, found in list((vital or hit).items())[:NAMED]]
+    more = len(vital or hit) - NAMED
+    where = ", ".join(listed) + (f" and addresses of {more} more host{'s' * (more > 1)}" if more > 0 else "")
+    effect = (
+        f"covers {where}: a host with this network would lose that address"
+        if vital
+        else f"overlaps {where}: a host with this network cannot reach other machines in {subnet}"
+    )
+    problem = f"subnet {subnet} of network {network.spec.name} {effect}"
+    return Overlap(network.spec.name, bool(vital), problem, _remedy(network))
+
+
+def _on_host(name: str, found: Sequence[HostUse]) -> str:
+    """The most important use. A vital address comes with the route that it belongs to."""
+    first = found[0]
+    ranges = overlaps(first.subnet, (use for use in found if not use.is_vital)) if first.is_vital else []
+    return f"{first} of host {name}" + (f" in {ranges[-1]}" if ranges else "")
+
+
+def _remedy(network: Network) -> str:
+    name = network.spec.name
+    if network.spec.ingress:
+        return (
+            f"remove the services that publish ports, then run `docker network rm {name}` and "
+            f"`docker network create --driver overlay --ingress --subnet FREE_SUBNET {name}`"
+        )
+    return f"remove network {name} and create it again with a subnet that no host uses"

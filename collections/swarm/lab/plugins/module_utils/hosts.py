@@ -51,6 +51,7 @@ _WATCHERS_PER_HOST = 16
 _TEST_HOSTS = 14  # in the four labs of `make test`
 # Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
+_RESOLVER = "127.0.0.1"
 
 
 @dataclass(frozen=True, slots=True)
@@ -298,6 +299,7 @@ def _arguments(home: Home, name: str, subnet: ipaddress.IPv4Network, image: str,
         *modules,
         *("--env", "container=docker"),
         *("--env", f"LAB_AUTHORIZED_KEY={key}"),
+        *("--env", f"LAB_RESOLVER={_RESOLVER}"),
         *("--stop-signal", "SIGRTMIN+3"),
         image,
         "/usr/local/sbin/lab-init",

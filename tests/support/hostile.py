@@ -33,7 +33,8 @@ from swarm_agent.images.cache import SourceError
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.images import ImageRequest, ImageTicket
-from swarm_agent.model.objects import NodeDescription, TaskStatus
+from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.objects import AgentDescription, NodeDescription, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS, PEERS, AddressRow, EndpointRow, PeerRow, PortRow, encode_row
 from swarm_agent.model.session import (
     Assignments,
@@ -248,8 +249,9 @@ class Member:
                     await asyncio.sleep(0.2)  # another manager may be the leader
 
     async def _talk(self, link: aiohttp.ClientWebSocketResponse, count: int) -> None:
+        agent = AgentDescription(feature_level=CURRENT)
         hello = Hello(
-            description=NodeDescription(hostname="hostile"), advertise=self._liar.address,
+            description=NodeDescription(hostname="hostile", agent=agent), advertise=self._liar.address,
             data_path=DataPath(self._liar.address),
         )  # fmt: skip
         await link.send_bytes(encode_message(hello))

@@ -8,17 +8,28 @@ from pathlib import Path
 
 import msgspec
 
+from swarm_agent.model import levels
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.pki.authority import Identity
 from swarm_agent.pki.files import write_private
 
 from .addresses import Resolved, is_here, join_host_port
 
+FORMAT = 1
+"""The version of state.json. A new field with a default needs no new format; a changed meaning does."""
+
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
 
 class StateError(Exception):
     """The state on disk cannot be read; the message says which file and what to do."""
+
+
+class _Needs(msgspec.Struct, frozen=True):
+    """The fields of state.json that say which agents may read the rest. Releases before 0.5 write neither."""
+
+    format: int = 1
+    level: int = 0
 
 
 class SavedState(Resolved, frozen=True, kw_only=True):
@@ -31,6 +42,7 @@ class SavedState(Resolved, frozen=True, kw_only=True):
     raft_id: int = 0
     # Whether the advertised address was this host's own when it was chosen. If not (NAT), it never changes.
     advertise_own: bool = False
+    level: int = 0  # the cluster's feature level as the leader last sent it; 0: unknown
 
     def reach(self, address: str) -> str:
         """host:port at which this host reaches the manager at `address`. A host behind NAT often cannot reach the
@@ -76,9 +88,11 @@ class StateFolder:
         self._state = root / "state.json"
 
     def load(self) -> SavedState | None:
-        """The saved state, or None for a host outside any cluster. Raises StateError when it is damaged."""
+        """The saved state, or None for a host outside any cluster. Raises StateError if damaged or too new."""
         try:
-            return msgspec.json.decode(self._state.read_bytes(), type=SavedState)
+            data = self._state.read_bytes()
+            self._check_readable(msgspec.json.decode(data, type=_Needs))
+            return msgspec.json.decode(data, type=SavedState)
         except FileNotFoundError:
             return None
         except msgspec.MsgspecError as error:
@@ -87,8 +101,18 @@ class StateFolder:
                 f"{self.root} to make this host forget its cluster"
             ) from None
 
+    def _check_readable(self, needs: _Needs) -> None:
+        if needs.format > FORMAT:
+            raise StateError(
+                f"{self._state} has format {needs.format}, but this agent reads only up to format {FORMAT}: "
+                "upgrade this host with the playbook swarm.cluster.upgrade"
+            )
+        if reason := levels.too_old(levels.CURRENT, needs.level):
+            raise StateError(reason)
+
     def save(self, state: SavedState) -> None:
-        write_private(self._state, msgspec.json.format(msgspec.json.encode(state)))
+        content = {"format": FORMAT, **msgspec.structs.asdict(state)}
+        write_private(self._state, msgspec.json.format(msgspec.json.encode(content)))
 
     @property
     def has_log(self) -> bool:

@@ -19,6 +19,7 @@ from typing import Any
 import aiohttp
 import msgspec
 
+from swarm_agent.model import levels
 from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, Unavailable, message_of, reason_of
 from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
 from swarm_agent.pki import authority, tls
@@ -132,7 +133,9 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     context = tls.of_managers(tls.root_only_context(root))
     # This call fails at once if the host has no manager's certificate. `certify` would retry for a minute.
     await call("GET", remote, "/v1/root", context, connect_timeout=JOIN_CONNECT_TIMEOUT)
-    request = partial(CertificateRequest, token=token.strip(), availability=availability, hostname=hostname)
+    request = partial(
+        CertificateRequest, token=token.strip(), availability=availability, hostname=hostname, level=levels.CURRENT
+    )
     leader = LeaderClient(lambda: context, lambda: [remote])
     return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)
 

@@ -17,12 +17,13 @@ from swarm_agent.store.store import Store
 from .allocator.core import Allocator
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
-from .dispatcher.row_signing import RowSigning
+from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
+from .row_signing import RowSigning
 from .scheduler.core import Scheduler
 
 log = logging.getLogger(__name__)
@@ -53,7 +54,8 @@ class Leader:
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
-            RowSigning(store, self.dispatcher.all_know_signatures),
+            RowSigning(store),
+            LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
             *more,
         ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from .base import redacted_repr
+from .levels import V0_4
 from .objects import Task
 
 ATTACH, BIND, DETACH = "/v1/attach", "/v1/attach/bind", "/v1/attach/release"
@@ -18,6 +19,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     csr: str  # PEM
     availability: str = "active"
     hostname: str = ""
+    level: int = V0_4  # the agent's feature level; releases before 0.5 send none
 
     def __repr__(self) -> str:
         return redacted_repr(self)

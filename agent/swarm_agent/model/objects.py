@@ -221,12 +221,20 @@ class NodeTLSInfo(Object, frozen=True):
     cert_issuer_public_key: str = ""
 
 
+class AgentDescription(Object, frozen=True):
+    """A node's agent. Swarm has no such field. Releases before 0.5 report no version."""
+
+    version: str = ""
+    feature_level: int = 0
+
+
 class NodeDescription(Object, frozen=True):
     hostname: str = ""
     platform: Platform = always(Platform)
     resources: Resources = always(Resources)
     engine: EngineDescription = always(EngineDescription)
     tls_info: NodeTLSInfo = always(NodeTLSInfo)
+    agent: AgentDescription | None = None
 
 
 class NodeStatus(Object, frozen=True):
@@ -269,6 +277,19 @@ class Config(Stored, frozen=True):
     KIND: ClassVar[str] = "config"
 
     spec: ConfigSpec = always(ConfigSpec)
+
+
+class FeatureLevel(Stored, frozen=True):
+    """The cluster's feature level, from level 3 on (levels.py). There is one object of this kind.
+
+    Releases before 0.5 stop at a log entry or snapshot of an unknown kind and print its name. So they cannot lead the
+    cluster or restore its backups, and the name tells the operator why.
+    """
+
+    KIND: ClassVar[str] = "feature level (this cluster needs agent 0.5 or later)"
+    ID: ClassVar[str] = "level"
+
+    level: int = 0
 
 
 class JoinTokens(Object, frozen=True):

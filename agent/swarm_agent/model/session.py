@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import msgspec
 
+from . import levels
 from .base import redacted_repr
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .rows import PeerRow
@@ -35,13 +36,19 @@ class DataPath(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Hello(_SessionMessage, frozen=True, tag="hello"):
-    """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its agent build.
-    Agents before 0.4 send no data path."""
+    """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its build."""
 
     description: NodeDescription
     advertise: str
     data_path: DataPath | None = None
     agent: str = ""
+
+    @property
+    def level(self) -> int:
+        """The sender's feature level. Releases before 0.5 report none, and only 0.3 sends no data path."""
+        if self.description.agent is not None:
+            return self.description.agent.feature_level
+        return levels.V0_3 if self.data_path is None else levels.V0_4
 
 
 class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
@@ -87,6 +94,7 @@ class Welcome(_SessionMessage, frozen=True, tag="welcome"):
     peers: list[PeerRow] = []  # the peer rows that this node must gossip
     membership: bytes = b""  # the leader's signature on this node's id and its address for gossip
     row_key: str = ""  # public key that verifies other nodes' rows; "": rows need no signature
+    level: int = 0  # the cluster's feature level; leaders before 0.5 send none
 
 
 class Assignments(_SessionMessage, frozen=True, tag="assignments"):
@@ -127,10 +135,22 @@ class GetImage(_SessionMessage, frozen=True, tag="get-image"):
     reference: str
 
 
+class NotWelcome(_SessionMessage, frozen=True, tag="refused"):
+    """The leader's only answer to a Hello that it does not accept. `reason` says what the operator should do."""
+
+    reason: str
+
+
 FromNode = Hello | Heartbeat | Describe | Statuses
-ToNode = Welcome | Assignments | OpenStream | GetImage
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome
 
 encode_message = msgspec.msgpack.Encoder().encode
+
+
+def encode_refusal(reason: str, level: int) -> bytes:
+    """`NotWelcome` for an agent of that level. Releases before 0.5 do not know it, but log an unknown message's type."""
+    return encode_message(NotWelcome(reason=reason) if level >= levels.V0_5 else {"type": reason})
+
 
 # These raise msgspec.ValidationError when the other side sent something else.
 decode_from_node: Callable[[bytes], FromNode] = msgspec.msgpack.Decoder(FromNode).decode

@@ -10,7 +10,9 @@ from collections.abc import Callable, Iterable
 
 from swarm_agent.gossip import GossipNode, inspect
 from swarm_agent.gossip.inspect import GossipView
+from swarm_agent.manager.control import levels
 from swarm_agent.model.errors import NotFound, Unavailable
+from swarm_agent.model.levels import CURRENT, LevelReport
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.store.view import View
@@ -49,6 +51,13 @@ class Introspection:
             hint = "" if view is not None else "; this host is a worker, so ask on a manager about other tasks"
             raise NotFound(f"this host knows no node or task {term!r}{hint}")
         return [line for id in tasks for line in explain_task(gossip, view, id)]
+
+    def level(self) -> LevelReport:
+        """The feature levels of this agent, of its cluster and, on a manager, of all nodes."""
+        membership, view = self._membership(), self._view()
+        if view is None:
+            return LevelReport(CURRENT, membership.state.level if membership is not None else 0)
+        return LevelReport(CURRENT, levels.current(view), levels.of_nodes(view))
 
     async def metrics(self) -> str:
         """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""

@@ -29,8 +29,9 @@ from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.management.engine_streams import EngineStreams
 from swarm_agent.management.management_client import LeaderClient
+from swarm_agent.model import levels
 from swarm_agent.model.encryption import described
-from swarm_agent.model.objects import NodeDescription
+from swarm_agent.model.objects import AgentDescription, NodeDescription
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.pki.files import NodeCertificate
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+AGENT = AgentDescription(feature_level=levels.CURRENT)
 DAY = 24 * 3600.0  # seconds
 DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
@@ -209,6 +211,8 @@ class Membership:
         self.data_plane.welcome(message)
         if message.managers and message.managers != self.state.managers:
             self.save_state(managers=message.managers)
+        if message.level and message.level != self.state.level:
+            self.save_state(level=message.level)
         self.welcomed.set()
         self.role.welcome(message)
 
@@ -221,7 +225,8 @@ class Membership:
     async def _describe(self) -> NodeDescription:
         """Describe this node: its engine's resources, its kernel's capabilities, and the root that it trusts."""
         lacking = "NAT" if self.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
-        return replace(described(await self.worker.describe(), lacking), tls_info=self.certificates.current.tls_info)
+        description = described(await self.worker.describe(), lacking)
+        return replace(description, tls_info=self.certificates.current.tls_info, agent=AGENT)
 
     def certificate_changed(self) -> None:
         """Report the certificate's current issuer and trust root to the leader."""

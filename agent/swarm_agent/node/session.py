@@ -28,7 +28,7 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.management.engine_streams import EngineStreams
 from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
-from swarm_agent.model.errors import ClusterError, reason_of
+from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import (
     MAX_MESSAGE,
@@ -38,6 +38,7 @@ from swarm_agent.model.session import (
     GetImage,
     Heartbeat,
     Hello,
+    NotWelcome,
     OpenStream,
     Statuses,
     TaskStatusUpdate,
@@ -205,6 +206,8 @@ class SessionClient:
                     self._welcome(received)
                 case Assignments():
                     self._assign(received)
+                case NotWelcome():
+                    raise Forbidden(received.reason)
 
     def _welcome(self, message: Welcome) -> None:
         self._interval = message.heartbeat

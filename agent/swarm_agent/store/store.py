@@ -23,7 +23,7 @@ from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence, UnknownError
-from swarm_agent.model.objects import Task
+from swarm_agent.model.objects import FeatureLevel, Task
 
 from . import snapshot
 from .tx import Batch, BatchFull, StoreEntry, TooLarge, Tx, decode_entry, encode_entry
@@ -88,7 +88,9 @@ class Store:
         return self._tables.view()
 
     def counts(self) -> dict[str, int]:
-        return {kind.KIND: len(table.objects) for kind, table in self._tables.tables.items()}
+        return {
+            kind.KIND: len(table.objects) for kind, table in self._tables.tables.items() if kind is not FeatureLevel
+        }
 
     @property
     def index(self) -> int:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Stored, Task
+from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Stored, Task
 
 T = TypeVar("T", bound=Stored)
 
@@ -48,6 +48,7 @@ INDEXES: dict[Kind, dict[str, Keys]] = {
     Network: {NAME: _name},
     Secret: {NAME: _name},
     Config: {NAME: _name},
+    FeatureLevel: {},
 }
 """All kinds in the store, each with its indexes. `by_name` finds nodes by hostname, which need not be unique."""
 

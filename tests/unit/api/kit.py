@@ -39,6 +39,7 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import NetworkSpec, NodeSpec, Platform, Resources
 from swarm_agent.network.report import MeshReport
 from swarm_agent.node.introspection import Introspection
+from swarm_agent.pki.row_signatures import new_key
 from swarm_agent.store.store import Store
 from tests.memory_store import memory_store
 
@@ -166,6 +167,7 @@ def first_objects(spec: Any) -> list[Any]:
         join_tokens=JoinTokens(worker="SWMTKN-1-digest-worker", manager="SWMTKN-1-digest-manager"),
         ca_cert="root",
         ca_key="private",
+        row_key=new_key(),
     )
     ingress = Network(id="ingress000000000000000000", spec=NetworkSpec(name="ingress", ingress=True, scope="swarm"))
     return [cluster, make_node(NODE_ID, "first", role="manager"), ingress]

@@ -35,8 +35,10 @@ from msgspec.structs import replace
 
 from swarm_agent import audit
 from swarm_agent.images.sharing import ROUTE as IMAGE
-from swarm_agent.model.errors import ClusterError, Forbidden, InvalidArgument, NoLeader
+from swarm_agent.manager.control import levels
+from swarm_agent.model.errors import ClusterError, FailedPrecondition, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import too_old
 from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
 from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
@@ -158,7 +160,7 @@ async def _certificate(request: web.Request) -> web.Response:
         status=NodeStatus(state="unknown", addr=request.remote or ""),
         certified_until=valid_until(certificate),
     )
-    await manager.store.update(lambda tx: tx.create(node))
+    await manager.store.update(partial(_admit, node, asked.level))
     log.info("node %s (%s) joined as %s from %s", node_id, asked.hostname, role, request.remote)
     return answer(CertificateAnswer(node_id, cluster.id, role, certificate))
 
@@ -199,6 +201,13 @@ def _cluster(manager: ServedManager) -> Cluster:
     if cluster is None:
         raise NoLeader
     return cluster
+
+
+def _admit(node: Node, level: int, tx: Tx) -> None:
+    """Create a joining host's node. Raises FailedPrecondition if its agent is below the cluster's feature level."""
+    if reason := too_old(level, levels.current(tx)):
+        raise FailedPrecondition(reason)
+    tx.create(node)
 
 
 def _record_expiry(node_id: str, until: str, tx: Tx) -> None:

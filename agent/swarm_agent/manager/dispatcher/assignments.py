@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
@@ -241,6 +242,7 @@ class Outbox:
             peers=self._peers(node),
             membership=sign_member(cluster.row_key, node.id, node.status.addr) if cluster.row_key else b"",
             row_key=public_key(cluster.row_key) if cluster.rows_signed else "",
+            level=levels.current(view),
         )
 
     def _networks(self, view: Reader, node: Node) -> list[Network]:

@@ -23,7 +23,7 @@ from swarm_agent.manager.predicates import node_is_lost, occupies_node
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop, SingleLoop
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Task
+from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Task
 from swarm_agent.model.session import ToNode
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -109,18 +109,17 @@ class Dispatcher(SingleLoop):
                 if session.closed_by_node:
                     self._nodes.closed(node_id, self._now())
 
+    def is_connected(self, node_id: str) -> bool:
+        """Whether the node has a session and its Hello is stored."""
+        session = self._sessions.get(node_id)
+        return session is not None and session.registered.is_set()
+
     def send(self, node_id: str, message: ToNode) -> bool:
         """Send a message in the node's session; returns False if the node has no session."""
-        session = self._sessions.get(node_id)
-        if session is None or not session.registered.is_set():
+        if not self.is_connected(node_id):
             return False
-        session.outbox.enqueue(message)
+        self._sessions[node_id].outbox.enqueue(message)
         return True
-
-    def all_know_signatures(self) -> bool:
-        """Whether every node that is not down runs an agent that supports signed rows."""
-        found = (self._sessions.get(node.id) for node in self._store.view().all(Node) if node.status.state != "down")
-        return all(session is not None and session.outbox.data_path is not None for session in found)
 
     # --- store changes -----------------------------------------------------------------------------------------------
 
@@ -141,7 +140,7 @@ class Dispatcher(SingleLoop):
             elif change.kind is Cluster:
                 everybody = True
                 self._nodes.period = heartbeat_period(new)
-            elif change.kind is Network:
+            elif change.kind in (Network, FeatureLevel):
                 everybody = True
         if everybody:
             for session in self._sessions.values():

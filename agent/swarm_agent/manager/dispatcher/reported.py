@@ -12,8 +12,9 @@ import re
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model.objects import ContainerStatus, NodeDescription, TaskStatus
-from swarm_agent.model.session import DataPath
+from swarm_agent.model import levels
+from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
+from swarm_agent.model.session import DataPath, Hello
 
 MAX_TEXT = 2000
 """Maximum length of a task's message or error, in characters."""
@@ -76,6 +77,16 @@ def description(report: NodeDescription) -> NodeDescription:
         if discrete is not None and not 0 <= discrete.value <= MAX_AMOUNT:
             raise ValueError(f"the amount of a generic resource is out of range: {discrete.value}")
     return report
+
+
+def agent(hello: Hello) -> AgentDescription | None:
+    """The agent that sent a Hello; None for the lowest level. Raises ValueError if its level is out of range."""
+    if hello.level not in range(levels.V0_3, 2**31):
+        raise ValueError(f"the agent's feature level is out of range: {hello.level}")
+    told = hello.description.agent
+    if told is None and hello.level == levels.V0_3:
+        return None
+    return AgentDescription(version=told.version[:64] if told else "", feature_level=hello.level)
 
 
 def address(report: str) -> str:

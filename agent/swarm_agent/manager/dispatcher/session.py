@@ -21,8 +21,10 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent import background
+from swarm_agent.manager.control import levels
 from swarm_agent.model.errors import reason_of
-from swarm_agent.model.objects import Node, NodeDescription, NodeStatus, Task
+from swarm_agent.model.levels import of_node, too_old
+from swarm_agent.model.objects import AgentDescription, Node, NodeDescription, NodeStatus, Task
 from swarm_agent.model.session import (
     DataPath,
     Describe,
@@ -32,6 +34,7 @@ from swarm_agent.model.session import (
     Statuses,
     decode_from_node,
     encode_message,
+    encode_refusal,
 )
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.store import Store
@@ -68,6 +71,10 @@ class SessionError(Exception):
     """The session cannot continue. The text says why."""
 
 
+class RefusedError(SessionError):
+    """The node was told why it gets no session. It retries every few seconds, so this is not logged each time."""
+
+
 @dataclass
 class SessionContext:
     """The state that all sessions of one leader share. `clock`: nanoseconds since the epoch."""
@@ -88,6 +95,7 @@ class Session:
         self.outbox = outbox
         self.registered = asyncio.Event()
         self.closed_by_node = False
+        self._agent: AgentDescription | None = None  # from Hello
         self._channel = channel
         self._context = context
         self._loop = asyncio.get_running_loop()
@@ -108,7 +116,7 @@ class Session:
             self._ended.cancel()
             outcomes = await background.end(*tasks)
         for outcome in outcomes:
-            if isinstance(outcome, Exception):
+            if isinstance(outcome, Exception) and not isinstance(outcome, RefusedError):
                 log.warning("session of node %s ended: %s", self.node_id, _reason(outcome))
 
     async def _write(self) -> None:
@@ -149,6 +157,7 @@ class Session:
         if not isinstance(hello, Hello):
             raise SessionError(f"expected Hello as the first message, but got {type(hello).__name__}")
         status = NodeStatus(state="ready", addr=reported.address(hello.advertise))
+        self._agent = reported.agent(hello)
         before = await self._store_node(hello.description, status=status, agent=hello.agent[:64])
         if (before.status.state, before.status.addr) != ("ready", status.addr):
             log.info("node %s is ready at %s", self.node_id, status.addr)
@@ -158,22 +167,33 @@ class Session:
 
     async def _store_node(self, description: NodeDescription, **fields: Any) -> Node:
         """Store the node's report about itself, and return the node as it was before. Frequent description changes are
-        rate-limited; the delay affects only this session."""
-        description = reported.description(description)
+        rate-limited; the delay affects only this session.
+
+        An agent below the cluster's feature level is refused, and its node is down with the reason as its message.
+        """
+        description = reported.description(replace(description, agent=self._agent))
         known = self._context.store.view().get(Node, self.node_id)
         if known is not None and known.description != description:
             await asyncio.sleep(self._context.descriptions.wait(self.node_id, self._loop.time()))
 
-        def write(tx: Tx) -> Node:
+        def write(tx: Tx) -> tuple[Node, Node, str]:
             node = tx.get(Node, self.node_id)
             if node is None:
                 raise SessionError("the node is not a member of the cluster; it may have been removed")
             new = replace(node, description=description, **fields)
+            if refusal := too_old(of_node(new), levels.current(tx)):
+                new = replace(new, status=replace(node.status, state="down", message=refusal))
             if new != node:
                 tx.update(new)
-            return node
+            return node, new, refusal
 
-        return await self._context.store.update(write)
+        before, after, refusal = await self._context.store.update(write)
+        if refusal:
+            if before.status != after.status:
+                log.warning("node %s (%s) is refused: %s", self.node_id, description.hostname, refusal)
+            await self._channel.send(encode_refusal(refusal, of_node(after)))
+            raise RefusedError
+        return before
 
     def _set_data_path(self, data_path: DataPath | None) -> None:
         if data_path is not None and data_path != self.outbox.data_path:

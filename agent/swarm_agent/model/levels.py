@@ -1,0 +1,56 @@
+"""Feature levels: one number that says which stored fields, kinds and messages an agent understands.
+
+Each agent reports its level. The leader raises the cluster's level when all nodes have reached a higher one, and never
+lowers it. Whatever an older agent would drop or misread is used only from its level on (manager/control/levels.py).
+
+| level | release | adds |
+|---|---|---|
+| 1 | 0.3 | |
+| 2 | 0.4 | signed rows, page tokens, images between hosts |
+| 3 | 0.5 | the stored level; agents that skip unknown messages |
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from .base import api_name
+from .objects import Node
+
+V0_3, V0_4, V0_5 = 1, 2, 3
+
+CURRENT = 3
+"""This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
+
+
+class NodeLevel(msgspec.Struct, frozen=True, rename=api_name):
+    """The agent that a node last reported. Releases before 0.5 report no version."""
+
+    id: str
+    hostname: str
+    level: int
+    version: str
+
+
+class LevelReport(msgspec.Struct, frozen=True, rename=api_name):
+    """Body of GET /swarm-agent/v1/level. `cluster` is 0 while this host does not know it. Only managers list nodes."""
+
+    agent: int
+    cluster: int = 0
+    nodes: list[NodeLevel] = []
+
+
+def of_node(node: Node) -> int:
+    """The level that a node last reported; the lowest if it has reported none."""
+    agent = node.description.agent
+    return agent.feature_level if agent is not None else V0_3
+
+
+def too_old(agent: int, cluster: int) -> str:
+    """Why an agent may not take part in a cluster; "" if it may."""
+    if agent >= cluster:
+        return ""
+    return (
+        f"the agent is too old for this cluster, which has feature level {cluster}: "
+        "upgrade this host with the playbook swarm.cluster.upgrade"
+    )

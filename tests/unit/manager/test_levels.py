@@ -1,0 +1,138 @@
+"""The leader raises the cluster's feature level, and refuses features above it and agents below it."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from swarm_agent.manager.control import levels, page_tokens
+from swarm_agent.manager.level_raiser import LevelRaiser
+from swarm_agent.model.errors import FailedPrecondition
+from swarm_agent.model.levels import CURRENT, V0_3, V0_4, V0_5
+from swarm_agent.model.objects import AgentDescription, FeatureLevel, Node, NodeDescription, NodeStatus, PageToken
+from swarm_agent.model.session import DataPath, Hello, NotWelcome, Welcome
+from tests.unit.manager.dispatcher_world import Peer, simulate
+
+
+async def connect(world, name, level):
+    """Send the Hello that an agent of this level sends."""
+    if world.store.view().get(Node, name) is None:
+        await world.create(Node(id=name))
+    agent = AgentDescription(version="0.5.0", feature_level=level) if level >= V0_5 else None
+    path = DataPath("10.9.0.1") if level >= V0_4 else None
+    peer = Peer(world.dispatcher, name)
+    peer.say(Hello(description=NodeDescription(hostname=name, agent=agent), advertise="10.9.0.1", data_path=path))
+    await asyncio.sleep(0.1)
+    return peer
+
+
+def with_raiser(scenario):
+    async def run(world):
+        raiser = LevelRaiser(world.store, world.dispatcher.is_connected)
+        await raiser.start()
+        try:
+            await scenario(world)
+        finally:
+            await raiser.stop()
+
+    simulate(run)
+
+
+def level(world):
+    return levels.current(world.store.view())
+
+
+def test_the_level_follows_the_oldest_agent_and_nodes_learn_it():
+    async def scenario(world):
+        await world.create(Node(id="a"), Node(id="b"))
+        first = await connect(world, "a", CURRENT)
+        await connect(world, "b", V0_3)
+        assert level(world) == V0_3
+        await connect(world, "b", V0_4)
+        assert level(world) == V0_4
+        assert not world.store.view().all(FeatureLevel), "0.4 could not read that"
+        await connect(world, "b", CURRENT)
+        assert level(world) == CURRENT
+        told = []
+        while not await first.silent(0):
+            told.append(await first.next())
+        assert [one.level for one in told if isinstance(one, Welcome)][-1] == CURRENT
+
+    with_raiser(scenario)
+
+
+def test_the_level_never_exceeds_the_leaders_own():
+    async def scenario(world):
+        await connect(world, "a", CURRENT + 1)
+        assert level(world) == CURRENT
+
+    with_raiser(scenario)
+
+
+def test_a_node_that_is_down_holds_the_level_until_it_is_removed():
+    async def scenario(world):
+        await world.create(Node(id="gone", status=NodeStatus(state="down")))
+        await connect(world, "a", CURRENT)
+        with pytest.raises(FailedPrecondition, match=r"upgrade the agent on gone \(down; or remove the node\)$"):
+            levels.require(world.store.view(), V0_5, "a volume")
+        await world.delete(Node, "gone")
+        await asyncio.sleep(0.1)
+        levels.require(world.store.view(), V0_5, "a volume")
+
+    with_raiser(scenario)
+
+
+def test_a_level_that_an_earlier_leader_stored_does_not_count_while_the_node_may_still_connect():
+    async def scenario(world):
+        stale = NodeDescription(agent=AgentDescription(feature_level=CURRENT))
+        await world.create(Node(id="back", description=stale, status=NodeStatus(state="ready")))
+        await connect(world, "a", CURRENT)
+        assert level(world) == V0_3
+        await connect(world, "back", V0_4)
+        assert level(world) == V0_4
+
+    with_raiser(scenario)
+
+
+def test_a_page_token_is_refused_while_a_manager_could_drop_it():
+    async def scenario(world):
+        await world.create(Node(id="old2"), Node(id="old1"))
+        for name, of_agent in (("new", CURRENT), ("old2", V0_3), ("old1", V0_3)):
+            await connect(world, name, of_agent)
+        token = PageToken(name="me", role="view", hash="0" * 64)
+        with pytest.raises(FailedPrecondition) as refusal:
+            await world.store.update(lambda tx: page_tokens.create(tx, token))
+        assert refusal.value.description == (
+            "a page token needs feature level 2, but the cluster has level 1: upgrade the agent on old1, old2"
+        )
+
+    with_raiser(scenario)
+
+
+@pytest.mark.parametrize("old", [V0_3, V0_4])
+def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgraded(old):
+    async def scenario(world):
+        await connect(world, "a", CURRENT)
+        peer = await connect(world, "a", old)
+        with pytest.raises(msgspec.ValidationError, match="too old for this cluster"):  # the old agent logs this
+            await peer.next()
+        assert await peer.closed() and await peer.silent()
+        status = world.node("a").status
+        assert status.state == "down" and "too old for this cluster, which has feature level 3" in status.message
+        assert [one.level for one in levels.of_nodes(world.store.view())] == [old]
+        index = world.store.index
+        await connect(world, "a", old)
+        assert (world.store.index, level(world)) == (index, CURRENT)
+        await connect(world, "a", CURRENT)
+        assert world.node("a").status == NodeStatus(state="ready", addr="10.9.0.1")
+
+    with_raiser(scenario)
+
+
+def test_an_agent_that_knows_levels_gets_the_refusal_as_a_message():
+    async def scenario(world):
+        await world.store.update(lambda tx: levels.raise_to(tx, CURRENT + 1))
+        peer = await connect(world, "a", CURRENT)
+        assert isinstance(await peer.next(), NotWelcome)
+
+    simulate(scenario)

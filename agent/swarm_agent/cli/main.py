@@ -10,7 +10,9 @@ from typing import TextIO
 
 from rich.console import Console
 
-from . import cluster, image, network, snapshot, top, ui
+from swarm_agent import __version__
+
+from . import cluster, image, limits, network, snapshot, top, ui
 from .client import Agent, CommandError
 
 DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
@@ -21,8 +23,9 @@ def build_parser() -> argparse.ArgumentParser:
     """The command line: `swarmctl [--socket PATH] VERB …`."""
     parser = argparse.ArgumentParser(prog="swarmctl", description="Inspect and manage the cluster from this host.")
     parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
+    parser.add_argument("--version", action="version", version=f"swarmctl {__version__}")
     commands = parser.add_subparsers(required=True, metavar="VERB")
-    for module in (cluster, top, image, snapshot, network, ui):
+    for module in (cluster, limits, top, image, snapshot, network, ui):
         module.add_commands(commands)
     return parser
 

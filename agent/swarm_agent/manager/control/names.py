@@ -5,12 +5,13 @@ from __future__ import annotations
 import random
 import re
 
+from swarm_agent.model import limits
 from swarm_agent.model.errors import InvalidArgument
 
 _DNS_NAME = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]*[a-zA-Z0-9])?")
 _OBJECT_NAME = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-_.]*[a-zA-Z0-9])?")
-MAX_DNS_NAME = 63
-MAX_OBJECT_NAME = 64
+MAX_DNS_NAME = limits.DNS_NAME.most
+MAX_OBJECT_NAME = limits.OBJECT_NAME.most
 
 ADJECTIVES = """
     amber autumn brave bright brisk calm candid cheerful clever coastal copper cosy crisp curious daring deft

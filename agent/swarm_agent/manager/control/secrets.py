@@ -11,12 +11,14 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from swarm_agent.model import limits
 from swarm_agent.model.errors import BadRequest, InvalidArgument, UnknownError
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Config, Secret, Service, Version
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from swarm_agent.store.tx import Tx
 
+from .capacity import check_room
 from .lookup import find
 from .names import validate_object_name
 
@@ -26,7 +28,7 @@ _ALPHABET = frozenset((string.ascii_letters + string.digits + "+/").encode())
 _BASE64 = re.compile(rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _LINE_BREAKS = b"\r\n"
 
-_LIMITS: dict[type[Any], int] = {Secret: 500 * 1024, Config: 1000 * 1024}
+_LIMITS: dict[type[Any], int] = {Secret: limits.SECRET_DATA.most + 1, Config: limits.CONFIG_DATA.most + 1}
 """Exclusive upper limits for the data size, in bytes."""
 
 
@@ -41,6 +43,8 @@ def create(tx: Tx, kind: type[S], spec: SecretSpec | ConfigSpec, rng: random.Ran
     data = _decode(spec.data)
     if not 0 < len(data) < _LIMITS[kind]:
         raise InvalidArgument(f"{kind.KIND} data must be larger than 0 and less than {_LIMITS[kind]} bytes")
+    limits.check_spec(spec)
+    check_room(tx, kind)
     # Plain base64, as clients and nodes expect it.
     stored: Any = kind(id=new_id(rng), spec=replace(spec, data=base64.b64encode(data).decode()))  # type: ignore[arg-type]
     return tx.create(stored)  # type: ignore[no-any-return]
@@ -53,6 +57,7 @@ def relabel(tx: Tx, kind: type[S], term: str, version: int, spec: Any) -> S:
     if spec.name != obj.spec.name or changed_data:
         raise InvalidArgument("only updates to Labels are allowed")
     changed: Any = replace(obj, spec=replace(obj.spec, labels=spec.labels), version=Version(index=version))
+    limits.check_spec(changed.spec, obj.spec)
     return tx.update(changed)  # type: ignore[no-any-return]
 
 

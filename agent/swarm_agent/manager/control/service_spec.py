@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from swarm_agent.manager.predicates import mode_of
-from swarm_agent.model import constraints, extensions
+from swarm_agent.model import constraints, extensions, limits
 from swarm_agent.model.base import MAX_INT64
 from swarm_agent.model.errors import InvalidArgument, UnknownError
 from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
@@ -24,7 +24,7 @@ _IMAGE = re.compile(
     re.ASCII,
 )
 _IMAGE_ID = re.compile(r"[a-f0-9]{64}")
-MAX_IMAGE = 1024
+MAX_IMAGE = limits.IMAGE.most
 
 
 def validate(spec: ServiceSpec) -> None:

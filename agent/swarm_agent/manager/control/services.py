@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of
-from swarm_agent.model import predefined
+from swarm_agent.model import limits, predefined
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
 from swarm_agent.model.extensions import CRON, publish_addresses
@@ -22,7 +22,7 @@ from swarm_agent.model.specs import EndpointSpec, NetworkAttachmentConfig, Servi
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import service_spec
+from . import capacity, service_spec
 from .lookup import candidates, find
 from .normalize import normalize_service
 
@@ -34,11 +34,14 @@ def create_service(
     Raises BadRequest, InvalidArgument, NotFound (network), AlreadyExists (name), FailedPrecondition (no ingress)."""
     spec = _resolve_networks(tx, spec)
     spec = normalize_service(spec, rng)
+    limits.check_spec(spec)
     service_spec.validate(spec)
     _check_networks(tx, spec)
     _check_ports(tx, spec, gossip_port)
     _check_ingress(tx, spec)
     _check_references(tx, spec)
+    capacity.check_room(tx, Service)
+    capacity.check_tasks(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
     return tx.create(
         Service(
@@ -74,6 +77,7 @@ def update_service(
     spec = _resolve_networks(tx, spec)
     service = find(tx, Service, term)
     spec = normalize_service(spec, rng)
+    limits.check_spec(spec, service.spec)
     auth = registry_auth or _kept_auth(service, registry_auth_from)
     service_spec.validate(spec)
     _check_networks(tx, spec)
@@ -99,6 +103,7 @@ def update_service(
             update_status=None,
         )
     _check_ingress(tx, changed.spec)
+    capacity.check_tasks(tx, changed.spec, service.spec)
     changed = next_run(service, changed, tx.now)
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))
 

@@ -1,0 +1,36 @@
+"""`swarmctl limits`: shows and changes how many objects the cluster accepts."""
+
+from __future__ import annotations
+
+from rich.console import Console
+
+from swarm_agent.model.limits import ADJUSTABLE, LABEL_PREFIX
+
+from .client import Agent, CommandError, Commands, add_command, plain_table
+
+_BY_NAME = {label.removeprefix(LABEL_PREFIX): limit for label, limit in ADJUSTABLE.items()}
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_command(commands, "limits", limits, "show or change how many objects the cluster accepts")
+    parser.add_argument("name", nargs="?", choices=list(_BY_NAME), help="the limit to show or change")
+    parser.add_argument("number", metavar="NUMBER|default", nargs="?", help="its new value")
+
+
+def limits(agent: Agent, console: Console, name: str | None, number: str | None) -> None:
+    """Show or change how many objects the cluster accepts. A lower limit removes nothing.
+
+    swarmctl limits                    show the limits
+    swarmctl limits tasks 250000       change one
+    swarmctl limits tasks default      undo the change
+    """
+    if number == "":
+        raise CommandError("the limit is empty; give a number, or default")
+    if name is not None and number is not None:
+        agent.set_label(_BY_NAME[name].label, "" if number == "default" else number)
+    labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+    table = plain_table("NAME", "LIMIT", "DEFAULT")
+    for known, limit in _BY_NAME.items():
+        if name in (None, known):
+            table.add_row(known, str(limit.under(labels)), str(limit.most))
+    console.print(table)

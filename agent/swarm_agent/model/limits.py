@@ -1,0 +1,184 @@
+"""The limits of all counts and sizes that users can set. docs/guide/limits.md is generated from `ALL`.
+
+Each limit is far above real use. It stops a typing error or a runaway script before the managers run out of memory.
+`check_spec` visits every field of a spec, so a new field has a limit without a line here.
+
+Limits apply to requests, never to stored objects. An object above a limit may change as long as it does not grow.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+import msgspec
+
+from .base import MAX_INT64, api_name, encode_stored
+from .errors import InvalidArgument
+from .specs import ConfigSpec, IPAMOptions, SecretSpec, ServiceSpec, SwarmSpec
+from .times import SECOND
+
+KIB = 1024
+MIB = 1024 * KIB
+LABEL_PREFIX = "swarm.limits."
+
+
+@dataclass(frozen=True, slots=True)
+class Limit:
+    """`most` is the largest amount that is allowed. `label`: the label of the cluster that changes it, if any."""
+
+    what: str
+    most: int
+    unit: str = ""
+    label: str = ""
+
+    def show(self, amount: int) -> str:
+        """An amount with this limit's unit."""
+        if self.unit == "ns":
+            return f"{amount / SECOND:,.0f} s"
+        return f"{amount:,} {self.unit}".rstrip()
+
+    def under(self, cluster_labels: Mapping[str, str]) -> int:
+        """The limit in a cluster with these labels."""
+        return _number(cluster_labels.get(self.label, "")) or self.most
+
+
+TASKS = Limit("tasks that all services declare", 100_000, label="swarm.limits.tasks")
+SERVICES = Limit("services and jobs", 20_000, label="swarm.limits.services")
+NETWORKS = Limit("networks", 10_000, label="swarm.limits.networks")
+SECRETS = Limit("secrets", 20_000, label="swarm.limits.secrets")
+CONFIGS = Limit("configs", 20_000, label="swarm.limits.configs")
+PAGE_TOKENS = Limit("tokens for the web page", 200)
+
+# A log entry (store/tx.py) must hold a service with two specs and two more copies of its ports.
+SERVICE_SIZE = Limit("size of a service's spec as JSON", 512 * KIB, "bytes")
+PORTS = Limit("published ports of a service", 2_500)
+SERVICE_NETWORKS = Limit("networks of a service", 250)
+ENV = Limit("environment variables of a service", 10_000)
+MOUNTS = Limit("mounts of a service", 1_000)
+SERVICE_SECRETS = Limit("secrets of a service", 2_000)
+SERVICE_CONFIGS = Limit("configs of a service", 2_000)
+CONSTRAINTS = Limit("placement constraints of a service", 1_000)
+DEPENDENCIES = Limit("dependencies of a service", 100)
+IMAGE = Limit("length of an image reference", 1_024, "characters")
+
+SPEC_SIZE = Limit("size of any other spec as JSON, without a secret's or config's data", 128 * KIB, "bytes")
+SECRET_DATA = Limit("data of a secret", 500 * KIB - 1, "bytes")  # Swarm's
+CONFIG_DATA = Limit("data of a config", 1000 * KIB - 1, "bytes")  # Swarm's
+DNS_NAME = Limit("name of a service or network", 63, "characters")
+OBJECT_NAME = Limit("name of a secret or config", 64, "characters")
+LABELS = Limit("labels of one object", 5_000)
+ENTRIES = Limit("entries of any other list or map", 10_000)
+TEXT = Limit("length of any other text", 128 * KIB, "characters")  # Linux passes no longer argument or variable
+NUMBER = Limit("any other number, size in bytes or duration in nanoseconds", MAX_INT64)
+
+HISTORY = Limit("task history of a slot", 100_000)
+HEARTBEAT = Limit("dispatcher heartbeat", 24 * 3600 * SECOND, "ns")
+SNAPSHOT_INTERVAL = Limit("log entries between snapshots", 10_000_000)
+OLD_SNAPSHOTS = Limit("old snapshots to keep", 10_000)
+SLOW_FOLLOWERS = Limit("log entries kept for slow followers", 10_000_000)
+TICKS = Limit("election and heartbeat ticks", 10_000)
+POOLS = Limit("default address pools", 1_000)
+
+REQUEST_HEAD = Limit("head of an API request", 256 * KIB, "bytes")
+REQUEST_BODY = Limit("body of an API request that the cluster answers", 8 * MIB, "bytes")
+
+ALL: dict[str, tuple[Limit, ...]] = {
+    "Objects in a cluster": (TASKS, SERVICES, NETWORKS, SECRETS, CONFIGS, PAGE_TOKENS),
+    "One service": (
+        SERVICE_SIZE, PORTS, SERVICE_NETWORKS, ENV, MOUNTS, SERVICE_SECRETS, SERVICE_CONFIGS, CONSTRAINTS, DEPENDENCIES,
+        IMAGE,
+    ),
+    "Cluster settings": (HISTORY, HEARTBEAT, SNAPSHOT_INTERVAL, OLD_SNAPSHOTS, SLOW_FOLLOWERS, TICKS, POOLS),
+    "All objects": (DNS_NAME, OBJECT_NAME, SECRET_DATA, CONFIG_DATA, SPEC_SIZE, LABELS, ENTRIES, TEXT, NUMBER),
+    "Requests": (REQUEST_HEAD, REQUEST_BODY),
+}  # fmt: skip
+
+ADJUSTABLE = {limit.label: limit for group in ALL.values() for limit in group if limit.label}
+
+_BY_FIELD = {
+    "labels": LABELS,
+    "ports": PORTS,
+    "networks": SERVICE_NETWORKS,
+    "env": ENV,
+    "mounts": MOUNTS,
+    "secrets": SERVICE_SECRETS,
+    "configs": SERVICE_CONFIGS,
+    "constraints": CONSTRAINTS,
+    "image": IMAGE,
+    "task_history_retention_limit": HISTORY,
+    "heartbeat_period": HEARTBEAT,
+    "snapshot_interval": SNAPSHOT_INTERVAL,
+    "keep_old_snapshots": OLD_SNAPSHOTS,
+    "log_entries_for_slow_followers": SLOW_FOLLOWERS,
+    "election_tick": TICKS,
+    "heartbeat_tick": TICKS,
+    "default_addr_pool": POOLS,
+}
+
+_CLIENT_DEFAULTS = KIB
+"""Bytes by which an oversized spec may grow in an update, because clients fill in defaults."""
+
+Path = tuple[str, ...]
+
+
+def check_spec(spec: msgspec.Struct, stored: msgspec.Struct | None = None) -> None:
+    """Raise InvalidArgument if a part of the spec is above its limit. `stored`: the spec that it replaces. What is too
+    large there may stay as large."""
+    _check_labels(spec, stored)
+    for (path, limit), amount in _excesses(spec).items():
+        before = _excesses(stored).get((path, limit), 0) if stored is not None else 0
+        if amount > before + (0 if path or not before else _CLIENT_DEFAULTS):
+            where = ".".join(map(api_name, path)) or "the spec"
+            raise InvalidArgument(f"{where} is over a limit: {refusal(limit, amount)}")
+
+
+def refusal(limit: Limit, amount: int) -> str:
+    """The words that refuse this amount."""
+    return f"{limit.what}: {limit.show(amount)}, but the limit is {limit.show(limit.most)}"
+
+
+def _check_labels(spec: msgspec.Struct, stored: msgspec.Struct | None) -> None:
+    """Refuse new labels of the cluster that do not name a limit and a number."""
+    if not isinstance(spec, SwarmSpec):
+        return
+    for name, text in spec.labels.items():
+        if not name.startswith(LABEL_PREFIX) or (isinstance(stored, SwarmSpec) and stored.labels.get(name) == text):
+            continue
+        if name not in ADJUSTABLE:
+            raise InvalidArgument(f"label {name} is not known; use one of {', '.join(sorted(ADJUSTABLE))}")
+        if not _number(text):
+            raise InvalidArgument(f"label {name}: {text!r} is not a whole number above 0 with at most 18 digits")
+
+
+def _number(text: str) -> int:
+    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 18 else 0
+
+
+def _excesses(spec: msgspec.Struct) -> dict[tuple[Path, Limit], int]:
+    """The largest amount at each place where the spec is above a limit."""
+    if isinstance(spec, SecretSpec | ConfigSpec):
+        spec = msgspec.structs.replace(spec, data="")  # measured after decoding
+    whole = SERVICE_SIZE if isinstance(spec, ServiceSpec) else SPEC_SIZE
+    found: dict[tuple[Path, Limit], int] = {}
+    for path, limit, amount in (*_amounts(spec, (), None), ((), whole, len(encode_stored(spec)))):
+        if amount > max(limit.most, found.get((path, limit), 0)):
+            found[path, limit] = amount
+    return found
+
+
+def _amounts(value: object, path: Path, limit: Limit | None) -> Iterator[tuple[Path, Limit, int]]:
+    """Measure the value and all that it holds. `limit`: the value's own limit, if it has one."""
+    if isinstance(value, str):
+        yield path, limit or TEXT, len(value)
+    elif isinstance(value, int):
+        yield path, limit or NUMBER, value
+    elif isinstance(value, list | dict):
+        yield path, limit or ENTRIES, len(value)
+        for item in (*value, *value.values()) if isinstance(value, dict) else value:
+            yield from _amounts(item, path, None)
+    elif isinstance(value, msgspec.Struct):
+        for name in value.__struct_fields__:
+            if part := getattr(value, name):
+                own = None if isinstance(value, IPAMOptions) else _BY_FIELD.get(name)  # its `configs` are subnets
+                yield from _amounts(part, (*path, name), own)

@@ -51,10 +51,14 @@ def plan_service(plan: ServicePlan, memory: UpdateMemory) -> None:
 
 
 class Orchestrator:
-    """Reconciles all services with their specs while this manager leads."""
+    """Reconciles all services with their specs while this manager leads. `is_connected(node id)`: whether the node
+    reports to this leader."""
 
-    def __init__(self, store: Store, *, clock: Clock, rng: random.Random) -> None:
+    def __init__(
+        self, store: Store, *, clock: Clock, rng: random.Random, is_connected: Callable[[str], bool] = lambda _: True
+    ) -> None:
         self._store = store
+        self._is_connected = is_connected
         self._clock = clock
         self._rng = rng
         self._memory: dict[str, UpdateMemory] = {}

@@ -32,7 +32,7 @@
         # Pass the key in a file: every user on the host can read the arguments and environment of an Ansible command.
         - name: Copy the key to the host
           ansible.builtin.copy:
-            src: "{{ swarm_backup_key_file | expanduser | realpath }}"
+            src: "{{ swarm_backup_key_file | swarm.cluster.local_path }}"
             dest: "{{ backup_folder }}/snapshot.key"
             mode: "0600"
           no_log: true

@@ -15,7 +15,7 @@
     - name: Check that the host is in the cluster
       ansible.builtin.assert:
         that: target_node.id | length > 0
-        fail_msg: "{{ swarm_node }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
+        fail_msg: "{{ swarm_named_node }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
         quiet: true
 
     - name: Set the availability and wait

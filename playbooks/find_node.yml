@@ -12,11 +12,11 @@
   roles:
     - role: swarm
   vars:
-    find_name: "{{ swarm_node | default('') }}"
+    find_name: "{{ swarm_node | default(node | default('')) | string }}"
   tasks:
     - name: Check that a node is given
       ansible.builtin.assert:
-        that: swarm_node | length > 0
+        that: swarm_named_node | length > 0
         fail_msg: Set swarm_node to the node's name in the inventory, its hostname or its id.
         quiet: true
       run_once: true
@@ -35,14 +35,15 @@
   roles:
     - role: swarm
   vars:
-    node_asked: "{{ [swarm_node] if swarm_node in groups['all'] else groups['managers'] | union(groups['workers'] | default([])) }}"
+    node_asked: "{{ [swarm_named_node] if swarm_named_node in groups['all'] else groups['managers'] | union(groups['workers'] | default([])) }}"
     node_hosts: >-
       {%- set found = {} -%}
       {%- for name in node_asked -%}
       {%- set about = hostvars[name] -%}
       {%- set _ = found.update({name: {
             'node_id': (about.node_self | default({})).node_id | default(''),
-            'addresses': [about.swarm_cluster_address | default(''), about.ansible_host | default('')] | select | list}}) -%}
+            'addresses': [about.swarm_cluster_address | default(about.cluster_address | default('')),
+                          about.ansible_host | default('')] | select | list}}) -%}
       {%- endfor -%}
       {{ found }}
   tasks:
@@ -52,13 +53,13 @@
 
     - name: Find the node by name or id
       ansible.builtin.set_fact:
-        target_node: "{{ node_all.nodes | swarm.cluster.named_node(swarm_node, node_hosts) }}"
+        target_node: "{{ node_all.nodes | swarm.cluster.named_node(swarm_named_node, node_hosts) }}"
 
     - name: Check that the host or node exists
       ansible.builtin.assert:
         that: target_node.id ~ target_node.host != ''
         fail_msg: >-
-          {{ swarm_node }} is neither a host of the inventory nor a node of the cluster. The nodes are
+          {{ swarm_named_node }} is neither a host of the inventory nor a node of the cluster. The nodes are
           {{ node_all.nodes | map(attribute='Summary.hostname') | join(', ') }}.
         quiet: true
 

@@ -4,8 +4,11 @@
   hosts: "{{ form_hosts | default('all:!all') }}"
   become: true
   gather_facts: false
-  roles:
-    - role: cluster
+  tasks:
+    - name: Create the cluster or update its settings
+      ansible.builtin.import_role:
+        name: cluster
+        tasks_from: create
 
 - name: Join the cluster and configure the nodes
   hosts: "{{ 'cluster_differing' if 'cluster_differing' in groups else 'all:!all' }}"

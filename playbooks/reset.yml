@@ -39,5 +39,5 @@
       swarm.cluster.swarm_agent:
         state: absent
         home: "{{ swarm_agent_home }}"
-        state_dir: /var/lib/swarm-agent
+        state_dir: "{{ swarm_state_dir }}"
         context: "{{ swarm_engine_context }}"

@@ -7,7 +7,7 @@
 # first (docker swarm leave --force). Use `docker node rm` to remove nodes that do not come back. For a host with
 # several addresses, set the one to advertise: -e swarm_restore_advertise_addr=ADDRESS.
 - name: Restore the cluster
-  hosts: "{{ swarm_restore_host | default('managers[0]') }}"
+  hosts: "{{ swarm_restore_host | default(restore_host | default('managers[0]')) }}"
   become: true
   gather_facts: false
   roles:
@@ -42,14 +42,14 @@
         # Pass the key in a file: every user on the host can read the arguments and environment of an Ansible command.
         - name: Copy the key to the host
           ansible.builtin.copy:
-            src: "{{ swarm_backup_key_file | expanduser | realpath }}"
+            src: "{{ swarm_backup_key_file | swarm.cluster.local_path }}"
             dest: "{{ restore_folder }}/snapshot.key"
             mode: "0600"
           no_log: true
 
         - name: Copy the backup to the host
           ansible.builtin.copy:
-            src: "{{ swarm_backup_file | expanduser | realpath }}"
+            src: "{{ swarm_backup_file | swarm.cluster.local_path }}"
             dest: "{{ restore_folder }}/restored.snapshot"
             mode: "0600"
 

@@ -21,8 +21,8 @@
     - name: Rotate the root certificate
       swarm.cluster.swarm_cluster:
         rotate_root: true
-        signing_ca_cert: "{{ lookup('ansible.builtin.file', swarm_rotate_cert) if swarm_rotate_cert else omit }}"
-        signing_ca_key: "{{ lookup('ansible.builtin.file', swarm_rotate_key) if swarm_rotate_key else omit }}"
+        signing_ca_cert: "{{ lookup('ansible.builtin.file', swarm_rotate_cert | swarm.cluster.local_path) if swarm_rotate_cert else omit }}"
+        signing_ca_key: "{{ lookup('ansible.builtin.file', swarm_rotate_key | swarm.cluster.local_path) if swarm_rotate_key else omit }}"
         wait_timeout: "{{ swarm_rotate_timeout | int }}"
 
     - name: Check that the cluster is healthy

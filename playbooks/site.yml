@@ -15,6 +15,9 @@
       tags: [always, preflight]
     - role: engine
       tags: [engine]
+    # Without this tag, the roles preflight and agent do the same work, with fewer tasks.
+    - role: certificates
+      tags: [never, certificates]
     - role: agent
       agent_defer_restart: true
       tags: [agent]

@@ -7,3 +7,7 @@ cluster_states: >-
 
 # The node settings of each host, from the inventory.
 cluster_nodes: "{{ ansible_play_hosts | swarm.cluster.node_settings(hostvars) }}"
+
+# Your own root certificate and its key, or "".
+cluster_root_cert: "{{ swarm_certificates_root_cert and lookup('ansible.builtin.file', swarm_certificates_root_cert | swarm.cluster.local_path) }}"
+cluster_root_key: "{{ swarm_certificates_root_key and lookup('ansible.builtin.file', swarm_certificates_root_key | swarm.cluster.local_path) }}"

@@ -16,7 +16,8 @@
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.manager }}"
     remote_addrs: "{{ node_token.remote_addrs }}"
-    wait_timeout: "{{ swarm_cluster_wait_timeout }}"
+    listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
+    wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:
     - inventory_hostname in cluster_plan.newcomers
     - inventory_hostname in groups['managers']
@@ -30,7 +31,8 @@
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.worker }}"
     remote_addrs: "{{ node_token.remote_addrs }}"
-    wait_timeout: "{{ swarm_cluster_wait_timeout }}"
+    listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
+    wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:
     - inventory_hostname in cluster_plan.newcomers
     - inventory_hostname not in groups['managers']

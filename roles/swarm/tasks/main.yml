@@ -4,17 +4,17 @@
   when: swarm_checked is not defined
   run_once: true
   block:
-    - name: Check the types of the variables
+    - name: Check the types and keys of the variables
       ansible.builtin.assert:
         that: swarm_findings.problems | length == 0
         fail_msg: "{{ swarm_findings.problems | join('; ') }}. See docs/guide/variables.md."
         quiet: true
       any_errors_fatal: true
 
-    - name: Warn about variables with old names
+    - name: Warn about misspelt variables
       ansible.builtin.debug:
-        msg: "These variables have no effect since version 0.5; put `swarm_` in front of their names: {{ swarm_findings.renamed | join(', ') }}."
-      when: swarm_findings.renamed | length > 0
+        msg: "{{ swarm_findings.misspelt }}"
+      when: swarm_findings.misspelt | length > 0
 
     - name: Remember that the variables are checked
       ansible.builtin.set_fact:

@@ -1,39 +1,55 @@
 ---
 swarm_findings: "{{ ansible_play_batch | swarm.cluster.variable_findings(hostvars, swarm_variables) }}"
 
+# The node for drain.yml and remove_node.yml. The inventory plugin sets swarm_node too, to a dictionary.
+swarm_named_node: "{{ (node | default('') if swarm_node is mapping else swarm_node) | string }}"
+
+# The folder that the role certificates protects and reset.yml deletes.
+swarm_state_dir: "{{ swarm_certificates_state_dir or swarm_agent_settings.state_dir | default('/var/lib/swarm-agent') }}"
+
 # All variables that you can set in an inventory, in group_vars or with -e, in the format of a module's argument spec.
 # `make reference` generates defaults/main.yml, the list in inventories/three-nodes.yml and docs/guide/variables.md from
-# it.
+# it. Three keys are not part of an argument spec:
+# - old_name: a name of an earlier release. It supplies the variable's default, so the new name wins. Never remove one.
+# - allowed_keys: the keys of a dictionary. Other keys are refused.
+# - keys_elsewhere: keys that are refused because another variable sets them, and that variable.
 swarm_variables:
   # Engines
   swarm_engine_packages:
+    old_name: engine_packages
     description: >-
       Packages to install on hosts without an engine, by OS family (C(debian) or C(rhel)). The first package contains
       dockerd. For Docker's own repository, use C([docker-ce]). An installed engine keeps its package.
     type: dict
+    allowed_keys: [debian, rhel]
     default: {debian: [docker.io], rhel: [docker-ce, docker-ce-cli, containerd.io]}
   swarm_engine_version:
+    old_name: engine_version
     description: >-
       Version or version prefix to install on hosts without an engine, such as C("28"). Empty means the repositories'
       default.
     type: str
     default: ""
   swarm_engine_daemon_options:
+    old_name: engine_daemon_options
     description: >-
       Additional options for C(/etc/docker/daemon.json), such as C({registry-mirrors: ["https://mirror.example"]}).
     type: dict
     default: {}
   swarm_engine_context:
+    old_name: engine_context
     description: Name of the docker CLI context for the cluster, for root and the connecting user. Empty means none.
     type: str
     default: swarm
 
   # Agents
   swarm_agent_home:
+    old_name: agent_home
     description: Directory on the hosts that holds the installed agent versions.
     type: path
     default: /opt/swarm-agent
   swarm_agent_settings:
+    old_name: agent_settings
     description: >-
       Settings for C(/etc/swarm-agent/agent.toml), such as C({log_level: debug}). Omitted settings keep their defaults.
     type: dict
@@ -45,26 +61,38 @@ swarm_variables:
     type: str
     default: ""
   swarm_agent_archive:
+    old_name: agent_archive
     description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
 
   # Certificates
   swarm_certificates_root_cert:
+    old_name: certificates_root_cert
     description: PEM file on the controller with your own root certificate for a new cluster. Empty means a generated one.
     type: str
     default: ""
   swarm_certificates_root_key:
+    old_name: certificates_root_key
     description: PEM file with the key of that certificate.
     type: str
     default: ""
   swarm_certificates_expiry:
+    old_name: certificates_expiry
     description: Validity period of host certificates. Hosts renew them before they expire.
     type: str
     default: 90d
+  swarm_certificates_state_dir:
+    old_name: certificates_state_dir
+    description: >-
+      Folder on the hosts that only root may read and that C(reset.yml) deletes. Empty means the agent's state folder.
+      To move the agent's state, set C(state_dir) in C(swarm_agent_settings).
+    type: str
+    default: ""
 
   # Membership
   swarm_cluster_address:
+    old_name: cluster_address
     description: >-
       Address or interface that other hosts use to reach a host. Empty means C(ansible_host), or the host's only private
       address if C(ansible_host) is public.
@@ -77,34 +105,50 @@ swarm_variables:
     type: str
     default: ""
   swarm_cluster_node_labels:
+    old_name: cluster_node_labels
     description: "Labels to add to a host's node, such as C({disk: ssd})."
     type: dict
     default: {}
   swarm_cluster_node_availability:
+    old_name: cluster_node_availability
     description: Availability of a host's node, which controls whether it accepts tasks. Empty changes nothing.
     type: str
     choices: ["", active, pause, drain]
     default: ""
   swarm_cluster_settings:
+    old_name: cluster_settings
     description: >-
       Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as C({task_history_limit: 5}). Managers on
-      very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}).
+      very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}). A key here
+      wins over a variable for the same setting.
     type: dict
+    allowed_keys: [autolock, cert_expiry, cluster_id, data_path_port, default_addr_pool, election_tick, external_cas,
+                   heartbeat, heartbeat_tick, keep_old_snapshots, labels, listen_addr, log_driver,
+                   log_entries_for_slow_followers, log_options, signing_ca_cert, signing_ca_key, snapshot_interval,
+                   subnet_size, task_history_limit, wait_timeout]
+    keys_elsewhere:
+      advertise_addr: swarm_cluster_address
+      availability: swarm_cluster_node_availability
+      data_path_addr: swarm_cluster_data_path_address
     default: {}
   swarm_cluster_address_pools:
+    old_name: cluster_address_pools
     description: Pools for the subnets of overlay networks, used when the cluster is created. Empty means C(10.0.0.0/8).
     type: list
     elements: str
     default: []
   swarm_cluster_subnet_size:
+    old_name: cluster_subnet_size
     description: Prefix length of the subnets allocated from the address pools.
     type: int
     default: 24
   swarm_cluster_wait_timeout:
+    old_name: cluster_wait_timeout
     description: Seconds to wait until a host has created or joined the cluster.
     type: int
     default: 180
   swarm_preflight_accept:
+    old_name: preflight_accept
     description: Preflight checks whose findings are ignored, such as C([memory, clock]).
     type: list
     elements: str
@@ -112,15 +156,18 @@ swarm_variables:
 
   # drain.yml, remove_node.yml
   swarm_node:
+    old_name: node
     description: The node for C(drain.yml) and C(remove_node.yml), by its name in the inventory, its hostname or its id.
     type: str
     default: ""
   swarm_availability:
+    old_name: availability
     description: The availability that C(drain.yml) sets.
     type: str
     choices: [active, pause, drain]
     default: drain
   swarm_drain_timeout:
+    old_name: drain_timeout
     description: Seconds to wait until a node's tasks have ended.
     type: int
     default: 300
@@ -131,34 +178,41 @@ swarm_variables:
     type: str
     default: "1"
   swarm_upgrade_drain:
+    old_name: upgrade_drain
     description: Whether to drain a host before its upgrade.
     type: bool
     default: false
   swarm_upgrade_engine_version:
+    old_name: upgrade_engine_version
     description: Engine version or version prefix to upgrade to. Empty does not change the engine.
     type: str
     default: ""
   swarm_upgrade_engine_packages:
+    old_name: upgrade_engine_packages
     description: Packages that replace the current engine packages. Empty keeps them.
     type: list
     elements: str
     default: []
   swarm_upgrade_ignore_services:
+    old_name: upgrade_ignore_services
     description: Services that are allowed to have missing tasks during an upgrade.
     type: list
     elements: str
     default: []
   swarm_upgrade_timeout:
+    old_name: upgrade_timeout
     description: Seconds to wait until a host is ready after its upgrade.
     type: int
     default: 300
 
   # backup.yml, restore.yml
   swarm_backup_key_file:
+    old_name: backup_key_file
     description: File on the controller with the passphrase that encrypts backups.
     type: str
     default: ""
   swarm_backup_file:
+    old_name: backup_file
     description: >-
       Path of the backup on the controller. Empty means a new file in C(backups/), under the directory where Ansible was
       started.
@@ -169,59 +223,71 @@ swarm_variables:
     type: path
     default: /run/swarm-agent
   swarm_restore_host:
+    old_name: restore_host
     description: Host that restores the cluster from a backup.
     type: str
     default: managers[0]
   swarm_restore_advertise_addr:
+    old_name: restore_advertise_addr
     description: Address that the restoring host advertises. Empty means its only address.
     type: str
     default: ""
 
   # rotate_ca.yml, rotate_tokens.yml
   swarm_rotate_cert:
+    old_name: rotate_cert
     description: PEM file on the controller with the new root certificate. Empty means that the cluster generates one.
     type: str
     default: ""
   swarm_rotate_key:
+    old_name: rotate_key
     description: PEM file with the key of the new root certificate.
     type: str
     default: ""
   swarm_rotate_timeout:
+    old_name: rotate_timeout
     description: Seconds to wait until all nodes have certificates signed by the new root.
     type: int
     default: 600
   swarm_rotate_role:
+    old_name: rotate_role
     description: Role whose join token is replaced.
     type: str
     choices: [both, manager, worker]
     default: both
   swarm_revoke:
+    old_name: revoke
     description: A leaked join token. Tokens are replaced only if it is still valid.
     type: str
     default: ""
 
   # services.yml
   swarm_services_networks:
+    old_name: services_networks
     description: Networks to declare, parameters of M(swarm.cluster.swarm_network).
     type: list
     elements: dict
     default: []
   swarm_services_secrets:
+    old_name: services_secrets
     description: Secrets to declare, parameters of M(swarm.cluster.swarm_secret).
     type: list
     elements: dict
     default: []
   swarm_services_configs:
+    old_name: services_configs
     description: Configs to declare, parameters of M(swarm.cluster.swarm_config).
     type: list
     elements: dict
     default: []
   swarm_services_stacks:
+    old_name: services_stacks
     description: Stacks to declare, parameters of M(swarm.cluster.swarm_stack).
     type: list
     elements: dict
     default: []
   swarm_services_declared:
+    old_name: services_declared
     description: Services to declare, parameters of M(swarm.cluster.swarm_service).
     type: list
     elements: dict
@@ -229,43 +295,53 @@ swarm_variables:
 
   # adopt.yml
   swarm_adopt_from:
+    old_name: adopt_from
     description: Inventory host that is a manager of the Docker Swarm to copy.
     type: str
     default: ""
   swarm_adopt_apply:
+    old_name: adopt_apply
     description: Whether to copy the objects. Otherwise C(adopt.yml) only shows the plan.
     type: bool
     default: false
   swarm_adopt_secrets:
+    old_name: adopt_secrets
     description: Secret values by name. You must provide them, because the API does not return them.
     type: dict
     default: {}
   swarm_adopt_services:
+    old_name: adopt_services
     description: Names of the services to copy. By default, all services are copied.
     type: list
     elements: str
   swarm_adopt_replicas:
+    old_name: adopt_replicas
     description: Initial number of tasks for replicated services. By default, they keep their current number.
     type: int
   swarm_adopt_keep_subnets:
+    old_name: adopt_keep_subnets
     description: Whether networks keep their subnets.
     type: bool
     default: false
   swarm_adopt_socket:
+    old_name: adopt_socket
     description: Path of the engine's socket on the Docker Swarm manager.
     type: path
     default: /run/docker.sock
   swarm_adopt_timeout:
+    old_name: adopt_timeout
     description: Seconds to wait until the services run.
     type: int
     default: 300
 
   # netcheck.yml, reset.yml
   swarm_netcheck_timeout:
+    old_name: netcheck_timeout
     description: Seconds to wait for probes that do not arrive.
     type: int
     default: 15
   swarm_reset_confirm:
+    old_name: reset_confirm
     description: Must be C(true) to run C(reset.yml), which destroys the cluster.
     type: bool
     default: false

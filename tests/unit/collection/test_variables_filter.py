@@ -1,5 +1,6 @@
 """The filter that validates inventory variables. tests/unit/playbooks/test_variables.py runs it in playbooks."""
 
+import pytest
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import variable_findings
 
 TABLE = {"swarm_labels": {"type": "dict"}, "swarm_ports": {"type": "list", "elements": "int"}}
@@ -30,3 +31,33 @@ def test_wrong_containers_and_wrong_elements_are_reported():
     first, second = variable_findings(["web1", "web2"], hostvars, TABLE)["problems"]
     assert first.startswith("web1: ") and "swarm_labels" in first
     assert second.startswith("web2: ") and "swarm_ports" in second
+
+
+SETTINGS = {
+    "swarm_cluster_settings": {
+        "type": "dict",
+        "old_name": "cluster_settings",
+        "allowed_keys": ["autolock", "labels"],
+        "keys_elsewhere": {"advertise_addr": "swarm_cluster_address"},
+    },
+    "swarm_availability": {"type": "str", "choices": ["drain"], "old_name": "availability"},
+}
+
+
+@pytest.mark.parametrize(
+    ("variables", "problem"),
+    [
+        ({"swarm_cluster_settings": {"label": {}}}, "swarm_cluster_settings has no key label (did you mean labels?)"),
+        ({"cluster_settings": {"x": 1}}, "cluster_settings has no key x (use autolock, labels)"),
+        ({"cluster_settings": {"advertise_addr": "eth0"}}, "use the variable swarm_cluster_address"),
+        ({"swarm_cluster_settings": '{"autolock": true}'}, "must be a dictionary, not text"),
+    ],
+)
+def test_keys_that_no_role_would_use_are_refused(variables, problem):
+    [found] = variable_findings(["web1"], {"web1": variables}, SETTINGS)["problems"]
+    assert problem in found
+
+
+def test_old_names_that_may_belong_to_another_role_are_not_checked():
+    variables = {"availability": "high", "cluster_settings": {"shards": 3}, "swarm_cluster_settings": {}}
+    assert variable_findings(["web1"], {"web1": variables}, SETTINGS)["problems"] == []

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
 
+import pytest
 import yaml
 
 from tests.unit.playbooks.conftest import ROOT, Fleet
+
+ROLE_VARIABLES = yaml.safe_load((ROOT / "roles/swarm/vars/main.yml").read_text())
+TABLE = ROLE_VARIABLES["swarm_variables"]
+
+
+def own_playbook(fleet: Fleet, **play: object) -> str:
+    """Write a user's playbook with one play on all hosts."""
+    (fleet.folder / "project" / "own.yml").write_text(json.dumps([{"hosts": "all", "gather_facts": False, **play}]))
+    return "own.yml"
 
 
 def test_a_value_of_a_wrong_type_ends_the_run_before_any_change(fleet: Fleet) -> None:
@@ -19,29 +30,113 @@ def test_a_value_of_a_wrong_type_ends_the_run_before_any_change(fleet: Fleet) ->
     assert not [call for call in fleet.calls("swarm_node") if "availability" in call["arguments"]]
 
 
-def test_old_names_have_no_effect_and_cause_a_warning(fleet: Fleet) -> None:
-    fleet.add("node1", member=True, inventory={"drain_timeout": 7})
-    done = fleet.play("playbooks/drain.yml", "-e", "swarm_node=node1", "-e", "availability=pause")
-    assert done.code == 0, done.text
+def drained(fleet: Fleet) -> tuple[str, str, int]:
     [call] = [call["arguments"] for call in fleet.calls("swarm_node") if "availability" in call["arguments"]]
-    assert (call["name"], call["availability"], int(call["wait_timeout"])) == ("id-node1", "drain", 300)
-    told = re.search(r"put `swarm_` in front of their names: ([a-z_, ]+)\.", done.text)
-    assert told and set(told[1].split(", ")) == {"availability", "drain_timeout"}, done.text
+    return call["name"], call["availability"], int(call["wait_timeout"])
 
 
-def test_new_names_cause_no_warning(fleet: Fleet) -> None:
+def test_old_names_work_and_the_new_name_wins(fleet: Fleet) -> None:
+    fleet.add("node1", member=True, inventory={"swarm_drain_timeout": 7})
+    done = fleet.play("playbooks/drain.yml", "-e", "node=node1 availability=pause drain_timeout=9")
+    assert done.code == 0, done.text
+    assert drained(fleet) == ("id-node1", "pause", 7)
+
+
+def test_every_old_name_sets_its_variable(fleet: Fleet) -> None:
+    samples = {"str": "old", "path": "/old", "int": 7, "bool": True, "dict": {"x": "y"}}
+    special = {"swarm_engine_packages": {"debian": ["x"]}, "swarm_cluster_settings": {"heartbeat": "9s"}}
+    wanted = {}
+    for name, option in TABLE.items():
+        filled = {"list": [{"name": "x"} if option.get("elements") == "dict" else "x"]}
+        if "old_name" in option:
+            wanted[name] = special.get(name) or option.get("choices", [0, (samples | filled)[option["type"]]])[1]
+    wanted["swarm_agent_archive"] = "swarm-agent-0.tar.gz"  # the fleet sets the new name
+    fleet.add("node1", inventory={TABLE[name]["old_name"]: given for name, given in wanted.items()})
+    seen = {name: f"{{{{ {name} }}}}" for name in wanted}
+    done = fleet.play(own_playbook(fleet, roles=["swarm"], tasks=[{"swarm.cluster.swarm_ready": seen}]))
+    assert done.code == 0, done.text
+    [call] = fleet.calls("swarm_ready")
+    assert {name: str(found) for name, found in call["arguments"].items()} == {n: str(v) for n, v in wanted.items()}
+
+
+def test_a_mistake_in_the_value_of_an_old_name_is_not_replaced_by_the_default(fleet: Fleet) -> None:
+    fleet.add("node1", member=True, inventory={"drain_timeout": "{{ no_such_variable }}"})
+    done = fleet.play("playbooks/drain.yml", "-e", "node=node1")
+    assert done.code != 0 and "no_such_variable" in done.text, done.text
+
+
+@pytest.mark.parametrize("name", ["node", "swarm_node"])
+def test_a_node_can_be_named_with_an_inventory_of_the_plugin(fleet: Fleet, name: str) -> None:
+    for host in ("node1", "node2"):
+        fleet.add(host, member=True, inventory={"swarm_node": {"id": f"id-{host}", "hostname": host}})
+    done = fleet.play("playbooks/drain.yml", "-e", f"{name}=node2")
+    assert done.code == 0, done.text
+    assert drained(fleet) == ("id-node2", "drain", 300)
+
+
+def test_a_playbook_with_the_roles_and_variables_of_version_0_3_forms_a_cluster(fleet: Fleet) -> None:
+    keys = fleet.folder / "keys"
+    fleet.add("node1", inventory={"agent_settings": {"log_level": "debug"}})
+    fleet.add("node2", "workers", inventory={"cluster_node_labels": {"disk": "ssd"}})
+    roles = ["preflight", "engine", "certificates", "agent", "cluster"]
+    done = fleet.play(own_playbook(fleet, roles=roles), "-e", f"certificates_state_dir={keys}")
+    assert done.code == 0, done.text
+    assert fleet.host("node2")["node"] and keys.stat().st_mode & 0o777 == 0o700
+    assert [call["arguments"].get("labels") for call in fleet.calls("swarm_node")].count({"disk": "ssd"}) == 1
+    settings = {call["host"]: call["arguments"]["settings"] for call in fleet.calls("swarm_agent")}
+    assert settings == {"node1": {"log_level": "debug"}, "node2": {}}
+
+
+def test_the_tag_certificates_protects_the_folder_and_does_nothing_else(fleet: Fleet) -> None:
+    keys = fleet.folder / "keys"
+    fleet.add("node1", inventory={"certificates_state_dir": str(keys)})
+    done = fleet.play("site.yml", "--tags", "certificates")
+    assert done.code == 0, done.text
+    assert keys.stat().st_mode & 0o777 == 0o700 and not fleet.calls("swarm_agent")
+
+
+def test_rotation_finds_the_root_in_the_working_directory(fleet: Fleet) -> None:
     fleet.add("node1", member=True)
-    done = fleet.play("playbooks/drain.yml", "-e", "swarm_node=node1")
-    assert done.code == 0 and "in front of their names" not in done.text, done.text
+    for name in ("root.pem", "root.key"):
+        (fleet.folder / "project" / name).write_text(f"text of {name}")
+    done = fleet.play("playbooks/rotate_ca.yml", "-e", "rotate_cert=root.pem rotate_key=root.key")
+    assert done.code == 0, done.text
+    [call] = [call["arguments"] for call in fleet.calls("swarm_cluster")]
+    assert (call["signing_ca_cert"], call["signing_ca_key"]) == ("text of root.pem", "text of root.key")
+
+
+def test_every_cluster_setting_reaches_the_module(fleet: Fleet) -> None:
+    settings = {key: f"value of {key}" for key in TABLE["swarm_cluster_settings"]["allowed_keys"]}
+    fleet.add("node1", member=True, inventory={"swarm_cluster_settings": settings})
+    done = fleet.play("site.yml", "--tags", "cluster")
+    assert done.code == 0, done.text
+    assert fleet.calls("swarm_cluster")[0]["arguments"].items() >= settings.items()
+
+
+def test_every_option_of_the_module_is_a_cluster_setting_or_an_action() -> None:
+    source = (ROOT / "collections/swarm/cluster/plugins/modules/swarm_cluster.py").read_text()
+    options = yaml.safe_load(source.split('DOCUMENTATION = r"""')[1].split('"""')[0])["options"]
+    actions = {"state", "force", "join_token", "remote_addrs", "rotate_root", "unlock_key"}
+    variable = TABLE["swarm_cluster_settings"]
+    assert set(options) - actions == {*variable["allowed_keys"], *variable["keys_elsewhere"]} - actions
+
+
+def test_an_unknown_key_ends_the_run_and_a_misspelt_name_is_reported(fleet: Fleet) -> None:
+    fleet.add("node1", inventory={"swarm_cluster_settings": {"auto_lock": True}})
+    done = fleet.play("site.yml")
+    assert done.code != 0 and "has no key auto_lock (did you mean autolock?)" in done.text, done.text
+    assert not fleet.calls("swarm_engine")
+    fleet.groups["managers"]["node1"] = {"swarm_cluster_setings": {}}
+    done = fleet.play("site.yml", "--tags", "preflight")
+    assert "swarm_cluster_setings has no effect (did you mean swarm_cluster_settings?)" in done.text, done.text
 
 
 def test_playbooks_and_roles_use_no_variable_that_is_not_in_the_table() -> None:
-    known = yaml.safe_load((ROOT / "roles/swarm/vars/main.yml").read_text())["swarm_variables"]
-    own = {"swarm_answering", "swarm_target", "swarm_host", "swarm_variables", "swarm_checked", "swarm_findings"}
+    own = {"swarm_answering", "swarm_target", "swarm_host", "swarm_checked", *ROLE_VARIABLES}
     files = [*(ROOT / "playbooks").rglob("*.yml"), *ROOT.glob("roles/[!l]*/**/*.yml")]
     used = {name for path in files for name in re.findall(r"\bswarm_\w+", path.read_text())}
     modules = {path.stem for path in (ROOT / "collections/swarm/cluster/plugins/modules").glob("*.py")}
-    assert used - set(known) - own - modules == set()
+    assert used - set(TABLE) - own - modules == set()
 
 
 def test_defaults_reference_and_sample_are_current() -> None:

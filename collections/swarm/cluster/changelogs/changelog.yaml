@@ -42,9 +42,6 @@ releases:
     release_date: '2026-12-21'
   0.4.0:
     changes:
-      deprecated_features:
-      - Variable names without the prefix ``swarm_`` work in 0.4 and will be removed
-        in 0.5.
       major_changes:
       - All variables of the playbooks and roles begin with ``swarm_``. They are checked
         before anything is changed.

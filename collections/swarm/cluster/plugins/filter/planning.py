@@ -17,7 +17,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
     manager_warning,
     public_notice,
 )
-from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import node_settings, variable_findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import (
+    local_path,
+    node_settings,
+    variable_findings,
+)
 
 
 def findings_text(findings):
@@ -120,6 +124,7 @@ class FilterModule:
             "cluster_text": cluster_text,
             "containers_text": containers_text,
             "findings_text": findings_text,
+            "local_path": local_path,
             "manager_warning": manager_warning,
             "membership_plan": membership_plan,
             "named_node": named_node,

@@ -26,5 +26,7 @@ EXAMPLES: |
 
 RETURN:
   _value:
-    description: C(problems) has a message for each invalid value. C(renamed) lists the version 0.3 names that are set.
+    description:
+      - C(problems) has a message for each invalid value or key, and C(misspelt) for each name that is almost a variable.
+      - C(renamed) lists the old names that are set.
     type: dict

@@ -16,6 +16,8 @@ description:
     C(down).
   - Each host has the variable C(swarm_node) with its id, hostname, address, role, availability, state, labels and
     engine. The plugin also sets C(ansible_host), unless you disable that.
+  - C(swarm_node_summary) holds the same. Use it in runs of C(drain.yml) and C(remove_node.yml), because
+    C(-e swarm_node=NAME) hides C(swarm_node).
 version_added: 0.2.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -152,7 +154,8 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             for group, member in (("leader", summary["leader"]), ("down", down)):
                 if member:
                     self.inventory.add_host(host, group)
-            self.inventory.set_variable(host, "swarm_node", summary)
+            for name in ("swarm_node", "swarm_node_summary"):
+                self.inventory.set_variable(host, name, summary)
             if self.get_option("set_ansible_host") and summary["address"]:
                 self.inventory.set_variable(host, "ansible_host", summary["address"])
             variables = self.inventory.get_host(host).get_vars()

@@ -8,6 +8,10 @@ Reading a host's variables is much faster than running a task on the host.
 
 from __future__ import annotations
 
+import os
+from collections.abc import Mapping
+from difflib import get_close_matches
+
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
@@ -32,29 +36,88 @@ def outline(found):
     return {} if isinstance(found, dict) else found
 
 
+def name_in_use(variables, name, option):
+    """The name under which a host sets a variable: its old name if only that is set."""
+    old = option.get("old_name", "")
+    # A single word, such as `node`, may belong to another role. The task that uses it checks it.
+    return old if name not in variables and "_" in old and old in variables else name
+
+
+def key_problems(name, found, option):
+    """One sentence for each key of a dictionary that the roles would not use."""
+    allowed = option.get("allowed_keys")
+    if allowed is None:
+        return []
+    if isinstance(found, str):  # the validator accepts text that it can parse, but the roles would see no keys
+        return [f"{name} must be a dictionary, not text. With -e, use JSON: -e '{{\"{name}\": {{...}}}}'"]
+    problems = []
+    for key in found if isinstance(found, Mapping) else ():
+        if other := option.get("keys_elsewhere", {}).get(key):
+            problems.append(f"{name} cannot set {key}: use the variable {other}")
+        elif key not in allowed:
+            nearest = get_close_matches(str(key), allowed, n=1)
+            advice = f"did you mean {nearest[0]}?" if nearest else f"use {', '.join(allowed)}"
+            problems.append(f"{name} has no key {key} ({advice})")
+    return problems
+
+
+def host_problems(variables, table):
+    """One sentence for each problem in a host's variables."""
+    options = {name_in_use(variables, name, option): option for name, option in table.items()}
+    given = {name: found for name in options if (found := value(variables, name)) is not None}
+    if isinstance(given.get("swarm_node"), Mapping):  # the inventory plugin's description of the host
+        del given["swarm_node"]
+    spec = {name: {key: options[name][key] for key in ("type", "elements", "choices") if key in options[name]}
+            for name in given}  # fmt: skip
+    outlines = {name: outline(found) for name, found in given.items()}
+    return [
+        *ArgumentSpecValidator(spec).validate(outlines).error_messages,
+        *(problem for name, found in given.items() for problem in key_problems(name, found, options[name])),
+    ]
+
+
+def misspellings(names, table):
+    """One sentence for each name that is almost a variable of the table."""
+    strangers = sorted(name for name in names if name.startswith(PREFIX) and name not in table)
+    return [
+        f"{name} has no effect (did you mean {nearest[0]}?)"
+        for name in strangers
+        if (nearest := get_close_matches(name, list(table), n=1, cutoff=0.92))
+    ]
+
+
 def variable_findings(hosts, hostvars, table):
-    """Validate these hosts' variables. Returns {"problems": sentences, "renamed": old names from version 0.3}."""
-    problems, renamed = {}, set()
+    """Validate these hosts' variables. Returns sentences in "problems" and "misspelt", and old names in "renamed"."""
+    problems, names = {}, set()
     for host in hosts:
         variables = hostvars[host]
-        renamed |= {name.removeprefix(PREFIX) for name in table} & set(variables)
-        given = {name: outline(found) for name in table if (found := value(variables, name)) is not None}
-        spec = {name: {key: table[name][key] for key in ("type", "elements", "choices") if key in table[name]}
-                for name in given}  # fmt: skip
-        for problem in ArgumentSpecValidator(spec).validate(given).error_messages:
+        names.update(variables)
+        for problem in host_problems(variables, table):
             problems.setdefault(problem, []).append(host)
     return {
-        "problems": [f"{', '.join(names)}: {problem}" for problem, names in problems.items()],
-        "renamed": sorted(renamed),
+        "problems": [f"{', '.join(affected)}: {problem}" for problem, affected in problems.items()],
+        "misspelt": misspellings(names, table),
+        "renamed": sorted(names & {option.get("old_name") for option in table.values()}),
     }
+
+
+def setting(variables, name, default):
+    """A variable of one host, by its name or else its old name. `hostvars` does not apply the role's defaults."""
+    return value(variables, name if name in variables else name.removeprefix(PREFIX), default)
 
 
 def node_settings(hosts, hostvars):
     """Return each host's node settings from the inventory: {name: {"availability": …, "labels": …}}."""
     return {
         host: {
-            "availability": value(hostvars[host], "swarm_cluster_node_availability", ""),
-            "labels": value(hostvars[host], "swarm_cluster_node_labels", {}),
+            "availability": setting(hostvars[host], "swarm_cluster_node_availability", ""),
+            "labels": setting(hostvars[host], "swarm_cluster_node_labels", {}),
         }
         for host in hosts
     }
+
+
+def local_path(path):
+    """Make the path of a file absolute if it exists in the working directory. Ansible searches for any other path."""
+    found = os.path.abspath(os.path.expanduser(path))
+    return found if os.path.exists(found) else path

@@ -1,0 +1,11 @@
+---
+minor_changes:
+  - playbooks - the variable names of version 0.3, without the prefix ``swarm_``, work in every release. If both names are
+    set, the one with the prefix wins. The role and the tag ``certificates`` work too.
+  - playbooks - a variable name that looks misspelt causes a warning.
+  - nodes inventory plugin - sets ``swarm_node_summary``, which ``-e swarm_node=NAME`` does not hide.
+bugfixes:
+  - playbooks - ``swarm_cluster_settings`` passes on every setting of the module ``swarm_cluster``. An unknown key there or
+    in ``swarm_engine_packages`` stops the run, and the message names the nearest key.
+  - playbooks - relative paths of certificates and keys start at the directory where Ansible was started.
+  - cluster role - also joins the other hosts when your own playbook uses it without the role ``node``.

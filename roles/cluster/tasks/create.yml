@@ -1,0 +1,66 @@
+---
+# Plans the membership of all hosts, and creates the cluster or updates its settings.
+- name: Read the cluster membership of every host
+  swarm.cluster.swarm_info:
+  register: cluster_state
+
+- name: Read the membership of managers outside of this run
+  swarm.cluster.swarm_info:
+  delegate_to: "{{ item }}"
+  loop: "{{ groups['managers'] | difference(ansible_play_hosts) }}"
+  run_once: true
+  # The plan handles managers that do not answer. With run_once, Ansible needs both keywords to continue.
+  ignore_errors: true
+  ignore_unreachable: true
+  register: cluster_absent_managers
+
+# Use a fact, because it is computed once. A variable would be computed again for each host and task.
+- name: Plan which host creates the cluster and which hosts join it
+  ansible.builtin.set_fact:
+    cluster_plan: "{{ cluster_states | swarm.cluster.membership_plan(groups['managers'], cluster_nodes) }}"
+  run_once: true
+
+- name: Check that all hosts belong to one cluster
+  ansible.builtin.assert:
+    that: cluster_plan.problem == ''
+    fail_msg: "{{ cluster_plan.problem }}"
+    quiet: true
+  run_once: true
+  any_errors_fatal: true
+
+- name: Create the cluster or update its settings
+  swarm.cluster.swarm_cluster:
+    advertise_addr: "{{ hostvars[cluster_plan.seed]['ansible_facts']['swarm_host']['address'] | default(omit) }}"
+    data_path_addr: "{{ hostvars[cluster_plan.seed]['ansible_facts']['swarm_host']['data_path_address'] | default(omit, true) }}"
+    default_addr_pool: "{{ swarm_cluster_settings.default_addr_pool | default(swarm_cluster_address_pools) }}"
+    subnet_size: "{{ swarm_cluster_settings.subnet_size | default(swarm_cluster_subnet_size) }}"
+    signing_ca_cert: "{{ swarm_cluster_settings.signing_ca_cert | default(cluster_root_cert) or omit }}"
+    signing_ca_key: "{{ swarm_cluster_settings.signing_ca_key | default(cluster_root_key) or omit }}"
+    cert_expiry: "{{ swarm_cluster_settings.cert_expiry | default(swarm_certificates_expiry) or omit }}"
+    cluster_id: "{{ swarm_cluster_settings.cluster_id | default(omit) }}"
+    listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
+    data_path_port: "{{ swarm_cluster_settings.data_path_port | default(omit) }}"
+    external_cas: "{{ swarm_cluster_settings.external_cas | default(omit) }}"
+    log_driver: "{{ swarm_cluster_settings.log_driver | default(omit) }}"
+    log_options: "{{ swarm_cluster_settings.log_options | default(omit) }}"
+    task_history_limit: "{{ swarm_cluster_settings.task_history_limit | default(omit) }}"
+    snapshot_interval: "{{ swarm_cluster_settings.snapshot_interval | default(omit) }}"
+    keep_old_snapshots: "{{ swarm_cluster_settings.keep_old_snapshots | default(omit) }}"
+    log_entries_for_slow_followers: "{{ swarm_cluster_settings.log_entries_for_slow_followers | default(omit) }}"
+    heartbeat: "{{ swarm_cluster_settings.heartbeat | default(omit) }}"
+    autolock: "{{ swarm_cluster_settings.autolock | default(omit) }}"
+    election_tick: "{{ swarm_cluster_settings.election_tick | default(omit) }}"
+    heartbeat_tick: "{{ swarm_cluster_settings.heartbeat_tick | default(omit) }}"
+    labels: "{{ swarm_cluster_settings.labels | default(omit) }}"
+    wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
+  delegate_to: "{{ cluster_plan.seed }}"
+  run_once: true
+  register: cluster_founded
+
+- name: List the hosts that have to join or whose node differs from the inventory
+  ansible.builtin.add_host:
+    name: "{{ item }}"
+    groups: [cluster_differing]
+  loop: "{{ cluster_plan.differing }}"
+  changed_when: false
+  run_once: true

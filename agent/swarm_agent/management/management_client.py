@@ -21,6 +21,7 @@ import msgspec
 
 from swarm_agent.model import levels
 from swarm_agent.model.errors import BadRequest, ClusterError, NoLeader, Unavailable, message_of, reason_of
+from swarm_agent.model.host_use import HostUse
 from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.files import NodeCertificate
@@ -119,7 +120,9 @@ class LeaderClient:
         return certificate
 
 
-async def request_admission(remote: str, token: str, availability: str, hostname: str) -> tuple[str, NodeCertificate]:
+async def request_admission(
+    remote: str, token: str, availability: str, hostname: str, uses: Iterable[HostUse] = ()
+) -> tuple[str, NodeCertificate]:
     """Join the cluster of `token` through the manager at `remote` (host:port). Retries forever while nothing answers.
     Returns the leader's address and the new member's certificate, which names its id, role and cluster.
 
@@ -134,7 +137,12 @@ async def request_admission(remote: str, token: str, availability: str, hostname
     # This call fails at once if the host has no manager's certificate. `certify` would retry for a minute.
     await call("GET", remote, "/v1/root", context, connect_timeout=JOIN_CONNECT_TIMEOUT)
     request = partial(
-        CertificateRequest, token=token.strip(), availability=availability, hostname=hostname, level=levels.CURRENT
+        CertificateRequest,
+        token=token.strip(),
+        availability=availability,
+        hostname=hostname,
+        level=levels.CURRENT,
+        host_uses=list(uses),
     )
     leader = LeaderClient(lambda: context, lambda: [remote])
     return await leader.certify("/v1/certificate", request, root, JOIN_LEADER_TIMEOUT)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from .base import redacted_repr
+from .host_use import HostUse
 from .levels import V0_4
 from .objects import Task
 
@@ -20,6 +21,7 @@ class CertificateRequest(msgspec.Struct, frozen=True, kw_only=True):
     availability: str = "active"
     hostname: str = ""
     level: int = V0_4  # the agent's feature level; releases before 0.5 send none
+    host_uses: list[HostUse] = []
 
     def __repr__(self) -> str:
         return redacted_repr(self)

@@ -10,6 +10,7 @@ from typing import ClassVar
 import msgspec
 
 from .base import Object, always
+from .host_use import HostUse
 from .specs import (
     ConfigSpec,
     Driver,
@@ -265,6 +266,8 @@ class Node(Declared, frozen=True):
     # Its certificate's expiry as the leader last saw it, and the time of the last renewal (RFC 3339).
     certified_until: str = msgspec.field(default="", name="_CertifiedUntil")
     renewed_at: str = msgspec.field(default="", name="_RenewedAt")
+    # The addresses and routes that the host uses outside the cluster, as it last reported them.
+    host_uses: list[HostUse] = msgspec.field(default_factory=list, name="_HostUses")
 
 
 class Secret(Stored, frozen=True):

@@ -35,6 +35,12 @@ class JoinRequest(Object, frozen=True):
     availability: str = always(str)
 
 
+class ManagersRequest(Object, frozen=True):
+    """POST /swarm-agent/v1/managers: where a member finds managers that have moved."""
+
+    remote_addrs: list[str] = []
+
+
 class UnlockRequest(Object, frozen=True):
     """POST /swarm/unlock."""
 

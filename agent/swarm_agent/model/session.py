@@ -13,6 +13,7 @@ import msgspec
 
 from . import levels
 from .base import redacted_repr
+from .host_use import HostUse
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .rows import PeerRow
 
@@ -42,6 +43,7 @@ class Hello(_SessionMessage, frozen=True, tag="hello"):
     advertise: str
     data_path: DataPath | None = None
     agent: str = ""
+    host_uses: list[HostUse] = []
 
     @property
     def level(self) -> int:
@@ -56,10 +58,11 @@ class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
 
 
 class Describe(_SessionMessage, frozen=True, tag="describe"):
-    """The node's description (resources, labels, plugins, certificate) or its data path changed."""
+    """The node's description (resources, labels, plugins, certificate), data path or addresses in use changed."""
 
     description: NodeDescription
     data_path: DataPath | None = None
+    host_uses: list[HostUse] = []
 
 
 class TaskStatusUpdate(msgspec.Struct, frozen=True, array_like=True):
@@ -148,7 +151,7 @@ encode_message = msgspec.msgpack.Encoder().encode
 
 
 def encode_refusal(reason: str, level: int) -> bytes:
-    """`NotWelcome` for an agent of that level. Releases before 0.5 do not know it, but log an unknown message's type."""
+    """`NotWelcome` for an agent of that level. Releases before 0.5 lack it, but log an unknown message's type."""
     return encode_message(NotWelcome(reason=reason) if level >= levels.V0_5 else {"type": reason})
 
 

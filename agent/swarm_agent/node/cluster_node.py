@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from swarm_agent.background import end, spawn
 from swarm_agent.dataplane.attachments import Attachments
+from swarm_agent.dataplane.host_use import host_uses
 from swarm_agent.identity import address_change, addresses
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.keys import load_certificate
@@ -54,6 +55,7 @@ log = logging.getLogger(__name__)
 
 READY_TIMEOUT = 20.0  # seconds to become active in the cluster after init, join, unlock or start, as in Swarm
 ADDRESS_INTERVAL = 2.0  # seconds between checks of the host's addresses
+MAX_REMOTES = 32  # addresses that `try_managers` accepts; each wrong one may cost a time-out
 CONFIRMATIONS = 3  # consecutive checks that must agree: an interface briefly has no address while it is set up
 
 
@@ -161,6 +163,13 @@ class ClusterNode:
         if manager.is_leader:
             return await manager.streams.open(node_id, agent=agent)
         return await membership.streams.through(manager.leader_addr, node_id, agent=agent)
+
+    def try_managers(self, remotes: list[str]) -> None:
+        """Also look for the leader at these addresses, until a session brings the current ones. This heals a host whose
+        managers have all moved. Raises BadRequest, and Unavailable outside a cluster."""
+        if not remotes or not all(remotes) or len(remotes) > MAX_REMOTES:
+            raise BadRequest(f"RemoteAddrs must have 1 to {MAX_REMOTES} addresses of managers")
+        self._require_membership().session.also_try([addresses.with_port(remote, self._port) for remote in remotes])
 
     async def mesh_report(self) -> MeshReport:
         """The state of this host's balancer. Raises Unavailable unless the data plane is running."""
@@ -361,7 +370,8 @@ class ClusterNode:
             availability = bootstrap.check_availability(request.availability)
             remote = addresses.with_port(request.remote_addrs[0], self._port)
             where = await address_change.resolve(request, self._engine, self._port, remote=remote)
-            admitting = request_admission(remote, request.join_token, availability, socket.gethostname())
+            uses = await host_uses(self._engine, where.advertise, where.data_path)
+            admitting = request_admission(remote, request.join_token, availability, socket.gethostname(), uses)
             joining = self._joining = asyncio.create_task(self._join(admitting, where), name="join")
             try:
                 async with asyncio.timeout(READY_TIMEOUT):

@@ -17,10 +17,12 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from swarm_agent import __version__
 from swarm_agent.background import end, spawn
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.container_names import configure_task
 from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.dataplane.host_use import host_uses
 from swarm_agent.identity.certificates import CertificateHolder
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.settings import Settings
@@ -31,6 +33,7 @@ from swarm_agent.management.engine_streams import EngineStreams
 from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.model import levels
 from swarm_agent.model.encryption import described
+from swarm_agent.model.host_use import HostUse
 from swarm_agent.model.objects import AgentDescription, NodeDescription
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.network.kernel import wireguard
@@ -50,7 +53,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-AGENT = AgentDescription(feature_level=levels.CURRENT)
+AGENT = AgentDescription(version=__version__, feature_level=levels.CURRENT)
 DAY = 24 * 3600.0  # seconds
 DESCRIBE_INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
@@ -74,6 +77,7 @@ class Membership:
         self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
         self.session = SessionClient(self, random.SystemRandom())
         self.description = NodeDescription()
+        self.host_uses: list[HostUse] = []
         self.streams = EngineStreams(settings.engine_socket, settings.socket, self.certificates.client_context)
         self.leader = LeaderClient(self.certificates.client_context, self._likely_leaders, state.reach)
         self.images = ImageSharing(
@@ -171,7 +175,7 @@ class Membership:
 
     async def start(self) -> None:
         """Start all parts but the manager role. The node also starts while its engine is unavailable."""
-        self.description = await self._describe()
+        self.description, self.host_uses = await self._describe(), await self._read_host_uses()
         await self.images.start()
         await self.worker.start()
         await self.attachments.start()
@@ -228,6 +232,9 @@ class Membership:
         description = described(await self.worker.describe(), lacking)
         return replace(description, tls_info=self.certificates.current.tls_info, agent=AGENT)
 
+    async def _read_host_uses(self) -> list[HostUse]:
+        return await host_uses(self.host.engine, self.state.advertise, self.state.data_path)
+
     def certificate_changed(self) -> None:
         """Report the certificate's current issuer and trust root to the leader."""
         self.description = replace(self.description, tls_info=self.certificates.current.tls_info)
@@ -236,7 +243,7 @@ class Membership:
     async def _watch_description(self) -> None:
         while True:
             await asyncio.sleep(DESCRIBE_INTERVAL)
-            description = await self._describe()
-            if description != self.description:
-                self.description = description
+            uses, description = await self._read_host_uses(), await self._describe()
+            if (description, uses) != (self.description, self.host_uses):
+                self.description, self.host_uses = description, uses
                 self.session.description_changed()

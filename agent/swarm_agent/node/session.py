@@ -29,6 +29,7 @@ from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.management.engine_streams import EngineStreams
 from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
+from swarm_agent.model.host_use import HostUse
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import (
     MAX_MESSAGE,
@@ -74,6 +75,7 @@ class SessionOwner(Protocol):
 
     state: SavedState
     description: NodeDescription
+    host_uses: list[HostUse]
     certificates: CertificateHolder
     data_plane: DataPlane
     streams: EngineStreams
@@ -96,6 +98,7 @@ class SessionClient:
         self._new_description = False
         self._wake = asyncio.Event()
         self._preferred = ""  # the leader's address from the last redirect
+        self._hints: list[str] = []
         self._interval = 1.0
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self._last_error = ""
@@ -114,6 +117,10 @@ class SessionClient:
         """Send the node's description and data path again."""
         self._new_description = True
         self._wake.set()
+
+    def also_try(self, addresses: list[str]) -> None:
+        """Try these addresses first, until the next Welcome. TLS verifies that a manager of this cluster answers."""
+        self._hints = addresses
 
     async def run(self) -> None:
         """Keep a session open until cancelled."""
@@ -142,7 +149,7 @@ class SessionClient:
         others = sorted([*listed, *self._known()], key=self._is_dead)  # dead ones last: each costs a time-out
         first = [address for address in (self._preferred, self._node.leader_by_raft()) if address]
         self._preferred = ""
-        return list(dict.fromkeys([*first, *others]))
+        return list(dict.fromkeys([*first, *self._hints, *others]))
 
     def _known(self) -> dict[str, str]:
         """The managers' node ids by address: the addresses that the leader sent, and newer ones from gossip."""
@@ -182,6 +189,7 @@ class SessionClient:
             advertise=node.state.advertise,
             data_path=node.data_plane.data_path,
             agent=build(),
+            host_uses=node.host_uses,
         )
         await self._post(socket, hello)
         self._unsent = set(self._latest)
@@ -211,7 +219,7 @@ class SessionClient:
 
     def _welcome(self, message: Welcome) -> None:
         self._interval = message.heartbeat
-        self._last_error = ""
+        self._last_error, self._hints = "", []
         self._node.welcome(message)
         if not self.connected.is_set():
             self.connected.set()
@@ -242,7 +250,10 @@ class SessionClient:
             if self._new_description:
                 self._new_description = False
                 node = self._node
-                await self._post(socket, Describe(description=node.description, data_path=node.data_plane.data_path))
+                path = node.data_plane.data_path
+                await self._post(
+                    socket, Describe(description=node.description, data_path=path, host_uses=node.host_uses)
+                )
             if self._unsent:
                 updates = [TaskStatusUpdate(task_id, self._latest[task_id]) for task_id in sorted(self._unsent)]
                 self._unsent.clear()

@@ -36,11 +36,12 @@ from msgspec.structs import replace
 from swarm_agent import audit
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.manager.control import levels
+from swarm_agent.model import host_use, overlaps
 from swarm_agent.model.errors import ClusterError, FailedPrecondition, Forbidden, InvalidArgument, NoLeader
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import too_old
 from swarm_agent.model.management import CertificateAnswer, CertificateRequest, RenewalRequest
-from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
+from swarm_agent.model.objects import Cluster, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.authority import Identity, identity_of_der, validity
@@ -152,6 +153,9 @@ async def _certificate(request: web.Request) -> web.Response:
     asked = await body_of(request, CertificateRequest)
     cluster = _cluster(manager)
     node_id, role = new_id(random.SystemRandom()), role_of_token(cluster, asked.token)
+    uses = host_use.bounded(asked.host_uses)
+    for overlap in overlaps.check_joining(manager.store.view().all(Network), asked.hostname, uses):
+        log.warning("%s", overlap)
     certificate = await sign(cluster, asked.csr, Identity(node_id, role, cluster.id), manager.external_context)
     node = Node(
         id=node_id,
@@ -159,6 +163,7 @@ async def _certificate(request: web.Request) -> web.Response:
         description=NodeDescription(hostname=asked.hostname),
         status=NodeStatus(state="unknown", addr=request.remote or ""),
         certified_until=valid_until(certificate),
+        host_uses=uses,
     )
     await manager.store.update(partial(_admit, node, asked.level))
     log.info("node %s (%s) joined as %s from %s", node_id, asked.hostname, role, request.remote)

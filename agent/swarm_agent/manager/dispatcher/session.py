@@ -22,9 +22,10 @@ from msgspec.structs import replace
 
 from swarm_agent import background
 from swarm_agent.manager.control import levels
+from swarm_agent.model import host_use
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.levels import of_node, too_old
-from swarm_agent.model.objects import AgentDescription, Node, NodeDescription, NodeStatus, Task
+from swarm_agent.model.objects import AgentDescription, Node, NodeStatus, Task
 from swarm_agent.model.session import (
     DataPath,
     Describe,
@@ -146,7 +147,7 @@ class Session:
             if isinstance(message, Statuses):
                 self._report(message)
             elif isinstance(message, Describe):
-                await self._store_node(message.description)
+                await self._store_node(message)
                 self._set_data_path(message.data_path)
             elif not isinstance(message, Heartbeat):
                 raise SessionError(f"unexpected {type(message).__name__} within a session")
@@ -158,29 +159,30 @@ class Session:
             raise SessionError(f"expected Hello as the first message, but got {type(hello).__name__}")
         status = NodeStatus(state="ready", addr=reported.address(hello.advertise))
         self._agent = reported.agent(hello)
-        before = await self._store_node(hello.description, status=status, agent=hello.agent[:64])
+        before = await self._store_node(hello, status=status, agent=hello.agent[:64])
         if (before.status.state, before.status.addr) != ("ready", status.addr):
             log.info("node %s is ready at %s", self.node_id, status.addr)
         self._context.liveness.heartbeat(self.node_id, self._loop.time())
         self._set_data_path(hello.data_path)
         self.registered.set()
 
-    async def _store_node(self, description: NodeDescription, **fields: Any) -> Node:
+    async def _store_node(self, report: Hello | Describe, **fields: Any) -> Node:
         """Store the node's report about itself, and return the node as it was before. Frequent description changes are
         rate-limited; the delay affects only this session.
 
         An agent below the cluster's feature level is refused, and its node is down with the reason as its message.
         """
-        description = reported.description(replace(description, agent=self._agent))
+        description = reported.description(replace(report.description, agent=self._agent))
+        uses = host_use.bounded(report.host_uses)
         known = self._context.store.view().get(Node, self.node_id)
-        if known is not None and known.description != description:
+        if known is not None and (known.description, known.host_uses) != (description, uses):
             await asyncio.sleep(self._context.descriptions.wait(self.node_id, self._loop.time()))
 
         def write(tx: Tx) -> tuple[Node, Node, str]:
             node = tx.get(Node, self.node_id)
             if node is None:
                 raise SessionError("the node is not a member of the cluster; it may have been removed")
-            new = replace(node, description=description, **fields)
+            new = replace(node, description=description, host_uses=uses, **fields)
             if refusal := too_old(of_node(new), levels.current(tx)):
                 new = replace(new, status=replace(node.status, state="down", message=refusal))
             if new != node:

@@ -49,7 +49,7 @@ class Leader:
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
         self._loops: list[BackgroundLoop | Orchestrator] = [
-            Orchestrator(store, clock=clock, rng=rng),
+            Orchestrator(store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),

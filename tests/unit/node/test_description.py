@@ -17,7 +17,8 @@ def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
 
     async def main() -> None:
         start = clock()
-        node = SimpleNamespace(description=NodeDescription(hostname="a"), _describe=describe)
+        node = SimpleNamespace(description=NodeDescription(hostname="a"), _describe=describe, host_uses=[])
+        node._read_host_uses = lambda: asyncio.sleep(0, [])
         node.session = SimpleNamespace(
             description_changed=lambda: told.append(((clock() - start) / 1e9, node.description.hostname))
         )

@@ -20,6 +20,7 @@ class Knowledge:
     """A fake node. It holds what gossip and raft know, and reports when its sessions began and ended."""
 
     description = NodeDescription(hostname="h2")
+    host_uses = ()
 
     def __init__(self, managers, caplog):
         self._caplog = caplog

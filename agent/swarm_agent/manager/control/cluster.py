@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.model import specs
+from swarm_agent.model import limits, specs
 from swarm_agent.model.base import Object
 from swarm_agent.model.errors import NO_SWARM, BadRequest, InvalidArgument, Unavailable
 from swarm_agent.model.extensions import REBALANCE
@@ -71,6 +71,7 @@ def update_cluster(
     """
     cluster = get_cluster(tx)
     spec = complete_spec(spec, history_limit=0)
+    limits.check_spec(spec, cluster.spec)
     cluster = roots.with_root_of(cluster, spec.ca_config, datetime.datetime.fromisoformat(tx.now))
     spec = replace(spec, ca_config=roots.public_ca(spec.ca_config))
     locks = spec.encryption_config.auto_lock_managers

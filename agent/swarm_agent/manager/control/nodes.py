@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.model import times
+from swarm_agent.model import limits, times
 from swarm_agent.model.errors import BadRequest, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Node, Task, TaskStatus
 from swarm_agent.model.specs import NodeSpec
@@ -34,6 +34,7 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
         raise BadRequest(f'invalid Availability: "{spec.availability}"')
     spec = replace(spec, role=spec.role.lower(), availability=spec.availability.lower())
     node = find(tx, Node, term)
+    limits.check_spec(spec, node.spec)
     if node.spec.role == "manager" and spec.role == "worker":
         managers = tx.find(Node, role="manager")
         if len(managers) == 1 and managers[0].id == node.id:

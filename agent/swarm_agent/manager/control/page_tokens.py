@@ -6,7 +6,7 @@ import re
 
 from msgspec.structs import replace
 
-from swarm_agent.model import times
+from swarm_agent.model import limits, times
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.levels import V0_4
 from swarm_agent.model.objects import Cluster, PageToken
@@ -17,7 +17,7 @@ from . import levels
 from .cluster import get_cluster
 
 ROLES = ("view", "operate")
-MAX_TOKENS = 200
+MAX_TOKENS = limits.PAGE_TOKENS.most
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
 _HASH = re.compile(r"[0-9a-f]{64}")
 

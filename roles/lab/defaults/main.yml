@@ -14,7 +14,8 @@ lab_managers: 1
 lab_subnet: ""
 
 # The hosts' Docker engine: "20.10" (on Debian 12), "26.1" or "28.5" (on Debian 13).
-lab_engine: "28.5"
+# If only `lab_suite` is set, to bookworm or trixie, the hosts get the engine of that Debian release.
+lab_engine: "{{ {'bookworm': '20.10', 'trixie': '26.1'}[lab_suite] if lab_suite is defined else '28.5' }}"
 
 # Mirrors of Debian for the hosts' packages. Empty: Debian's own.
 lab_mirrors: []

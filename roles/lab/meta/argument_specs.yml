@@ -35,6 +35,10 @@ argument_specs:
         type: str
         choices: ["20.10", "26.1", "28.5"]
         default: "28.5"
+      lab_suite:
+        description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.
+        type: str
+        choices: [bookworm, trixie]
       lab_mirrors:
         description: Debian mirrors or sources files for the image build. Empty means Debian's own.
         type: list
@@ -59,6 +63,10 @@ argument_specs:
         type: str
         choices: ["20.10", "26.1", "28.5"]
         default: "28.5"
+      lab_suite:
+        description: Debian release of the hosts. They get the engine of that release, unless O(lab_engine) is set.
+        type: str
+        choices: [bookworm, trixie]
       lab_mirrors:
         description: Debian mirrors or sources files for the image build. Empty means Debian's own.
         type: list

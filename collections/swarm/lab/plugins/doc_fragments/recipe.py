@@ -14,10 +14,13 @@ options:
     type: path
     required: true
   engine:
-    description: Version of the Docker engine. It determines the Debian release of the hosts.
+    description: Version of the Docker engine. It determines the Debian release of the hosts. Required without O(suite).
     type: str
     choices: ["20.10", "26.1", "28.5"]
-    required: true
+  suite:
+    description: Debian release of the hosts. They get the engine of that release, unless O(engine) is set.
+    type: str
+    choices: [bookworm, trixie]
   mirrors:
     description: Mirrors or sources files for mmdebstrap. Empty means its defaults.
     type: list

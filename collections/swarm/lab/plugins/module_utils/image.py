@@ -16,7 +16,7 @@ from typing import Any
 
 from .command import run
 from .engine import docker, docker_attempt
-from .releases import ENGINES, OFFERED, Release
+from .releases import ENGINES, OFFERED, SUITES, Release
 from .state import Home
 
 REPOSITORY = "swarmlab/host"
@@ -77,14 +77,16 @@ class Recipe:
 # Parameters of the modules that build images. The doc fragment `recipe` describes them.
 RECIPE_SPEC: dict[str, dict[str, object]] = {
     "source": {"type": "path", "required": True},
-    "engine": {"type": "str", "choices": [*ENGINES], "required": True},
+    "engine": {"type": "str", "choices": [*ENGINES]},
+    "suite": {"type": "str", "choices": [*SUITES]},
     "mirrors": {"type": "list", "elements": "str", "default": []},
 }
 
 
 def recipe_of(params: Mapping[str, Any], base: Path | None = None) -> Recipe:
     """Build a recipe from a module's parameters."""
-    return Recipe(Path(params["source"]), params["engine"], tuple(params["mirrors"]), base)
+    version = params["engine"] or SUITES[params["suite"]]
+    return Recipe(Path(params["source"]), version, tuple(params["mirrors"]), base)
 
 
 def engine_of(tag: str) -> str:

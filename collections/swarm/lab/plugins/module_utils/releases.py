@@ -31,5 +31,7 @@ ENGINES = {
     "28.5": Release("trixie", ("docker-cli",), newer="forky", installed=True),
 }
 OLDEST, *_, NEWEST = ENGINES
+SUITES = {release.suite: engine for engine, release in ENGINES.items() if not release.installed}
+"""The engine that each Debian release packages."""
 OFFERED = "/usr/share/lab/packages"
 """Folder on hosts with an old engine. It holds an apt repository with the packages of the newest engine."""

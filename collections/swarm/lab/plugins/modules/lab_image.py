@@ -48,6 +48,7 @@ def main():
             "root": {"type": "path", "required": True},
             **RECIPE_SPEC,
         },
+        required_one_of=[("engine", "suite")],
         supports_check_mode=True,
     )
     home, recipe = Home(Path(module.params["root"])), recipe_of(module.params)

@@ -53,6 +53,7 @@ def main():
             **RECIPE_SPEC,
             "base": {"type": "path", "required": True},
         },
+        required_one_of=[("engine", "suite")],
         supports_check_mode=True,
     )
     cache, recipe = Path(module.params["cache"]), recipe_of(module.params, base=Path(module.params["base"]))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -23,10 +22,7 @@ KEPT = {"secret": "key", "config": "conf"}
 
 @pytest.fixture(scope="module")
 def first(lab: Lab) -> Iterator[Host]:
-    try:
-        collection()
-    except subprocess.CalledProcessError as error:
-        pytest.skip(f"no package index: {error.stderr}")
+    collection()
     yield cluster(lab)
     outside(lab)
 

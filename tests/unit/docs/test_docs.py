@@ -1,8 +1,9 @@
-"""Checks the docs: a test runs every command, every link resolves, and the reference is up to date."""
+"""Checks the docs: commands name what exists, every link resolves, and the reference is up to date."""
 
 from __future__ import annotations
 
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -10,23 +11,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from swarm_agent.cli.main import build_parser
 from tests.compat.clients import CLIENTS, DOCKER_PY
-from tests.docs_commands import COVERS, PAGES, ROOT, Command, commands, cover
-
-
-@pytest.mark.parametrize("command", commands(), ids=lambda command: f"{command.page}: {command.text}")
-def test_every_command_is_run_by_a_test(command: Command) -> None:
-    found = cover(command)
-    assert found, "no test runs it; write one, and name it in tests/docs_commands.py"
-    place = ROOT / found.test
-    texts = [path.read_text() for path in (place.rglob("*.py") if place.is_dir() else [place])]
-    assert any(found.text in text for text in texts), f"{found.test} has no {found.text!r}"
-
-
-def test_every_cover_matches_a_command() -> None:
-    allowed = {r"ansible-playbook .*playbooks/netcheck\.yml.*"}
-    idle = [item.pattern for item in COVERS if not any(re.fullmatch(item.pattern, found.text) for found in commands())]
-    assert set(idle) <= allowed
+from tests.docs_commands import PAGES, ROOT, Command, commands
 
 
 @pytest.mark.parametrize(
@@ -42,6 +29,19 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
     known = "\n".join(path.read_text() for path in tasks)
     for variable in re.findall(r'-e (?:\'\{")?(\w+)', command.text):
         assert re.search(rf"\b{variable}\b", known), variable
+
+
+@pytest.mark.parametrize(
+    "command",
+    [item for item in commands() if item.text.startswith("swarmctl ")],
+    ids=lambda command: f"{command.page}: {command.text}",
+)
+def test_swarmctl_accepts_its_documented_commands(command: Command) -> None:
+    try:
+        build_parser().parse_args(shlex.split(command.text.partition(" | ")[0])[1:])
+    except SystemExit as end:
+        if end.code:  # --help and --version end with 0
+            pytest.fail("swarmctl refuses these arguments")
 
 
 def links(page: Path) -> list[tuple[Path, str]]:

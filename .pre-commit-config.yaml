@@ -18,6 +18,12 @@ repos:
         language: system
         files: ^agent/.*\.py$
         pass_filenames: false
+      - id: mypy-collections
+        name: types of the collections
+        entry: .venv/bin/mypy --config-file collections/mypy.ini
+        language: system
+        files: ^collections/.*\.py$
+        pass_filenames: false
       - id: lint-imports
         name: layers
         entry: .venv/bin/lint-imports

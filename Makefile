@@ -15,16 +15,22 @@ CHURN_MINUTES ?= 60
 BEFORE ?= HEAD~1
 FUZZ_SECONDS ?= 120
 UV     := 0.13.15
-FAST   := $(addprefix tests/unit/,cli control dns manager model network raft store worker) --ignore-glob='*_properties.py' --ignore-glob='*_random.py'
+PYTEST := $(BIN)/pytest -q
+# Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
+IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
+# Overloaded hosts can lose requests, so the load test runs alone.
+LOAD   := tests/lab/test_rolling_load.py
+# Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
+AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
 
-.PHONY: up hosts down status test check lint test-unit test-pythons test-lab test-beside test-oldest engines test-operations dist lock reference sim linearizability bench bench-vm bench-gossip bench-images bench-soak fuzz bench-quick bench-growth bench-profile clean help sanity test-vm test-kernel molecule bench-playbooks lane-lab lane-unit lane-oldest lane-static
+.PHONY: $(shell sed -n 's/^\([a-z][a-z -]*\):.*/\1/p' $(MAKEFILE_LIST))
 .DEFAULT_GOAL := help
 
 # The tests start thousands of Python processes. Without cached bytecode, each one compiles its sources again.
 unexport PYTHONDONTWRITEBYTECODE
 
-help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 12
+help:
+	@awk -F ':.*## ' '/^##@ / { print "\n" substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 $(VENV)/.made: pyproject.toml agent/pyproject.toml
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "Python 3.11 or newer is needed; set PYTHON=")'
@@ -32,6 +38,8 @@ $(VENV)/.made: pyproject.toml agent/pyproject.toml
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --upgrade pip
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile -e ./agent -e '.[test,lint]'
 	@touch $@
+
+##@ A cluster on this machine
 
 up: hosts ## three hosts on this machine, a cluster on them, a demo service on every host's port 8080
 	$(BIN)/ansible-playbook -i inventories/lab.yml site.yml
@@ -47,135 +55,172 @@ down: ## remove the hosts and everything that `up` created
 status: ## show the lab's hosts
 	tests/lab/lab status
 
-check: $(VENV)/.made ## a minute: style, types, layers and the fast tests
+clean: down ## like `down`, and also remove the tests' hosts, the caches and the environment
+	LAB_NAME=test tests/lab/lab down
+	rm -rf $(VENV) .cache .lab
+
+##@ Tests, from quick to slow (tests/suites.py assigns each test to one)
+
+# The tests use their own lab, so they do not affect the cluster of `make up`.
+test test-deep test-release: export LAB_NAME = test
+# The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
+test test-deep test-release: export GOGC = 400
+check test test-deep test-release: export PYTHONPATH = $(CURDIR)/tests/startup
+
+check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the unit tests that need no engine
+	@$(BIN)/python -m tests.summary --suite check -- $(MAKE) lint-python lane-unit
+
+test: $(VENV)/.made ## does the product work? `check`, `up`, the simulations, and the main journeys on real hosts
+	@$(BIN)/python -m tests.summary --suite check --suite test -- $(MAKE) lane-journeys
+
+test-deep: $(VENV)/.made ## may this land? Playbook lint, the other lab tests and the operations; CI runs it after `test`
+	@$(BIN)/python -m tests.summary --suite deep -- $(MAKE) -j2 --keep-going lane-lab lane-static
+
+test-release: $(VENV)/.made ## may this be released? More Pythons and engines, five managers, ansible-test, the lab's tests, VMs
+	@$(BIN)/python -m tests.summary --suite release -- $(MAKE) --keep-going \
+		sanity lane-release test-pythons lane-oldest test-engine-upgrade test-kernel molecule
+
+lane-unit: $(VENV)/.made
+	$(PYTEST) -n auto --dist worksteal --suite check tests/unit
+
+lane-hosts lane-up:
+	$(AS_ROOT) $(MAKE) $(@:lane-%=%)
+
+# `hosts` comes first, because it installs programs and starts this machine's engine.
+lane-journeys:
+	$(MAKE) -j2 lane-hosts lint-python
+	$(MAKE) -j2 lane-up lane-unit
+	$(IN_LABS) --suite test
+	$(AS_ROOT) tests/lab/lab down
+
+lane-lab: hosts
+	$(IN_LABS) --suite deep --ignore $(LOAD)
+	$(PYTEST) $(LOAD)
+	tests/lab/lab down
+
+# Nothing in this lane depends on timing, so it takes the processor time that the labs leave.
+lane-static:
+	nice -n 19 $(MAKE) lint-ansible
+
+lane-release: hosts
+	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py
+
+lane-oldest: test-oldest
+	tests/lab/lab down
+
+##@ Parts of the tests
+
+lint: lint-python lint-ansible ## style, types, layers, playbooks
+
+lint-python: $(VENV)/.made
 	$(BIN)/ruff check --quiet .
 	$(BIN)/ruff format --quiet --check .
 	$(BIN)/mypy
-	$(BIN)/lint-imports
-	$(BIN)/pytest -q -n auto --dist worksteal $(FAST)
+	$(BIN)/mypy --config-file collections/mypy.ini
+	$(BIN)/lint-imports --no-logo
 
-lint: $(VENV)/.made ## style, types, layers, playbooks
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/mypy
-	$(BIN)/lint-imports
+lint-ansible: $(VENV)/.made
 	tests/ansible-lint
 	cd collections/swarm/cluster && PATH=$(CURDIR)/$(BIN):$$PATH && antsibull-changelog lint && antsibull-docs lint-collection-docs --plugin-docs .
 
-test-unit: $(VENV)/.made ## minutes: unit tests and simulations
-	$(BIN)/pytest -q -n auto --dist worksteal tests/unit tests/sim
+test-unit: $(VENV)/.made ## unit tests and simulations
+	$(PYTEST) -n auto --dist worksteal tests/unit tests/sim
 
-test-pythons: $(VENV)/.made ## minutes: unit tests on the oldest and the newest Python, from packages of Debian
+test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, from packages of Debian
 	tests/pythons
 
-# Overloaded hosts can lose requests, so the load test runs alone.
-test-lab: $(VENV)/.made ## minutes: real hosts and engines, the real docker CLI, in four labs side by side
-	$(BIN)/pytest -q -n 4 --dist loadfile --no-loadscope-reorder --ignore tests/lab/test_rolling_load.py tests/lab tests/compat
-	$(BIN)/pytest -q tests/lab/test_rolling_load.py
+test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in four labs side by side
+	$(IN_LABS) --ignore $(LOAD) tests/lab tests/compat
+	$(PYTEST) $(LOAD)
 
-test-oldest: export LAB_NAME = oldest
-test-oldest: $(VENV)/.made ## minutes: the oldest engine: main features, comparison with its Swarm, upgrade to the newest
+test-operations: $(VENV)/.made ## playbooks for operators and all modules on three real hosts
+	$(PYTEST) tests/operations
+	$(MAKE) test-engine-upgrade
+
+test-engine-upgrade: export LAB_NAME = oldest
+test-engine-upgrade: $(VENV)/.made
 	tests/lab/lab up --engine 20.10
-	$(BIN)/pytest -q tests/beside tests/compat/test_other_clients.py tests/engines
+	$(PYTEST) tests/operations/test_engine_upgrade.py
 	tests/lab/lab down
 
-engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
-	$(BIN)/python -m tests.engines.matrix
+test-oldest: export LAB_NAME = oldest
+test-oldest: $(VENV)/.made ## the oldest engine: main features, comparison with its Swarm, upgrade to the newest
+	tests/lab/lab up --engine 20.10
+	$(PYTEST) tests/beside tests/compat/test_other_clients.py tests/engines
+	tests/lab/lab down
 
-dist: $(VENV)/.made ## the collection with playbooks, roles and agents as one tarball, for hosts and controllers without an index
-	$(BIN)/python collections/package.py
+test-beside: export LAB_NAME = oldest
+test-beside: $(VENV)/.made ## part of test-oldest: every command of the docker CLI, here and on a real Docker Swarm of the same hosts
+	tests/lab/lab up --engine 20.10
+	$(PYTEST) tests/beside
 
-lock: $(VENV)/.made ## regenerate agent/requirements.txt, the agent's packages and their hashes
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv==$(UV)
-	sed -i '2,$$d' agent/requirements.txt
-	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
+sanity: $(VENV)/.made ## ansible-test's sanity and unit tests of the collection
+	tests/ansible-test sanity
+	tests/ansible-test units
+
+test-kernel: $(VENV)/.made ## the data plane on Debian's kernel, with IPVS and WireGuard, in one virtual machine
+	$(BIN)/python -m tests.support.on_kernel $(KERNEL_TESTS)
+
+test-vm: $(VENV)/.made ## three managers on virtual machines, one of which loses its power
+	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --scenario-name default
+
+molecule: $(VENV)/.made ## all scenarios on virtual machines, one after the other
+	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --all
+
+sim: $(VENV)/.made ## a long sweep: make sim SEEDS=10000
+	SEEDS=$(SEEDS) $(PYTEST) tests/sim
+
+linearizability: $(VENV)/.made ## a long sweep of faults on three and five managers: make linearizability SWEEPS=10
+	SWEEPS=$(SWEEPS) SEED=$(SEED) $(PYTEST) -s tests/lab/test_linearizability.py
+
+fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SECONDS=120)
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[fuzz]'
+	mkdir -p .cache/fuzz
+	$(BIN)/python tests/fuzz/gossip_packets.py .cache/fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=3000 -artifact_prefix=.cache/
+
+##@ Generated files and packages
 
 reference: $(VENV)/.made ## regenerate the references of modules, variables and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py
 
-test-operations: $(VENV)/.made ## minutes: playbooks for operators and all modules on three real hosts
-	$(BIN)/pytest -q tests/operations
-	LAB_NAME=oldest tests/lab/lab up --engine 20.10
-	LAB_NAME=oldest $(BIN)/pytest -q tests/operations/test_engine_upgrade.py
-	LAB_NAME=oldest tests/lab/lab down
+engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
+	$(BIN)/python -m tests.engines.matrix
 
-test-beside: export LAB_NAME = oldest
-test-beside: $(VENV)/.made ## minutes, and part of test-oldest: every command of the docker CLI, here and on a real Docker Swarm of the same hosts
-	tests/lab/lab up --engine 20.10
-	$(BIN)/pytest -q tests/beside
+lock: $(VENV)/.made ## regenerate agent/requirements.txt, the agent's packages and their hashes
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check uv==$(UV)
+	sed -i '2,$$d' agent/requirements.txt
+	$(BIN)/uv pip compile --quiet --universal --generate-hashes --python-version 3.11 --no-header --no-annotate agent/pyproject.toml >> agent/requirements.txt
 
-sanity: $(VENV)/.made ## minutes: ansible-test's sanity and unit tests of the collection
-	tests/ansible-test sanity
-	tests/ansible-test units
+dist: $(VENV)/.made ## the collection with playbooks, roles and agents as one tarball, for hosts and controllers without an index
+	$(BIN)/python collections/package.py
 
-test-vm: $(VENV)/.made ## a quarter of an hour: three managers on virtual machines, one of which loses its power
-	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --scenario-name default
-
-test-kernel: $(VENV)/.made ## minutes: the data plane on Debian's kernel, with IPVS and WireGuard, in one virtual machine
-	$(BIN)/python -m tests.support.on_kernel $(KERNEL_TESTS)
-
-molecule: $(VENV)/.made ## half an hour: all scenarios on virtual machines, one after the other
-	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/molecule test --all
-
-sim: $(VENV)/.made ## a long sweep: make sim SEEDS=10000
-	SEEDS=$(SEEDS) $(BIN)/pytest -q tests/sim
-
-linearizability: $(VENV)/.made ## a long sweep of faults on three and five managers: make linearizability SWEEPS=10
-	SWEEPS=$(SWEEPS) SEED=$(SEED) $(BIN)/pytest -q -s tests/lab/test_linearizability.py
-
-# The tests use their own lab, so they do not affect the cluster of `make up`.
-test: export LAB_NAME = test
-# The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
-test: export GOGC = 400
-test: export PYTHONPATH = $(CURDIR)/tests/startup
-test: $(VENV)/.made ## 30 to 40 minutes on 2 cores: all tests that need no virtual machine
-	$(MAKE) -j3 lane-lab lane-static
-	tests/lab/lab down
-
-# The lanes of `test` run at the same time, except that the four labs wait for the unit tests and the oldest engine.
-lane-lab: lane-unit lane-oldest
-	$(MAKE) test-lab
-
-# `hosts` also starts this machine's engine. Many unit tests need that engine and are skipped without it.
-# `test-pythons` comes first because it has steps that use only one core. The other lanes still run then.
-lane-unit: hosts
-	$(MAKE) test-pythons
-	$(MAKE) test-unit
-
-# This lane mostly waits.
-lane-oldest: hosts
-	$(MAKE) test-oldest
-
-# Nothing in this lane depends on timing, so it takes the processor time that the other lanes leave.
-lane-static:
-	nice -n 19 $(MAKE) lint
-	nice -n 19 $(MAKE) sanity
+##@ Benchmarks
 
 bench: $(VENV)/.made ## an hour: beside Docker Swarm on the same hosts, into docs/benchmarks/docker-swarm.md (ROUNDS=3)
 	$(BIN)/python -m tests.bench --rounds $(ROUNDS)
 
-bench-vm: $(VENV)/.made ## an hour: web requests beside Docker Swarm, on virtual machines with IPVS (ROUNDS=3)
-	$(BIN)/python -m tests.bench.on_vms --rounds $(ROUNDS)
-
 bench-quick: $(VENV)/.made ## ten minutes: this checkout beside an earlier commit, in turn on the same hosts (BEFORE=HEAD~1 ROUNDS=3)
 	$(BIN)/python -m tests.bench.quick --before $(BEFORE) --rounds $(ROUNDS)
+
+bench-vm: $(VENV)/.made ## an hour: web requests beside Docker Swarm, on virtual machines with IPVS (ROUNDS=3)
+	$(BIN)/python -m tests.bench.on_vms --rounds $(ROUNDS)
 
 bench-growth: $(VENV)/.made ## a quarter of an hour: how cost grows to 1,000 nodes and 30,000 tasks, into docs/benchmarks/growth.md
 	$(BIN)/python -m tests.bench.growth --out docs/benchmarks/growth.md
 
-bench-profile: $(VENV)/.made ## minutes: where the agent's processor time goes, into docs/benchmarks/profiles.md
+bench-profile: $(VENV)/.made ## where the agent's processor time goes, into docs/benchmarks/profiles.md
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[profile]'
 	PATH=$(CURDIR)/$(BIN):$$PATH $(BIN)/python -m tests.bench.profiles
 
-bench-playbooks: $(VENV)/.made ## minutes: how long site.yml, adding a host and an upgrade under load take, as in docs/benchmarks/components.md
+bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrade under load take, as in docs/benchmarks/components.md
 	$(BIN)/python -m tests.bench.playbooks
 
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images
 
-bench-gossip: $(VENV)/.made ## minutes: the gossip on real sockets beside Debian's serf, the driver alone, the simulation by size
+bench-gossip: $(VENV)/.made ## the gossip on real sockets beside Debian's serf, the driver alone, the simulation by size
 	command -v serf > /dev/null || { apt-get update -qq && apt-get install -y -qq serf; }
 	$(BIN)/python -m tests.bench.gossip_real
 	$(BIN)/python -m tests.bench.gossip_driver
@@ -184,12 +229,3 @@ bench-gossip: $(VENV)/.made ## minutes: the gossip on real sockets beside Debian
 bench-soak: $(VENV)/.made ## services come and go (CHURN_MINUTES=60), then CPU hogs run and no host may be declared down (MINUTES=30)
 	$(BIN)/python -m tests.bench.churn --minutes $(CHURN_MINUTES)
 	$(BIN)/python -m tests.bench.gossip_soak --minutes $(MINUTES)
-
-fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SECONDS=120)
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[fuzz]'
-	mkdir -p .cache/fuzz
-	$(BIN)/python tests/fuzz/gossip_packets.py .cache/fuzz -max_total_time=$(FUZZ_SECONDS) -max_len=3000 -artifact_prefix=.cache/
-
-clean: down ## like `down`, and also remove the tests' hosts, the caches and the environment
-	LAB_NAME=test tests/lab/lab down
-	rm -rf $(VENV) .cache .lab

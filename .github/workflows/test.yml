@@ -26,4 +26,6 @@ jobs:
     # The tests start Docker engines and change the network, so they run as root on the machine itself.
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the upgrade tests install earlier releases from the history
       - run: sudo .ci/run

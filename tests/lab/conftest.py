@@ -11,17 +11,6 @@ from tests.support.playbooks import PLAYED
 
 __all__ = ["bed", "lab"]
 
-FIRST = (
-    "lab", "site", "beyond", "linearizability", "pki", "tutorial", "community_docker",
-    "released_clients", "managers", "netcheck", "hostile_member", "failures", "moving",
-)  # fmt: skip
-"""Modules that take minutes. They start first, so that parallel labs finish at about the same time."""
-
-
-def pytest_collection_modifyitems(items: list[Any]) -> None:
-    place = {f"test_{name}": number for number, name in enumerate(FIRST)}
-    items.sort(key=lambda item: place.get(item.path.stem, len(place)))
-
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     if not PLAYED:

@@ -1,0 +1,20 @@
+# The slow sweeps that a release needs: every week, and on demand.
+name: Release tests
+
+on:
+  schedule:
+    - cron: "17 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  sweeps:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0  # the upgrade tests install earlier releases from the history
+      - run: sudo make test-release

@@ -1,9 +1,10 @@
 """Connects gossip, network, DNS and worker on one host.
 
-Gossip carries every node's rows: its running tasks and its addresses on networks. This module computes the network and
-DNS tables from them. It acknowledges a row only when the kernel has it, so a node knows when the others are ready. A
-task counts as running after `activate`, and is stopped after `deactivate`. A host with a slow or stopped agent still
-sends packets to the tasks that it knows. So a node waits for each host until gossip declares it dead.
+Gossip carries every node's rows: its running tasks and its addresses on networks. This module computes tables from them
+for the kernel, DNS and all other consumers (consumers.py). It acknowledges a row only when each consumer has applied
+it, so a node knows when the others are ready. A task counts as running after `activate`, and is stopped after
+`deactivate`. A host with a slow or stopped agent still sends packets to the tasks that it knows. So a node waits for
+each host until gossip declares it dead.
 
 Keys and the VXLAN port come with the first Welcome, so gossip, network and DNS exist only from then on.
 """
@@ -13,10 +14,9 @@ from __future__ import annotations
 import asyncio
 import base64
 import logging
-from collections import deque
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Generic, TypeVar
 
 import msgspec
@@ -35,10 +35,11 @@ from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
-from swarm_agent.network.reconciler import NetworkReconciler
+from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
+from .consumers import Consumers, Subscription, Update
 from .container_names import ContainerNames
 
 R = TypeVar("R", EndpointRow, PeerRow)
@@ -50,6 +51,7 @@ ACK_TIMEOUT = 15.0
 a live host that cannot update its kernel causes the full wait."""
 START_TIMEOUT = 20.0  # seconds that a task waits for the data plane itself
 START_RETRY = 1.0  # seconds between attempts to start it
+KERNEL = "kernel"  # the name of the network part as a consumer
 
 
 _NO_WELCOME = Welcome(
@@ -88,14 +90,15 @@ class DataPlane:
         self._welcome = _NO_WELCOME
         self._endpoints = TrustedRows(ENDPOINTS, decode_endpoint)
         self._peers = TrustedRows(PEERS, decode_peer)
+        self._tables_file = settings.run_dir / "network.tables"
         self._guests = guests
         self._meta = b""
         self._signatures: dict[str, bytes] = {}  # by task
         self._published: dict[str, PeerRow] = {}
         self._rows: dict[str, EndpointRow] = {}
         self.names = ContainerNames(state.node_id, self._rows, self._refresh)
-        # (generation, gossip token): each token is acknowledged once the kernel has its generation.
-        self._in_flight: deque[tuple[int, object]] = deque()
+        self.consumers = Consumers()
+        self._subscriptions: dict[str, Subscription] = {}  # of `parts`
 
     @property
     def row_key(self) -> str:
@@ -136,6 +139,10 @@ class DataPlane:
         gossip, network = await self._bring_up()
         dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.upstreams_of)
         self.parts = Parts(gossip, network, dns)
+        self._subscribe(KERNEL, network.update)
+        self._subscribe(
+            "DNS", lambda new: dns.update(new.networks, new.own, new.endpoints, vips6=network.has_ipv6_vips)
+        )
         self._use_keys(gossip)  # they may have changed meanwhile
         gossip.on_change(self._refresh)
         for row in self._rows.values():
@@ -147,6 +154,9 @@ class DataPlane:
         if seeds := self._seeds():
             await gossip.join(seeds)
         await dns.open()  # only after the other hosts' rows arrive, or it would deny names that exist
+
+    def _subscribe(self, name: str, update: Update) -> None:
+        self._subscriptions[name] = self.consumers.subscribe(name, update)
 
     async def _bring_up(self) -> tuple[GossipNode, NetworkReconciler]:
         """Start gossip and network, and retry until they start. A port in use or a missing address may be temporary,
@@ -184,7 +194,7 @@ class DataPlane:
             engine_socket=str(self._settings.engine_socket),
             balancer=self._settings.balancer,
             on_applied=self._applied,
-            tables_file=self._settings.run_dir / "network.tables",
+            tables_file=self._tables_file,
         )
 
     async def stop(self, *, leave: bool) -> None:
@@ -192,7 +202,12 @@ class DataPlane:
         await end(self._starting)
         parts, self.parts = self.parts, None
         self._started.clear()
+        self.consumers.discard()
+        while self._subscriptions:
+            self._subscriptions.popitem()[1].close()
         if parts is None:
+            if leave:  # no manager has answered this process, but an earlier one may have built networks
+                await self.remove_leftovers()
             return
         if leave:
             await parts.gossip.leave()
@@ -204,12 +219,11 @@ class DataPlane:
 
     async def remove_leftovers(self) -> None:
         """Remove the kernel state that an earlier process left, without starting the data plane. Best effort."""
+        if not has_leftovers(self._tables_file):
+            return
         network = self._network_part()
         try:
-            await network.start()
             await network.remove_all()
-        except (OSError, LookupError) as error:
-            log.warning("some network state may remain on this host: %s", error)
         finally:
             await network.stop()
 
@@ -312,12 +326,10 @@ class DataPlane:
             return  # `_start` publishes the row later
         version = parts.gossip.publish(ENDPOINTS, row.task_id, encode_row(row))
         self._refresh()
-        generation = self._in_flight[-1][0] if self._in_flight else 0
         own, behind = await asyncio.gather(
-            parts.network.wait_applied(generation, ACK_TIMEOUT), parts.gossip.wait_applied(version, ACK_TIMEOUT)
+            self.consumers.wait_applied(ACK_TIMEOUT), parts.gossip.wait_applied(version, ACK_TIMEOUT)
         )
-        if behind or not own:
-            late = [*sorted(behind), *([] if own else ["this host's kernel"])]
+        if late := [*sorted(behind), *(f"this host's {name}" for name in own)]:
             log.warning("these hosts did not confirm a change of this host's tasks in time: %s", ", ".join(late))
 
     # --- tables ------------------------------------------------------------------------------------------------------
@@ -342,16 +354,12 @@ class DataPlane:
             endpoints=[(owner, published_here(row, self._welcome.node)) for owner, row in rows],
             peers=peers,
         )
-        self._in_flight.append((network.update(tables), token))
-        self.parts.dns.update(tables.networks, tables.own, tables.endpoints, vips6=network.has_ipv6_vips)
+        self.consumers.update(tables, partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)
 
     def _applied(self, generation: int) -> None:
-        token = None
-        while self._in_flight and self._in_flight[0][0] <= generation:
-            token = self._in_flight.popleft()[1]
-        if token is not None and self.parts is not None:
-            self.parts.gossip.mark_applied(token)  # type: ignore[arg-type]
+        if subscription := self._subscriptions.get(KERNEL):
+            subscription.applied(generation)
 
     def _publish_peer_rows(self, gossip: GossipNode, key: str) -> None:
         """Publish this host's address and WireGuard key on each network."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import threading
 import time
 from collections import Counter
@@ -30,6 +31,7 @@ from .kernel.host import HostKernel
 from .plan.diff import Operation, summary
 from .plan.drain import Draining, stale_connections
 from .plan.encryption import LACKING
+from .plan.names import BRIDGE_PREFIX, MESH_LINK
 from .plan.plan import plan
 from .plan.plan_cache import PlanCache
 from .plan.state import KernelState
@@ -44,6 +46,11 @@ BUSY_PERIODS = 5  # check periods that may pass without a check while new tables
 RETRY_FIRST = 0.1  # seconds until a failed round is tried again; doubles up to CHECK_PERIOD
 REMOVE_TIMEOUT = 20.0  # seconds that a leaving node waits for the cleanup
 ATTACH_TIMEOUT = 20.0  # seconds that a task waits for its network
+
+
+def has_leftovers(tables_file: Path) -> bool:
+    """Whether an earlier process has built networks on this host. After a boot, only the engine's bridges are left."""
+    return tables_file.exists() or any(name.startswith((BRIDGE_PREFIX, MESH_LINK)) for _, name in socket.if_nameindex())
 
 
 class NetworkReconciler:
@@ -140,6 +147,9 @@ class NetworkReconciler:
             self._kernel.private_key = await asyncio.to_thread(wireguard.own_key, self._key_file)
             self._facts = replace(self._facts, key=wireguard.public_key(self._kernel.private_key))
         await asyncio.to_thread(self._saved_tables.load)
+        self._launch()
+
+    def _launch(self) -> None:
         self._task = asyncio.create_task(self._run(), name="network")
         self._task.add_done_callback(lambda _: self._wake.set())  # ends a thread that still waits
 
@@ -187,13 +197,16 @@ class NetworkReconciler:
         return self._attachable.get(network_id, "")
 
     async def remove_all(self) -> None:
-        """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected."""
+        """Remove all our network state when the host leaves the cluster. Remaining containers are disconnected.
+
+        It needs no `start`, so it also works if the host has lost its address.
+        """
         self._bridges.paused_until = 0.0
         generation = self.update(NetworkTables())
         self._saved_tables.remove()
         self._key_file.unlink(missing_ok=True)
         if self._task is None:
-            await self._round()
+            self._launch()
         if not await self._wait_until(
             lambda: self.applied_generation >= generation and not self.failures, REMOVE_TIMEOUT
         ):

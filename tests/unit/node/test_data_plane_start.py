@@ -25,10 +25,7 @@ class NoKernel:
     async def start(self): ...
     async def stop(self): ...
     def update(self, tables):
-        return 1
-
-    async def wait_applied(self, generation, timeout):
-        return True
+        return None
 
 
 def welcome() -> Welcome:
@@ -85,6 +82,20 @@ async def test_leaving_during_the_start_frees_the_gossip_port_for_the_next_clust
             await kernel.asked.wait()  # gossip has its port by now
         await plane.stop(leave=True)
         assert kernel.stopped
+
+
+async def test_leaving_before_any_welcome_removes_what_an_earlier_process_built(tmp_path, monkeypatch):
+    class Built(NoKernel):
+        removed = False
+
+        async def remove_all(self):
+            self.removed = True
+
+    (tmp_path / "network.tables").touch()
+    for leave in (False, True):
+        kernel = Built()
+        await plane_at(free_port(), tmp_path, monkeypatch, kernel).stop(leave=leave)
+        assert kernel.removed == leave
 
 
 async def test_a_task_without_cluster_networks_is_not_announced(tmp_path, monkeypatch):

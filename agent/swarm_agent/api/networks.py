@@ -68,7 +68,9 @@ async def inspect(context: LocalContext) -> Response:
     bridge_id = next((item["Id"] for item in local if overlay_of(item) == found.id), None)
     if bridge_id is not None:  # this host is on the overlay
         bridge = await context.get(f"/networks/{bridge_id}")
-        shown["Containers"] = {**(bridge.get("Containers") or {}), **_balancer(found, bridge)}
+        containers = bridge.get("Containers") or {}
+        # The bridge outlives its last container for a while. Swarm's balancer does not, and clients wait for that.
+        shown["Containers"] = {**containers, **(_balancer(found, bridge) if containers or found.spec.ingress else {})}
         if view is not None and (peers := _peers(found, view)):
             shown["Peers"] = peers
     if verbose and view is not None and (services := _services(found, view)):

@@ -19,12 +19,14 @@ from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.state import SavedState, StateFolder, first_manager
 from swarm_agent.manager.control import cluster as cluster_control
-from swarm_agent.manager.control import roots
+from swarm_agent.manager.control import levels, roots
 from swarm_agent.manager.control.roots import public_ca, tls_info
+from swarm_agent.model import limits
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.base import public
 from swarm_agent.model.errors import BadRequest, InvalidArgument
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, JoinTokens, ManagerStatus, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import EncryptionConfig, NetworkSpec, NodeSpec
@@ -42,10 +44,12 @@ AVAILABILITIES = ("active", "pause", "drain")
 
 def with_defaults(request: InitRequest) -> InitRequest:
     """Validate an init request and fill in Swarm's defaults. Raises BadRequest or InvalidArgument with its messages."""
+    limits.check_spec(request)
     pools, size = check_pools(request.default_addr_pool, request.subnet_size)
     port = check_data_path_port(request.data_path_port)
     availability = check_availability(request.availability)
     spec = cluster_control.complete_spec(request.spec)
+    limits.check_spec(spec)
     if request.auto_lock_managers:
         spec = replace(spec, encryption_config=EncryptionConfig(auto_lock_managers=True))
     return replace(
@@ -63,6 +67,7 @@ class FirstObjects(NamedTuple):
     def create(self, tx: Tx) -> None:
         for obj in self:
             tx.create(obj)
+        levels.raise_to(tx, CURRENT)
 
 
 def check_pools(pools: list[str], subnet_size: int) -> tuple[list[str], int]:

@@ -277,14 +277,17 @@ async def test_an_overlay_shows_this_hosts_containers(swarm: Door, engine: HttpE
     engine.add("swb-back", labels={NETWORK_LABEL: id_})
     assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {}
     engine.networks[-1]["IPAM"] = {"Config": [{"Subnet": "10.0.1.0/24", "Gateway": "10.0.1.2"}]}
+    assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {}
+    engine.networks[-1]["Containers"] = {"c1": {"Name": "web.1"}}
     assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {
+        "c1": {"Name": "web.1"},
         "lb-back": {
             "Name": "back-endpoint",
             "EndpointID": engine.networks[-1]["Id"],
             "MacAddress": "02:42:0a:00:01:02",
             "IPv4Address": "10.0.1.2/24",
             "IPv6Address": "",
-        }
+        },
     }
 
 
@@ -494,7 +497,7 @@ async def test_auxiliary_addresses_are_kept_and_shown(swarm: Door) -> None:
 @pytest.mark.parametrize(
     ("body", "status", "words"),
     [
-        ({"EnableIPv4": False}, 501, "networks without IPv4 are not supported"),
+        ({"EnableIPv4": False}, 400, "IPv4 cannot be disabled in a Swarm scoped network"),
         (
             {"IPAM": {"Config": [{"Subnet": "fd00:77::/64"}]}},
             400,

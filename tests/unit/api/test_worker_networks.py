@@ -96,7 +96,7 @@ async def test_a_bridge_without_data_from_the_leader_is_shown_as_an_overlay(work
     expected = {**SHOWN, **unknown, "Created": "2026-01-01T00:00:00Z", "Internal": True}
     assert await listed(worker) == [expected]
     shown = (await worker.call("GET", f"/networks/{ID}"))[1]
-    assert list(shown.pop("Containers")) == ["lb-back"]
+    assert shown.pop("Containers") == {}, "as in Swarm, lb-back goes with the last container"
     assert {**shown, "Containers": None} == expected
 
 

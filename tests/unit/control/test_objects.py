@@ -198,7 +198,8 @@ REFUSED_NETWORKS: list[tuple[dict[str, Any], type[ClusterError], str]] = [
     ({"Driver": "macvlan", "Scope": "swarm"}, Unimplemented, "cannot span hosts"),
     ({"Driver": "overlay", "ConfigFrom": {"Network": "base"}}, Unimplemented, "cannot use --config-from"),
     ({"Options": {"encrypted": ""}}, Unimplemented, "no node of this cluster has it"),
-    ({"EnableIPv4": False}, Unimplemented, "networks without IPv4 are not supported"),
+    ({"EnableIPv4": False}, BadRequest, "IPv4 cannot be disabled in a Swarm scoped network"),
+    ({"Options": {"com.docker.network.enable_ipv4": "false"}}, BadRequest, "IPv4 cannot be disabled"),
     ({"EnableIPv6": True, "Ingress": True}, Unimplemented, "published ports are IPv4 only"),
     ({"IPAM": {"Config": [{"Subnet": "fd00::/64"}]}}, InvalidArgument, "subnet fd00::/64 requires --ipv6"),
     (

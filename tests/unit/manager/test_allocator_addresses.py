@@ -123,10 +123,10 @@ def test_unused_addresses_of_nodes_are_released_at_once_when_needed() -> None:
     net = network("tiny", "10.5.0.0/29")
     web = service("web", "tiny", mode="dnsrr")
     gone = task(web, node_id="n")
-    world = World(net, web, Node(id="n"), gone)
+    world = World(net, web, Node(id="n"), Node(id="other"), gone)
     world.plan()
     world.end(gone)
-    tasks = [task(web) for _ in range(5)]
+    tasks = [task(web, node_id="other") for _ in range(4)]
     world.put(*tasks)
     world.plan()
     assert all(world.get(each).status.state is TaskState.PENDING for each in tasks)

@@ -5,8 +5,9 @@
     tasks      an address on each network; the task then moves from NEW to PENDING and can be scheduled
     nodes      an address on ingress, and on each network that a task on the node is attached to
 
-Each step depends on the previous one. An object that cannot be allocated waits, and its tasks show the reason in their
-error. Waiting objects are retried when a resource is freed. reservations.py tracks the resources in use.
+Each step depends on the previous one. Nodes come last, so services and tasks leave addresses for them (node_demand.py).
+An object that cannot be allocated waits, and its tasks show the reason in their error. Waiting objects are retried when
+a resource is freed. reservations.py tracks the resources in use.
 """
 
 from __future__ import annotations
@@ -225,17 +226,29 @@ class AllocatorCore:
             raise Shortage("service needs ingress network, but no ingress network is present")
         return self._find(network.id)
 
-    def _address(self, network: Network, what: str) -> str:
+    def _address(self, network: Network, what: str, *, leaving: int = 0) -> str:
+        """The next free address, if `leaving` more are free."""
         pool = self._reservations.pools.get(network.id)
-        number = pool.peek() if pool is not None else None
+        number = pool.peek() if pool is not None and pool.free > leaving else None
         if pool is None or number is None:
             self._scarce.add(network.id)
             raise Shortage(f"failed to allocate {what} on network {network.spec.name}: could not find an available IP")
         return pool.text(number)
 
+    def _spare_address(self, network: Network, what: str, task: Task | None = None) -> str:
+        """An address that no node will need. Nodes get their ingress addresses when they join."""
+        demand = self._reservations.demand
+        owed = 0 if network.spec.ingress else demand.owed(network.id, len(self._nodes), task)
+        try:
+            return self._address(network, what, leaving=owed)
+        except Shortage:
+            if owed:
+                demand.watch(network.id)
+            raise
+
     def _task_address(self, network: Network, task: Task) -> str:
         if not task.wanted_address:
-            return self._address(network, f"an address for task {task.id}")
+            return self._spare_address(network, f"an address for task {task.id}", task)
         pool, number = self._reservations.pools.get(network.id), to_int(task.wanted_address)
         if pool is None or number in pool.held or not pool.first <= number <= pool.last:
             why = "it is in use" if pool is not None and number in pool.held else "it is outside the allocatable range"
@@ -272,7 +285,8 @@ class AllocatorCore:
         vips = []
         for network in self._networks_of(service.spec.task_template, service):
             if network.is_overlay:
-                vip = has.get(network.id) or self._address(network, f"a virtual IP for service {service.spec.name}")
+                what = f"a virtual IP for service {service.spec.name}"
+                vip = has.get(network.id) or self._spare_address(network, what)
                 vips += [EndpointVirtualIP(network_id=network.id, addr=text) for text in with_ipv6(network, vip)]
         return vips
 
@@ -312,12 +326,13 @@ class AllocatorCore:
     # --- nodes -------------------------------------------------------------------------------------------------------
 
     def _plan_node(self, node: Node, now: int) -> Node:
+        """A node keeps its address on a removed network until its last task there has ended."""
         used = {each.id for each in self._networks.values() if each.spec.ingress} | self._needed.of[node.id].held.keys()
         wanted = used & self._reservations.pools.keys()
         unused = self._unused.pop(node.id, {})
         attachments = {}
         for network_id, address in node.attachments.items():
-            if network_id not in wanted:
+            if network_id not in used:
                 since = unused.get(network_id, now)
                 if network_id not in self._networks or network_id in self._scarce or now - since >= LINGER:
                     continue
@@ -354,13 +369,14 @@ class Allocator(CoreLoop):
     CORE = AllocatorCore
 
     def still_right(self, tx: Tx, obj: Any) -> bool:
-        """Check that the decision's networks still exist, and that a task's copy of its service's endpoint is up to
-        date."""
+        """Check that the networks of the decision's new addresses still exist, and that a task's copy of its service's
+        endpoint is up to date."""
         networks: list[str] = []
         if isinstance(obj, Service):
             networks = [vip.network_id for vip in obj.endpoint.virtual_ips]
         elif isinstance(obj, Node):
-            networks = list(obj.attachments)
+            stored = tx.get(Node, obj.id) or Node()
+            networks = list(obj.attachments.keys() - stored.attachments.keys())
         elif isinstance(obj, Task) and obj.status.state is not TaskState.NEW:  # NEW: only the error changed
             networks = [each.network.id for each in obj.networks_attachments]
             service = tx.get(Service, obj.service_id)

@@ -97,10 +97,22 @@ class AddressPool(NumberPool):
                 last = min(last, int(reserved_range(whole).network_address) - 1)
         super().__init__(first, last)
         self.prefix = whole.prefixlen
+        self.free = max(0, last - first + 1)
         if gateway:
             self.hold(to_int(gateway))
+        following = self._next
         for address in reserved:
-            self.held[to_int(address)] += 1  # hold() would move the next address past this one
+            self.hold(to_int(address))
+        self._next = following  # the addresses below a reserved one are still unused
+
+    def hold(self, entry: int) -> None:
+        self.free -= entry not in self.held and self.first <= entry <= self.last
+        super().hold(entry)
+
+    def release(self, entry: int) -> bool:
+        freed = super().release(entry)
+        self.free += freed and self.first <= entry <= self.last
+        return freed
 
     def text(self, number: int) -> str:
         """The address with prefix length, as objects hold it: "10.0.1.5/24"."""

@@ -19,6 +19,7 @@ from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
 from swarm_agent.model.specs import IPAMConfig
 
 from .networks import held_vni, ipv4
+from .node_demand import ADDRESSED, UNPLACED, USING, NodeDemand
 from .pools import FIRST_VNI, LAST_VNI, AddressPool, NumberPool, Pool, SubnetPool, bounds, to_int
 
 Holder = Network | Service | Node | Task
@@ -54,23 +55,26 @@ class NodeNetworks:
 
     def __init__(self, changed: dict[str, None]) -> None:
         self.of: defaultdict[str, Pool[str]] = defaultdict(Pool)
+        self.demand = NodeDemand()
         self._changed = changed
 
     def hold(self, entry: tuple[str, str]) -> None:
         node_id, network_id = entry
         if network_id not in self.of[node_id].held:
             self._changed[node_id] = None
+            self.demand.hold((USING, network_id, node_id))
         self.of[node_id].hold(network_id)
 
     def release(self, entry: tuple[str, str]) -> bool:
-        """Always returns False: nothing is free until the node gives up its address."""
+        """The node's address is not free until the node gives it up."""
         node_id, network_id = entry
-        if self.of[node_id].release(network_id):
-            self._changed[node_id] = None
-        return False
+        if not self.of[node_id].release(network_id):
+            return False
+        self._changed[node_id] = None
+        return self.demand.release((USING, network_id, node_id))
 
 
-Claim = tuple[Pool[Any] | NodeNetworks, Any]
+Claim = tuple[Pool[Any] | NodeNetworks | NodeDemand, Any]
 """A pool, and an entry that an object holds in it."""
 
 
@@ -82,6 +86,7 @@ class Reservations:
         self.vnis = NumberPool(FIRST_VNI, LAST_VNI)
         self.pools: dict[str, AddressPool] = {}
         """The addresses of each stored, allocated overlay."""
+        self.demand = node_networks.demand
         self._node_networks = node_networks
         self._stored: dict[tuple[type[Holder], str], tuple[Holder, list[Claim]]] = {}
         self._expected: list[Claim] = []
@@ -123,10 +128,13 @@ class Reservations:
         if isinstance(obj, Node):
             with contextlib.suppress(ValueError):  # it has no address yet, or an IPv6 address
                 claims.append((self.subnets, bounds(obj.status.addr)))  # no overlay may cover a host's address
+            claims += [(self.demand, (role, id_, obj.id)) for id_ in obj.attachments for role in (USING, ADDRESSED)]
         elif isinstance(obj, Task) and obj.networks_attachments and not obj.status.state.is_terminal:
             networks = [attachment.network for attachment in obj.networks_attachments]
             if obj.node_id:
                 claims += [(self._node_networks, (obj.node_id, network.id)) for network in networks]
+            else:
+                claims += [(self.demand, (UNPLACED, network.id, obj.id)) for network in networks]
         for network in networks:
             config, number = ipv4(network), held_vni(network)
             if config is not None:

@@ -8,11 +8,12 @@ import random
 from swarm_agent.manager.allocator.networks import VXLAN_OPTION, held_vni, read_vni
 from swarm_agent.manager.allocator.pools import DEFAULT_SUBNET_SIZE, LAST_VNI, MESH_VNI
 from swarm_agent.manager.allocator.ports import needs_ingress
-from swarm_agent.model import predefined
+from swarm_agent.model import limits, predefined
 from swarm_agent.model.dualstack import dual_stack, ipv4_config
 from swarm_agent.model.encryption import OPTION, can_encrypt
 from swarm_agent.model.errors import (
     AlreadyExists,
+    BadRequest,
     FailedPrecondition,
     Forbidden,
     InvalidArgument,
@@ -26,11 +27,13 @@ from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
 
+from .capacity import check_room
 from .lookup import find
 from .names import validate_name
 
 LOCAL_DRIVERS = ("bridge", "host", "ipvlan", "macvlan", "null")  # the engine's drivers for single-host networks
-NO_IPV4 = "networks without IPv4 are not supported: IPv6 addresses are derived from IPv4 addresses"
+NO_IPV4 = "IPv4 cannot be disabled in a Swarm scoped network"
+IPV4_OPTION = "com.docker.network.enable_ipv4"
 NO_ENCRYPTION = "encrypted networks need hosts with WireGuard in their kernel, and no node of this cluster has it"
 
 
@@ -40,12 +43,14 @@ def is_swarm_scoped(request: NetworkCreateRequest) -> bool:
 
 
 def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) -> Network:
-    """Raises InvalidArgument, AlreadyExists, Forbidden, PermissionDenied, Unimplemented."""
+    """Raises BadRequest, InvalidArgument, AlreadyExists, Forbidden, PermissionDenied, Unimplemented."""
     if request.name in (*predefined.NETWORKS, "default"):
         raise Forbidden(f"operation is not permitted on predefined {request.name} network ")
     if request.attachable and request.ingress:
         raise InvalidArgument("ingress network cannot be attachable")
     validate_name(request.name)
+    limits.check_spec(request)
+    check_room(tx, Network)
     if predefined.LABEL in request.labels:
         raise PermissionDenied(
             f"label {predefined.LABEL} is for internally created predefined networks and cannot be applied by users"
@@ -62,8 +67,8 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
         )
     if OPTION in request.options and not any(can_encrypt(node) for node in tx.all(Node)):
         raise Unimplemented(f"network {request.name}: {NO_ENCRYPTION}")
-    if request.enable_ipv4 is False:
-        raise Unimplemented(f"network {request.name}: {NO_IPV4}")
+    if request.enable_ipv4 is False or request.options.get(IPV4_OPTION, "").lower() in ("0", "f", "false"):
+        raise BadRequest(NO_IPV4)
     if request.enable_ipv6 and request.ingress:
         raise Unimplemented(f"network {request.name}: ingress cannot use IPv6, because published ports are IPv4 only")
     _check_vxlan_id(tx, request)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from .addresses import is_address
 from .base import Object, always
 from .errors import InvalidArgument
-from .host_use import MEMBER, HostUse, clash, overlaps
+from .host_use import MEMBER, NETWORK, HostUse, clash, overlaps, valid
 from .objects import Network, Node
 
 Hosts = Mapping[str, Sequence[HostUse]]
@@ -17,7 +16,7 @@ NAMED = 3  # hosts that one message names
 
 
 class Overlap(Object, frozen=True):
-    """A network that collides with hosts. `vital`: they refuse to build it."""
+    """A network that collides with hosts. `vital`: it covers an address that a host needs."""
 
     network: str = always(str)
     vital: bool = always(bool)
@@ -30,8 +29,7 @@ class Overlap(Object, frozen=True):
 
 def uses_of(node: Node) -> list[HostUse]:
     """What a node uses. Of a node that reports nothing, only its address is known."""
-    known = [HostUse(MEMBER, node.status.addr)] if is_address(node.status.addr) else []
-    return [*known, *node.host_uses]
+    return [*valid([HostUse(MEMBER, node.status.addr)]), *node.host_uses]
 
 
 def hosts_of(nodes: Iterable[Node]) -> dict[str, list[HostUse]]:
@@ -81,11 +79,12 @@ def _overlap(network: Network, subnet: str, hosts: Hosts) -> Overlap | None:
     listed = [_on_host(name, found) for name, found in list((vital or hit).items())[:NAMED]]
     more = len(vital or hit) - NAMED
     where = ", ".join(listed) + (f" and addresses of {more} more host{'s' * (more > 1)}" if more > 0 else "")
-    effect = (
-        f"covers {where}: a host with this network would lose that address"
-        if vital
-        else f"overlaps {where}: a host with this network cannot reach other machines in {subnet}"
-    )
+    if vital:
+        effect = f"covers {where}, which the network would cut off"
+    elif any(found[0].kind == NETWORK for found in hit.values()):
+        effect = f"overlaps {where}: an engine refuses a network that overlaps one of its own"
+    else:
+        effect = f"overlaps {where}: a host with this network cannot reach other machines in {subnet}"
     problem = f"subnet {subnet} of network {network.spec.name} {effect}"
     return Overlap(network.spec.name, bool(vital), problem, _remedy(network))
 

@@ -25,11 +25,13 @@ from swarm_agent.model import limits
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.base import public
 from swarm_agent.model.errors import BadRequest, InvalidArgument
+from swarm_agent.model.host_use import MEMBER, HostUse, bounded, valid
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Cluster, JoinTokens, ManagerStatus, Network, Node, NodeDescription, NodeStatus
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import EncryptionConfig, NetworkSpec, NodeSpec
+from swarm_agent.network.kernel import host_use
 from swarm_agent.pki import authority, locking
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -129,6 +131,9 @@ def begin(settings: InitRequest, where: Resolved, hostname: str, rng: random.Ran
         raise InvalidArgument("cannot create a cluster from a CA certificate without its key")
     state = first_manager(where, new_id(rng), new_id(rng))
     first = found(settings, state, hostname, root, rng)
+    # The ingress network gets its subnet before this node's first session.
+    own = [HostUse(MEMBER, where.data_path), *host_use.read()]
+    first = first._replace(node=replace(first.node, host_uses=bounded(valid(own))))
     key, identity = authority.new_key(), Identity(state.node_id, "manager", state.cluster_id)
     cert = root.issue(authority.new_signing_request(key), identity, now, datetime.timedelta(days=90))
     certificate = NodeCertificate(root.cert, cert, key)

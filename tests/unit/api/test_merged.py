@@ -278,7 +278,13 @@ async def test_an_overlay_shows_this_hosts_containers(swarm: Door, engine: HttpE
     assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {}
     engine.networks[-1]["IPAM"] = {"Config": [{"Subnet": "10.0.1.0/24", "Gateway": "10.0.1.2"}]}
     assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {}
-    engine.networks[-1]["Containers"] = {"c1": {"Name": "web.1"}}
+    empty = engine._answer
+
+    async def with_a_container(request: Any, path: str) -> Any:
+        answer = await empty(request, path)
+        return answer | {"Containers": {"c1": {"Name": "web.1"}}} if path.startswith("/networks/") else answer
+
+    engine._answer = with_a_container
     assert (await swarm.call("GET", "/networks/back"))[1]["Containers"] == {
         "c1": {"Name": "web.1"},
         "lb-back": {

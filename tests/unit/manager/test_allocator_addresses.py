@@ -88,12 +88,12 @@ def test_every_node_gets_an_address_on_ingress_and_on_networks_of_its_tasks() ->
     placed = task(web)
     world = World(Cluster(id="c"), INGRESS, net, web, *nodes, placed)
     world.plan()
-    assert world.get(nodes[0]).attachments == {"ing": "10.0.0.2/24"}
-    assert world.get(nodes[1]).attachments == {"ing": "10.0.0.3/24"}
+    assert world.get(nodes[0]).attachments == {"ing": "10.57.0.2/24"}
+    assert world.get(nodes[1]).attachments == {"ing": "10.57.0.3/24"}
     world.put(replace(world.get(placed), node_id="n2", status=TaskStatus(state=TaskState.ASSIGNED)))
     world.plan()
-    assert world.get(nodes[0]).attachments == {"ing": "10.0.0.2/24"}
-    assert world.get(nodes[1]).attachments == {"ing": "10.0.0.3/24", "net-front": "10.0.1.4/24"}
+    assert world.get(nodes[0]).attachments == {"ing": "10.57.0.2/24"}
+    assert world.get(nodes[1]).attachments == {"ing": "10.57.0.3/24", "net-front": "10.57.1.4/24"}
 
 
 def test_a_node_releases_an_unused_address_after_a_delay() -> None:
@@ -163,12 +163,12 @@ def test_after_a_refused_allocation_a_network_uses_its_new_subnet() -> None:
     net, web = network("front"), service("web", "front", mode="dnsrr")
     world = World(Cluster(id="c"), net)
     refused = list(world.core.plan(10, NOW))
-    world.put(network("taker", "10.0.0.0/24"))
+    world.put(network("taker", "10.57.0.0/24"))
     world.refuse(*refused, stored=net)
     placed = task(web)
     world.put(web, placed)
     world.plan()
-    assert world.address(placed) == "10.0.1.2/24"
+    assert world.address(placed) == "10.57.1.2/24"
 
 
 def test_an_address_is_not_free_until_its_release_is_stored() -> None:

@@ -37,11 +37,11 @@ def test_a_service_has_one_vip_on_each_network_and_on_ingress_when_it_publishes(
     world = World(Cluster(id="c"), INGRESS, net, web, wanted)
     world.plan()
     assert [vip.network_id for vip in world.get(web).endpoint.virtual_ips] == ["ing", "net-front"]
-    assert world.vips(web) == ["10.0.0.2/24", "10.0.1.2/24"]
+    assert world.vips(web) == ["10.57.0.2/24", "10.57.1.2/24"]
     got = world.get(wanted)
     assert [(each.network.id, each.addresses) for each in got.networks_attachments] == [
-        ("ing", ["10.0.0.3/24"]),
-        ("net-front", ["10.0.1.3/24"]),
+        ("ing", ["10.57.0.3/24"]),
+        ("net-front", ["10.57.1.3/24"]),
     ]
     assert got.networks_attachments[1].network == world.get(net)
     assert got.endpoint == world.get(web).endpoint
@@ -54,7 +54,7 @@ def test_dnsrr_has_no_vip() -> None:
     world = World(Cluster(id="c"), net, web, wanted)
     world.plan()
     assert world.vips(web) == []
-    assert world.address(wanted) == "10.0.0.2/24"
+    assert world.address(wanted) == "10.57.0.2/24"
 
 
 def test_ports_are_chosen_from_30000_by_protocol_and_survive_an_update() -> None:

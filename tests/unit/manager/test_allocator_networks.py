@@ -8,7 +8,9 @@ import random
 import pytest
 
 from swarm_agent.manager.allocator.networks import VXLAN_OPTION, complete_ipam, ipv4
-from swarm_agent.manager.allocator.pools import AddressPool, NumberPool, SubnetPool, bounds, to_text
+from swarm_agent.manager.allocator.pools import AddressPool, NumberPool, to_text
+from swarm_agent.manager.allocator.subnets import SubnetPool
+from swarm_agent.model.host_use import span
 from swarm_agent.model.objects import Cluster, Endpoint, Network, Node, NodeStatus
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions, NetworkSpec
 from swarm_agent.model.states import TaskState
@@ -65,19 +67,20 @@ def test_addresses_stay_in_the_range_that_the_user_gave() -> None:
 @pytest.mark.parametrize(
     ("held", "expected"),
     [
-        ([], "10.0.0.0/24"),
-        (["10.0.0.0/24"], "10.0.1.0/24"),
-        (["10.0.0.0/24", "10.0.2.0/24"], "10.0.1.0/24"),
-        (["10.0.0.77/32"], "10.0.1.0/24"),
-        (["10.0.0.0/15", "10.2.0.128/25"], "10.2.1.0/24"),
+        ([], "10.57.0.0/24"),
+        (["10.57.0.0/24"], "10.57.1.0/24"),
+        (["10.57.0.0/24", "10.57.2.0/24"], "10.57.1.0/24"),
+        (["10.57.0.77/32"], "10.57.1.0/24"),
+        (["10.56.0.0/15", "10.58.0.128/25"], "10.58.1.0/24"),
+        (["10.32.0.0/11", "10.64.0.0/10", "10.128.0.0/9"], "10.0.0.0/24"),
         (["10.0.0.0/8"], None),
-        (["192.168.0.0/16"], "10.0.0.0/24"),
+        (["192.168.0.0/16"], "10.57.0.0/24"),
     ],
 )
 def test_the_first_subnet_that_overlaps_nothing_is_taken(held: list[str], expected: str | None) -> None:
     pool = SubnetPool()
     for subnet in held:
-        pool.hold(bounds(subnet))
+        pool.hold(span(subnet))
     assert pool.peek() == expected
 
 
@@ -89,7 +92,7 @@ def test_subnets_agree_with_a_plain_search(seed: int) -> None:
     sizes = [(0x0A000000 + rng.randrange(1024), rng.randrange(25, 33)) for _ in range(9)]
     held = [ipaddress.IPv4Network(size, strict=False) for size in sizes]
     for each in held:
-        pool.hold(bounds(str(each)))
+        pool.hold(span(str(each)))
     candidates = [part for whole in pools for part in ipaddress.IPv4Network(whole).subnets(new_prefix=26)]
     free = [str(each) for each in candidates if not any(each.overlaps(other) for other in held)]
     assert pool.peek() == next(iter(free), None)
@@ -113,9 +116,9 @@ def test_networks_get_the_next_subnet_a_gateway_and_a_vni() -> None:
     world.plan()
     subnets = {each.spec.name: ipv4(world.get(each)) for each in (INGRESS, first, second)}
     assert subnets == {
-        "ingress": IPAMConfig(subnet="10.0.0.0/24", gateway="10.0.0.1"),
-        "a": IPAMConfig(subnet="10.0.1.0/24", gateway="10.0.1.1"),
-        "b": IPAMConfig(subnet="10.0.2.0/24", gateway="10.0.2.1"),
+        "ingress": IPAMConfig(subnet="10.57.0.0/24", gateway="10.57.0.1"),
+        "a": IPAMConfig(subnet="10.57.1.0/24", gateway="10.57.1.1"),
+        "b": IPAMConfig(subnet="10.57.2.0/24", gateway="10.57.2.1"),
     }
     assert [world.get(each).driver_state.options[VXLAN_OPTION] for each in (INGRESS, first, second)] == [
         "4097",
@@ -126,11 +129,11 @@ def test_networks_get_the_next_subnet_a_gateway_and_a_vni() -> None:
 
 
 def test_the_users_subnet_is_kept_and_nothing_else_overlaps_it() -> None:
-    chosen, free = network("chosen", "10.0.0.0/16"), network("free")
+    chosen, free = network("chosen", "10.57.0.0/16"), network("free")
     world = World(Cluster(id="c"), chosen, free)
     world.plan()
-    assert ipv4(world.get(chosen)) == IPAMConfig(subnet="10.0.0.0/16", gateway="10.0.0.1")
-    assert ipv4(world.get(free)) == IPAMConfig(subnet="10.1.0.0/24", gateway="10.1.0.1")
+    assert ipv4(world.get(chosen)) == IPAMConfig(subnet="10.57.0.0/16", gateway="10.57.0.1")
+    assert ipv4(world.get(free)) == IPAMConfig(subnet="10.58.0.0/24", gateway="10.58.0.1")
 
 
 def test_the_clusters_own_pools_are_used_and_may_run_out() -> None:
@@ -199,9 +202,9 @@ def test_a_vxlan_id_is_reused_only_after_the_last_task_of_its_old_network_has_en
 
 
 def test_no_overlay_covers_the_hosts_own_addresses() -> None:
-    world = World(Cluster(id="c"), Node(id="n", status=NodeStatus(addr="10.0.0.9")), INGRESS)
+    world = World(Cluster(id="c"), Node(id="n", status=NodeStatus(addr="10.57.0.9")), INGRESS)
     world.plan()
-    assert ipv4(world.get(INGRESS)) == IPAMConfig(subnet="10.0.1.0/24", gateway="10.0.1.1")
+    assert ipv4(world.get(INGRESS)) == IPAMConfig(subnet="10.57.1.0/24", gateway="10.57.1.1")
 
 
 def test_a_removed_networks_subnet_is_kept_until_its_last_task_has_ended() -> None:
@@ -215,11 +218,11 @@ def test_a_removed_networks_subnet_is_kept_until_its_last_task_has_ended() -> No
     first, second = network("first"), network("second")
     world.put(first)
     world.plan()
-    assert ipv4(world.get(first)).subnet == "10.0.1.0/24"
+    assert ipv4(world.get(first)).subnet == "10.57.1.0/24"
     world.end(running)
     world.put(second)
     world.plan()
-    assert ipv4(world.get(second)).subnet == "10.0.0.0/24"
+    assert ipv4(world.get(second)).subnet == "10.57.0.0/24"
 
 
 def test_a_network_of_another_driver_has_neither_addresses_nor_vni() -> None:

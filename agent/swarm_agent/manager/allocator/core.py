@@ -40,9 +40,10 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
 from .networks import Shortage, allocated, is_allocated, with_ipv6
-from .pools import DEFAULT_POOL, DEFAULT_SUBNET_SIZE, to_int
+from .pools import to_int
 from .ports import PortTable, assign, complete, declared, is_ingress, published
 from .reservations import NodeNetworks, Reservations
+from .subnets import DEFAULT_POOL, DEFAULT_SUBNET_SIZE
 
 PENDING = "pending task scheduling"
 

@@ -8,7 +8,8 @@ from swarm_agent.model.dualstack import DualStack, dual_stack, ipv4_config, ipv6
 from swarm_agent.model.objects import OVERLAY, Network, NetworkDriverState
 from swarm_agent.model.specs import Driver, IPAMConfig, IPAMOptions
 
-from .pools import LAST_VNI, MESH_VNI, AddressPool, NumberPool, SubnetPool, to_text
+from .pools import LAST_VNI, MESH_VNI, AddressPool, NumberPool, to_text
+from .subnets import SubnetPool
 
 VXLAN_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 IPAM_SERIAL = "com.docker.network.ipam.serial"

@@ -1,24 +1,20 @@
-"""Pools of addresses, subnets and network numbers.
+"""Pools of addresses and network numbers.
 
 Pools are built from the objects in the store, so a deleted object holds nothing. Entries are reference-counted: a
 service and each of its tasks hold the VIP, which is free when the last holder has ended.
 
 Addresses are allocated round-robin, so a freed address is reused last: hosts may learn of its release later than the
-manager. Subnets are allocated lowest first, as in Swarm.
+manager.
 """
 
 from __future__ import annotations
 
-import functools
 import ipaddress
 from collections import Counter
 from collections.abc import Iterable
 from typing import Generic, TypeVar
 
 from swarm_agent.model.addresses import reserved_range
-
-DEFAULT_POOL = ("10.0.0.0/8",)
-DEFAULT_SUBNET_SIZE = 24
 
 FIRST_VNI, LAST_VNI = 4097, (1 << 24) - 1
 """Range of automatically allocated VNIs. Swarm's overlays start there too. Users may request lower ones."""
@@ -117,37 +113,3 @@ class AddressPool(NumberPool):
     def text(self, number: int) -> str:
         """The address with prefix length, as objects hold it: "10.0.1.5/24"."""
         return f"{to_text(number)}/{self.prefix}"
-
-
-class SubnetPool(Pool[tuple[int, int]]):
-    """Allocates fixed-size subnets from the cluster's default address pools. A held entry is the `bounds` of any
-    subnet, or of a single address that no subnet may contain."""
-
-    def __init__(self, pools: Iterable[str] = DEFAULT_POOL, size: int = DEFAULT_SUBNET_SIZE) -> None:
-        super().__init__()
-        self.set_pools(pools, size)
-
-    def set_pools(self, pools: Iterable[str], size: int) -> None:
-        """Set the pools and the prefix length for future subnets."""
-        self._pools = [ipaddress.IPv4Network(pool, strict=False) for pool in pools]
-        self._size = size
-
-    def peek(self) -> str | None:
-        """Return the first free subnet without holding it, or None if the pools are exhausted."""
-        held = sorted(self.held)
-        for pool in self._pools:
-            prefix = max(self._size, pool.prefixlen)
-            size, candidate = 1 << (32 - prefix), int(pool.network_address)
-            for first, last in held:
-                if first < candidate + size and last >= candidate:
-                    candidate = (last // size + 1) * size
-            if candidate <= int(pool.broadcast_address):
-                return f"{to_text(candidate)}/{prefix}"
-        return None
-
-
-@functools.lru_cache(4096)
-def bounds(subnet: str) -> tuple[int, int]:
-    """The first and the last address of an IPv4 subnet. Raises ValueError."""
-    network = ipaddress.IPv4Network(subnet, strict=False)
-    return int(network.network_address), int(network.broadcast_address)

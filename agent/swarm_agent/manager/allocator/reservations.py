@@ -2,7 +2,7 @@
 
 * A network holds its subnet and its VNI.
 * A service holds its VIPs.
-* A node holds its own address on each network in use on it.
+* A node holds its own address on each network in use on it, and what its host uses outside the cluster.
 * A task holds its addresses, its service's VIPs, and the subnet and VNI of its networks until it is observed to have
   ended. So removing a service or network does not free resources that a container still uses. Freeing them early causes
   Swarm's leaks and duplicates.
@@ -10,17 +10,19 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections import defaultdict
 from typing import Any
 
 from swarm_agent.model.dualstack import dual_stack, ipv6_config
+from swarm_agent.model.host_use import span
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
+from swarm_agent.model.overlaps import uses_of
 from swarm_agent.model.specs import IPAMConfig
 
 from .networks import held_vni, ipv4
 from .node_demand import ADDRESSED, UNPLACED, USING, NodeDemand
-from .pools import FIRST_VNI, LAST_VNI, AddressPool, NumberPool, Pool, SubnetPool, bounds, to_int
+from .pools import FIRST_VNI, LAST_VNI, AddressPool, NumberPool, Pool, to_int
+from .subnets import SubnetPool
 
 Holder = Network | Service | Node | Task
 
@@ -126,8 +128,7 @@ class Reservations:
         claims: list[Claim] = [(self.pools[id_], number) for id_, number in addresses(obj) if id_ in self.pools]
         networks = [obj] if isinstance(obj, Network) else []
         if isinstance(obj, Node):
-            with contextlib.suppress(ValueError):  # it has no address yet, or an IPv6 address
-                claims.append((self.subnets, bounds(obj.status.addr)))  # no overlay may cover a host's address
+            claims += self.subnets.claims_of_host(uses_of(obj))
             claims += [(self.demand, (role, id_, obj.id)) for id_ in obj.attachments for role in (USING, ADDRESSED)]
         elif isinstance(obj, Task) and obj.networks_attachments and not obj.status.state.is_terminal:
             networks = [attachment.network for attachment in obj.networks_attachments]
@@ -138,7 +139,7 @@ class Reservations:
         for network in networks:
             config, number = ipv4(network), held_vni(network)
             if config is not None:
-                claims.append((self.subnets, bounds(config.subnet)))
+                claims.append((self.subnets, span(config.subnet)))
             if number is not None:
                 claims.append((self.vnis, number))
         return claims

@@ -6,9 +6,10 @@ import ipaddress
 import random
 
 from swarm_agent.manager.allocator.networks import VXLAN_OPTION, held_vni, read_vni
-from swarm_agent.manager.allocator.pools import DEFAULT_SUBNET_SIZE, LAST_VNI, MESH_VNI
+from swarm_agent.manager.allocator.pools import LAST_VNI, MESH_VNI
 from swarm_agent.manager.allocator.ports import needs_ingress
-from swarm_agent.model import limits, predefined
+from swarm_agent.manager.allocator.subnets import DEFAULT_SUBNET_SIZE
+from swarm_agent.model import limits, overlaps, predefined
 from swarm_agent.model.dualstack import dual_stack, ipv4_config
 from swarm_agent.model.encryption import OPTION, can_encrypt
 from swarm_agent.model.errors import (
@@ -88,7 +89,10 @@ def create_network(tx: Tx, request: NetworkCreateRequest, rng: random.Random) ->
         ipam_options=ipam,
         scope="swarm",
     )
-    return tx.create(Network(id=new_id(rng), spec=spec))
+    network = Network(id=new_id(rng), spec=spec)
+    if overlaps.subnets_of(network):
+        overlaps.check_new(network, overlaps.hosts_of(tx.all(Node)))
+    return tx.create(network)
 
 
 def _check_vxlan_id(tx: Tx, request: NetworkCreateRequest) -> None:

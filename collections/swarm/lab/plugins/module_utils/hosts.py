@@ -51,7 +51,7 @@ _WATCHERS_PER_HOST = 16
 _TEST_HOSTS = 14  # in the four labs of `make test-deep`
 # Each host has this many hosts in /etc/hosts, so that it can also resolve hosts that are added later.
 _NAMED_HOSTS = 9
-_RESOLVER = "127.0.0.1"
+_RESOLVER = "10.0.0.2"  # in the neighbour network that `lab-neighbours` builds inside each host
 
 
 @dataclass(frozen=True, slots=True)

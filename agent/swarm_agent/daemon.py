@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from swarm_agent import audit
+from swarm_agent import activation, audit
 from swarm_agent.api.engine_queries import EngineClient
-from swarm_agent.api.frontdoor import FrontDoor, listen
+from swarm_agent.api.frontdoor import FrontDoor
+from swarm_agent.api.listener import ListenError, listening
 from swarm_agent.api.message import Request
 from swarm_agent.api.metrics_port import serve_metrics
 from swarm_agent.identity import settings as node_settings
@@ -34,18 +35,8 @@ log = logging.getLogger("swarm_agent")
 
 FATAL_TIMEOUT = 15.0  # seconds for an orderly stop after a fatal failure
 STOP_TIMEOUT = 30.0  # seconds for any other orderly stop, so that a hanging part does not block a restart
-
-
-def notify(message: str) -> None:
-    """Send a status message to systemd (sd_notify)."""
-    address = os.environ.get("NOTIFY_SOCKET", "")
-    if not address:
-        return
-    if address.startswith("@"):
-        address = "\0" + address[1:]
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as endpoint:
-        endpoint.connect(address)
-        endpoint.sendall(message.encode())
+REQUEST_GRACE = 2.0  # seconds for accepted requests at a stop; an open stream delays the stop by this much
+STORED_GRACE = 10.0  # seconds until stored sockets that nobody serves are closed, so that their clients fail fast
 
 
 def give_up_after(seconds: float, code: int) -> None:
@@ -85,7 +76,12 @@ async def open_metrics(node: ClusterNode, address: str) -> asyncio.Server | None
 
 
 async def run(settings: Settings) -> int:
-    """Run the agent; returns the exit code."""
+    """Run the agent; returns the exit code. Raises ListenError and StateError."""
+    with listening(settings.socket, settings.socket_group) as listener:
+        return await serve(settings, listener)
+
+
+async def serve(settings: Settings, listener: socket.socket) -> int:
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[int] = loop.create_future()
 
@@ -102,7 +98,7 @@ async def run(settings: Settings) -> int:
     engine = Engine(str(settings.engine_socket))
     node = ClusterNode(settings, engine, api=serve_forwarded, on_fatal=fatal)
     front_engine = EngineClient(str(settings.engine_socket))
-    door = FrontDoor(node, front_engine, listen(settings.socket, settings.socket_group))
+    door = FrontDoor(node, front_engine, listener)
     await node.start()
     metrics = await open_metrics(node, settings.metrics_addr)
     # As with dockerd, requests and systemd wait until the node is active in its cluster.
@@ -111,16 +107,17 @@ async def run(settings: Settings) -> int:
     settling.cancel()
     if not ended.done():
         await door.start()
-        notify("READY=1")
+        activation.notify("READY=1")
+        loop.call_later(STORED_GRACE, activation.drop_untaken)
         log.info("serving %s", settings.socket)
     code = await ended
     patience = FATAL_TIMEOUT if code else STOP_TIMEOUT
     loop.call_later(patience - 1, log_pending_tasks)
     give_up_after(patience, code)
-    notify("STOPPING=1")
+    activation.notify("STOPPING=1")
     if metrics is not None:
         metrics.close()
-    await door.stop()
+    await door.stop(REQUEST_GRACE)
     await node.stop()
     await front_engine.close()
     await engine.close()
@@ -130,11 +127,14 @@ async def run(settings: Settings) -> int:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="swarm-agent", description="Run the cluster agent on this host.")
     parser.add_argument("--config", type=Path, default=DEFAULT_FILE, help="settings file (default: %(default)s)")
+    parser.add_argument("--check", action="store_true", help="check the settings file and exit")
     arguments = parser.parse_args()
     try:
         settings = node_settings.load(arguments.config)
     except SettingsError as error:
         sys.exit(f"swarm-agent: {error}")
+    if arguments.check:
+        return
     # The log format omits thread, process and source location. Collecting them costs more than writing the line.
     for detail in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks", "_srcfile"):
         setattr(logging, detail, None)
@@ -145,5 +145,5 @@ def main() -> None:
     )
     try:
         sys.exit(asyncio.run(run(settings)))
-    except StateError as error:
+    except (ListenError, StateError) as error:
         sys.exit(f"swarm-agent: {error}")

@@ -48,7 +48,10 @@ class EngineGone(EngineError):
 
 
 class _Connector(aiohttp.BaseConnector):
-    """Calls `connect` to open a new connection for each request."""
+    """Calls `connect` to open a new connection for each request.
+
+    aiohttp has no public hook for this. tests/unit/api/test_engine_connector.py pins what we assume of it.
+    """
 
     def __init__(self, connect: Connect) -> None:
         super().__init__(limit=0, force_close=True)
@@ -58,7 +61,8 @@ class _Connector(aiohttp.BaseConnector):
         self, req: aiohttp.ClientRequest, traces: list[Any], timeout: aiohttp.ClientTimeout
     ) -> ResponseHandler:
         sock = await self._connect_engine()
-        _, protocol = await asyncio.get_running_loop().create_connection(self._factory, sock=sock)
+        loop = asyncio.get_running_loop()
+        _, protocol = await loop.create_connection(lambda: ResponseHandler(loop), sock=sock)
         return protocol
 
 

@@ -1,32 +1,29 @@
-"""The cluster's API on top of a manager's store, and its routing table.
+"""The cluster's API on top of a manager's store.
 
 Every manager serves reads from its own copy, after it confirms that the copy is current. Only the leader can write:
-other managers forward the `Request` to it, and its management plane calls `handle`. Requests that match no route here
-or in local.py go to the engine.
+other managers forward the `Request` to it, and its management plane calls `handle`. routes.py names the handlers.
 """
 
 from __future__ import annotations
 
 import asyncio
+import importlib
 import re
-from functools import partial
 
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import networks, page_tokens, services
+from swarm_agent.manager.control import services
 from swarm_agent.model import predefined
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError, Forbidden
-from swarm_agent.model.objects import Config, Node, Secret, Task
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.node.manager_role import ManagerRole
 
-from . import images, objects, operations
-from .context import Context, Handler, LocalContext, match
+from . import images, routes
+from .context import Context, Handler, LocalContext
 from .engine_queries import EngineClient
-from .message import EMPTY, Request, Response, error_response, failure
-from .objects import change, inspect
+from .message import Request, Response, error_response, failure
 
 TIMEOUT = 20.0
 """Seconds for one request to the managers, as in Swarm."""
@@ -35,52 +32,22 @@ TIMEOUT_TEXT = "rpc error: code = DeadlineExceeded desc = context deadline excee
 
 _SERVICE_CHANGE = re.compile(r"/services/(?:create|[^/]+/update)")
 
-CLUSTER: dict[tuple[str, str], Handler] = {
-    ("GET", "/swarm"): objects.inspect_swarm,
-    ("POST", "/swarm/update"): objects.update_swarm,
-    ("GET", "/swarm/unlockkey"): objects.unlock_key,
-    ("GET", "/services"): objects.list_services,
-    ("POST", "/services/create"): objects.create_service,
-    ("GET", "/services/{id}"): objects.inspect_service,
-    ("POST", "/services/{id}/update"): objects.update_service,
-    ("DELETE", "/services/{id}"): change(services.remove_service, EMPTY),
-    ("GET", "/tasks"): objects.list_tasks,
-    ("GET", "/tasks/{id}"): partial(inspect, Task),
-    ("GET", "/nodes"): objects.list_nodes,
-    ("GET", "/nodes/{id}"): partial(inspect, Node),
-    ("POST", "/nodes/{id}/update"): objects.update_node,
-    ("DELETE", "/nodes/{id}"): objects.remove_node,
-    ("GET", "/secrets"): partial(objects.list_secrets, Secret),
-    ("POST", "/secrets/create"): partial(objects.create_secret, Secret),
-    ("GET", "/secrets/{id}"): partial(inspect, Secret),
-    ("POST", "/secrets/{id}/update"): partial(objects.update_secret, Secret),
-    ("DELETE", "/secrets/{id}"): objects.remove_secret(Secret),
-    ("GET", "/configs"): partial(objects.list_secrets, Config),
-    ("POST", "/configs/create"): partial(objects.create_secret, Config),
-    ("GET", "/configs/{id}"): partial(inspect, Config),
-    ("POST", "/configs/{id}/update"): partial(objects.update_secret, Config),
-    ("DELETE", "/configs/{id}"): objects.remove_secret(Config),
-    ("GET", "/swarm-agent/v1/explain/{id}"): operations.explain_object,
-    ("POST", "/swarm-agent/v1/rebalance"): operations.rebalance,
-    ("POST", "/swarm-agent/v1/services/{id}/pause"): change(partial(services.pause_update, pause=True), EMPTY),
-    ("POST", "/swarm-agent/v1/services/{id}/continue"): change(partial(services.pause_update, pause=False), EMPTY),
-    ("POST", "/swarm-agent/v1/images/push"): images.push_image,
-    ("GET", "/swarm-agent/v1/page-tokens"): operations.list_tokens,
-    ("POST", "/swarm-agent/v1/page-tokens"): operations.create_token,
-    ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): change(page_tokens.remove),
-    # These calls also concern the engine's networks, so they arrive through networks.py.
-    ("POST", "/networks/create"): objects.create_network,
-    ("POST", "/networks/prune"): objects.prune_networks,
-    ("DELETE", "/networks/{id}"): change(networks.remove_network),
-}
+
+def _load(name: str) -> Handler:
+    module, _, attribute = name.partition(".")
+    handler: Handler = getattr(importlib.import_module(f"swarm_agent.api.{module}"), attribute)
+    return handler
+
+
+HANDLERS = {route.on_manager: _load(route.on_manager) for route in routes.ROUTES.values() if route.on_manager}
 
 
 async def handle(manager: ManagerRole | ClusterError, request: Request) -> Response:
     """Handle a request on a manager's store. Failures become error responses. Unknown paths get 404."""
-    found = match(CLUSTER, request.method, request.path)
-    if found is None:
+    found = routes.find(request.method, request.path)
+    if found is None or not found[0].on_manager:
         return error_response(404, "page not found")
-    handler, term = found
+    handler, term = HANDLERS[found[0].on_manager], found[1]
     try:
         async with asyncio.timeout(TIMEOUT):
             return await handler(Context(request, term, manager))

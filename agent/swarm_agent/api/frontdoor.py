@@ -8,13 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import grp
 import logging
-import os
 import socket
 from collections.abc import Callable
 from functools import cache, partial
-from pathlib import Path
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from msgspec.structs import replace
@@ -25,10 +23,11 @@ from swarm_agent.engine import EngineGone, connect
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.node.cluster_node import ClusterNode
 
-from . import http1, local
+from . import http1, routes
 from .context import LocalContext, LocalHandler
 from .engine_queries import EngineClient
 from .http1 import RequestHead
+from .listener import listen as listen
 from .message import Request, Response, Stream, error_response, failure, parse_query
 from .proxy import hang_up, linger, splice
 from .remote import RemoteContainers, RemoteTarget
@@ -36,54 +35,70 @@ from .versions import ApiVersion, check_version, split_version
 
 log = logging.getLogger(__name__)
 
-BACKLOG = 1024
+ACCEPT_RETRY = 1.0  # seconds, after an error such as too many open files
 USER = "x-swarm-user"
 """Header that names the end user for the audit log. Set by programs that act for a user, such as the web page."""
 
 
 class FrontDoor:
-    """Serves the API of `node` and its engine on a socket from `listen`. Requests wait until `start`."""
+    """Serves the API of `node` and its engine on a socket from listener.py. Requests wait until `start`."""
 
     def __init__(self, node: ClusterNode, engine: EngineClient, listener: socket.socket) -> None:
         self._node = node
         self._engine = engine
         self._remote = RemoteContainers(node, engine)
         self._socket = listener
-        self._path = Path(listener.getsockname())
-        self._server: asyncio.AbstractServer | None = None
+        self._accepting: asyncio.Task[None] | None = None
         self._connections: set[asyncio.Task[None]] = set()
+        self._idle: set[asyncio.Task[Any] | None] = set()  # connections between two requests
+        self._stopping = False
 
     async def start(self) -> None:
         """Start serving requests."""
-        self._server = await asyncio.start_unix_server(
-            self._accepted, sock=self._socket, limit=http1.MAX_HEAD, backlog=BACKLOG
-        )
+        self._accepting = asyncio.create_task(self._accept(), name="front-door-accept")
         with contextlib.suppress(EngineGone):
             await self._engine.call("GET", "/_ping")  # learn the engine's version before the first request
-        log.info("API available at %s", self._path)
 
-    async def stop(self) -> None:
-        if self._server is not None:
-            self._server.close()
-        else:
-            self._socket.close()
+    async def stop(self, grace: float = 0.0) -> None:
+        """Accept no more connections, and give accepted requests `grace` seconds to finish."""
+        self._stopping = True
+        await end(self._accepting)
+        self._socket.close()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(grace):
+                while busy := self._connections - self._idle:
+                    await asyncio.wait(busy)
         await end(*self._connections)
-        with contextlib.suppress(OSError):
-            self._path.unlink()
 
-    def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        spawn(self._connections, self._connection(reader, writer), "front-door")
+    async def _accept(self) -> None:
+        """Accept connections. asyncio's server would lose one that arrives while it closes."""
+        loop, waiting = asyncio.get_running_loop(), asyncio.Event()
+        while True:
+            try:
+                spawn(self._connections, self._connection(self._socket.accept()[0]), "front-door")
+            except BlockingIOError:
+                waiting.clear()
+                loop.add_reader(self._socket, waiting.set)
+                try:
+                    await waiting.wait()
+                finally:
+                    loop.remove_reader(self._socket)
+            except OSError as error:
+                log.error("cannot accept an API connection: %s", error)
+                await asyncio.sleep(ACCEPT_RETRY)
 
-    async def _connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _connection(self, sock: socket.socket) -> None:
+        reader, writer = await asyncio.open_unix_connection(sock=sock, limit=http1.MAX_HEAD)
         peer = cache(partial(audit.peer_of, writer.get_extra_info("socket")))
         try:
-            while await self._request(reader, writer, peer):
-                pass
+            while await self._request(reader, writer, peer) and not self._stopping:
+                self._idle.add(asyncio.current_task())
         except (ConnectionError, asyncio.IncompleteReadError):
             pass  # the client is gone
         except Exception:
             log.exception("an API connection failed")
         finally:
+            self._idle.discard(asyncio.current_task())
             writer.close()
 
     async def _request(
@@ -94,12 +109,13 @@ class FrontDoor:
             head = await http1.read_head(reader)
             if head is None:
                 return False
+            self._idle.discard(asyncio.current_task())
             caller = "" if head.method in audit.READING else peer()
             if caller and head.get(USER):
                 caller += f" for {head.get(USER)[:64]!r}"
             url = urlsplit(head.target)
             asked, path = split_version(unquote(url.path))
-            found = local.route(self._node, head.method, path, url.query)
+            found = routes.route(self._node, head.method, path, url.query)
             if found is None:
                 target = await self._remote.route(head.method, path)
                 if target is None or isinstance(target, RemoteTarget):
@@ -141,7 +157,7 @@ class FrontDoor:
         try:
             request = replace(request, version=check_version(asked, self._engine.version))
             context = LocalContext(request, term, self._node, self._engine)
-            if handler is local.ask_cluster:
+            if handler is routes.ask_cluster:
                 return await handler(context)
             with self._engine.serving(request.method):
                 return await handler(context)
@@ -193,35 +209,8 @@ class FrontDoor:
             headers["Content-Type"] = response.content_type
         if response.status != 204:
             headers["Content-Length"] = str(len(body))
-        if head is None or not head.keep_alive:
+        if head is None or not head.keep_alive or self._stopping:
             headers["Connection"] = "close"
         elif head.minor == 0:
             headers["Connection"] = "keep-alive"  # without this, HTTP/1.0 clients wait for the connection to close
         return http1.response_head(response.status, headers) + body
-
-
-def listen(path: Path, group: str) -> socket.socket:
-    """Listen on a unix socket at `path` for root and `group`. Replaces a stale socket left by a dead process. Raises
-    OSError if another process serves the socket or the folder is not writable."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    if path.is_socket():
-        with socket.socket(socket.AF_UNIX) as probe:
-            try:
-                probe.connect(str(path))
-            except OSError:
-                path.unlink()
-            else:
-                raise OSError(f"another process serves {path}; is the agent running already?")
-    sock = socket.socket(socket.AF_UNIX)
-    before = os.umask(0o117)
-    try:
-        sock.bind(str(path))
-    except OSError:
-        sock.close()
-        raise
-    finally:
-        os.umask(before)
-    with contextlib.suppress(KeyError, PermissionError):  # no such group here: root only
-        os.chown(path, -1, grp.getgrnam(group).gr_gid)
-    sock.listen(BACKLOG)
-    return sock

@@ -15,12 +15,13 @@ from http import HTTPStatus
 
 import msgspec
 
+from swarm_agent.model import limits
 from swarm_agent.model.errors import ClusterError
 
-MAX_HEAD = 256 * 1024
+MAX_HEAD = limits.REQUEST_HEAD.most
 """Maximum bytes in a request head. `docker build` sends the credentials of all registries in one header."""
 
-MAX_BODY = 8 * 1024 * 1024
+MAX_BODY = limits.REQUEST_BODY.most
 """Maximum bytes in a body that we parse. The largest config is 1.4 MB in base64; a log entry holds 1.5 MiB."""
 
 MAX_CHUNK_LINE = 4096

@@ -7,6 +7,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
+from swarm_agent.identity.settings import split_metrics_addr
+
 from . import http1
 from .message import METRICS
 
@@ -18,8 +20,7 @@ Metrics = Callable[[], Awaitable[str]]
 
 async def serve_metrics(metrics: Metrics, address: str) -> asyncio.Server:
     """Serve the text of `metrics()` at HOST:PORT. Raises ValueError, or OSError if the address cannot be bound."""
-    host, _, port = address.rpartition(":")
-    if not host or not port.isdecimal() or not int(port) < 65536:
+    if (where := split_metrics_addr(address)) is None:
         raise ValueError(f"metrics_addr must be HOST:PORT, such as 127.0.0.1:9323, not {address!r}")
     slots = asyncio.Semaphore(MAX_CONNECTIONS)
 
@@ -30,7 +31,7 @@ async def serve_metrics(metrics: Metrics, address: str) -> asyncio.Server:
                     writer.write(await _response(metrics, reader))
                     await writer.drain()
 
-    return await asyncio.start_server(connection, host.strip("[]"), int(port), limit=http1.MAX_HEAD)
+    return await asyncio.start_server(connection, *where, limit=http1.MAX_HEAD)
 
 
 async def _response(metrics: Metrics, reader: asyncio.StreamReader) -> bytes:

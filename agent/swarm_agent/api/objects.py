@@ -9,6 +9,7 @@ import datetime
 import random
 import re
 from collections.abc import Callable
+from functools import partial
 
 from msgspec import Raw
 from msgspec.structs import replace
@@ -19,7 +20,7 @@ from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.manager.orchestrator.defaults import with_defaults
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
-from swarm_agent.model import times
+from swarm_agent.model import overlaps, times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.extensions import read_duration
@@ -128,6 +129,9 @@ async def list_nodes(context: Context) -> Response:
     return json_list([context.store.encoded(node) for node in found])
 
 
+inspect_node = partial(inspect, Node)
+
+
 async def update_node(context: Context) -> Response:
     spec = context.request.json(NodeSpec)
     version = context.request.object_version("node")
@@ -210,6 +214,9 @@ async def create_service(context: Context) -> Response:
     return json_response({"ID": service.id, "Warnings": None}, status=201)
 
 
+remove_service = change(services.remove_service, EMPTY)
+
+
 async def inspect_service(context: Context) -> Response:
     if not context.request.strict_flag("insertDefaults"):
         return await inspect(Service, context)
@@ -266,6 +273,9 @@ async def list_tasks(context: Context) -> Response:
     return json_list(list(map(context.store.encoded, found)))
 
 
+inspect_task = partial(inspect, Task)
+
+
 def _is_up_to_date(view: View, task: Task) -> bool:
     """Whether the task matches its service's current spec. Progress displays wait for this."""
     service = view.get(Service, task.service_id)
@@ -287,14 +297,14 @@ def _wanted(obj: Secret | Config, filters: Filters) -> bool:
     return has_labels(obj.spec.labels, filters.get("label"))
 
 
-async def list_secrets(kind: SecretKind, context: Context) -> Response:
+async def _list(kind: SecretKind, context: Context) -> Response:
     accepted = ("name", "id", "label", "names") if kind is Secret else ("name", "id", "label")
     filters = parse_filters(context.request, accepted)
     view = await context.store.read()
     return json_list([_encoded(context, obj) for obj in view.all(kind) if _wanted(obj, filters)])
 
 
-async def create_secret(kind: SecretKind, context: Context) -> Response:
+async def _create(kind: SecretKind, context: Context) -> Response:
     request = context.request
     spec = request.json(SecretSpec) if kind is Secret else request.json(ConfigSpec)
     if spec.templating is not None and request.version < (1, 37):
@@ -304,7 +314,7 @@ async def create_secret(kind: SecretKind, context: Context) -> Response:
     return json_response({"ID": created.id}, status=201)
 
 
-async def update_secret(kind: SecretKind, context: Context) -> Response:
+async def _update(kind: SecretKind, context: Context) -> Response:
     request = context.request
     spec = request.json(SecretSpec) if kind is Secret else request.json(ConfigSpec)
     version = request.object_version(kind.KIND, detailed=False)
@@ -312,8 +322,15 @@ async def update_secret(kind: SecretKind, context: Context) -> Response:
     return EMPTY
 
 
-def remove_secret(kind: SecretKind) -> Handler:
+def _remove(kind: SecretKind) -> Handler:
     return change(lambda tx, term: secrets.remove(tx, kind, term))
+
+
+list_secrets, list_configs = partial(_list, Secret), partial(_list, Config)
+create_secret, create_config = partial(_create, Secret), partial(_create, Config)
+inspect_secret, inspect_config = partial(inspect, Secret), partial(inspect, Config)
+update_secret, update_config = partial(_update, Secret), partial(_update, Config)
+remove_secret, remove_config = _remove(Secret), _remove(Config)
 
 
 # --- /networks: the cluster's part of the calls in networks.py --------------------------------------------------------
@@ -322,7 +339,11 @@ def remove_secret(kind: SecretKind) -> Handler:
 async def create_network(context: Context) -> Response:
     request = context.request.json(NetworkCreateRequest)
     network = await context.store.update(lambda tx: networks.create_network(tx, request, RNG))
-    return json_response({"Id": network.id, "Warning": ""}, status=201)
+    found = overlaps.find([network], overlaps.hosts_of(context.store.view().all(Node)))
+    return json_response({"Id": network.id, "Warning": "; ".join(one.problem for one in found)}, status=201)
+
+
+remove_network = change(networks.remove_network)
 
 
 async def prune_networks(context: Context) -> Response:

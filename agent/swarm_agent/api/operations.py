@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import time
+from functools import partial
 
-from swarm_agent.manager.control import page_tokens
+from swarm_agent.manager.control import page_tokens, services
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.rebalance import simulate_moves
@@ -24,7 +25,8 @@ from swarm_agent.model.objects import Node, PageToken, Service, Task
 from swarm_agent.store.view import View
 
 from .context import Context
-from .message import Response, json_response
+from .message import EMPTY, Response, json_response
+from .objects import change
 from .remote import tasks_of_slot
 
 _KINDS: dict[str, type[Service] | type[Task] | type[Node]] = {"service": Service, "task": Task, "node": Node}
@@ -93,3 +95,8 @@ async def create_token(context: Context) -> Response:
     token = context.request.json(PageToken)
     await context.store.update(lambda tx: page_tokens.create(tx, token))
     return json_response({"Name": token.name}, status=201)
+
+
+remove_token = change(page_tokens.remove)
+pause_update = change(partial(services.pause_update, pause=True), EMPTY)
+continue_update = change(partial(services.pause_update, pause=False), EMPTY)

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
+import difflib
+import os
 import tomllib
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT, DEFAULT_MANAGEMENT_PORT
 
 BALANCERS = ("auto", "ipvs", "iptables")
+LOG_LEVELS = ("debug", "info", "warning", "error", "critical")
+OTHER_LOG_LEVELS = ("notset", "warn", "fatal")  # Python's further names
+LONGEST_SOCKET = 107  # bytes in the path of a unix socket
+MOST_DAYS = 1_000_000
 DEFAULT_FILE = Path("/etc/swarm-agent/agent.toml")
 
 
@@ -35,6 +43,47 @@ class Settings:
     log_level: str = "info"
 
 
+def split_metrics_addr(address: str) -> tuple[str, int] | None:
+    """The host and port of HOST:PORT, or None for other text."""
+    host, _, port = address.rpartition(":")
+    if host and host.isprintable() and port.isdecimal() and len(port) <= 5 and int(port) < 65536:
+        return host.strip("[]"), int(port)
+    return None
+
+
+def _is_path(text: str) -> bool:
+    return bool(text) and text.isprintable()
+
+
+Rule = tuple[Callable[[Any], object], str]
+"""A test of a value of the right type, and what it demands."""
+
+_FOLDER: Rule = (_is_path, "the path of a folder")
+_SOCKET: Rule = (
+    lambda text: _is_path(text) and len(os.fsencode(text)) <= LONGEST_SOCKET,
+    f"the path of a socket, at most {LONGEST_SOCKET} bytes long",
+)
+_PORT: Rule = (lambda port: 0 < port < 65536, "a port from 1 to 65535")
+
+RULES: dict[str, Rule] = {
+    "socket": _SOCKET,
+    "socket_group": (str.isprintable, "the name of a group"),
+    "engine_socket": (lambda text: _SOCKET[0](text) and "://" not in text, _SOCKET[1] + ", without unix://"),
+    "state_dir": _FOLDER,
+    "run_dir": _FOLDER,
+    "gossip_port": _PORT,
+    "management_port": _PORT,
+    "dns_port": (lambda port: 0 <= port < 65536, "a port from 1 to 65535, or 0 for none"),
+    "metrics_addr": (lambda text: not text or split_metrics_addr(text), "HOST:PORT, such as 127.0.0.1:9323, or empty"),
+    "balancer": (lambda text: text in BALANCERS, f"one of {', '.join(BALANCERS)}"),
+    "unused_image_days": (lambda days: 0 <= days <= MOST_DAYS, f"a number of days from 0 to {MOST_DAYS}"),
+    "log_level": (lambda text: text.lower() in LOG_LEVELS + OTHER_LOG_LEVELS, f"one of {', '.join(LOG_LEVELS)}"),
+}
+DISTINCT = (("socket", "engine_socket"), ("gossip_port", "management_port"), ("gossip_port", "dns_port"),
+            ("management_port", "dns_port"))  # fmt: skip
+"""Settings that cannot share a value."""
+
+
 def load(path: Path = DEFAULT_FILE) -> Settings:
     """Read the file; a missing file means the defaults. Raises SettingsError if it is unreadable or invalid."""
     try:
@@ -48,10 +97,16 @@ def load(path: Path = DEFAULT_FILE) -> Settings:
     defaults = dataclasses.asdict(Settings())
     for key, value in values.items():
         if key not in defaults:
-            raise SettingsError(f"{path}: unknown setting {key!r}; use one of {', '.join(sorted(defaults))}")
+            guess = "".join(f" (did you mean {near}?)" for near in difflib.get_close_matches(key, defaults, n=1))
+            raise SettingsError(f"{path}: unknown setting {key!r}{guess}; use one of {', '.join(sorted(defaults))}")
         wanted = str if isinstance(defaults[key], Path) else type(defaults[key])
         if type(value) is not wanted:
             raise SettingsError(f"{path}: {key} must be of type {wanted.__name__}, not {value!r}")
-    if values.get("balancer", "auto") not in BALANCERS:
-        raise SettingsError(f"{path}: balancer must be one of {', '.join(BALANCERS)}, not {values['balancer']!r}")
-    return Settings(**{key: type(defaults[key])(value) for key, value in values.items()})
+        valid, demand = RULES[key]
+        if not valid(value):
+            raise SettingsError(f"{path}: {key} must be {demand}, not {value!r}")
+    settings = Settings(**{key: type(defaults[key])(value) for key, value in values.items()})
+    for one, other in DISTINCT:
+        if getattr(settings, one) == getattr(settings, other):
+            raise SettingsError(f"{path}: {one} and {other} must differ, but both are {getattr(settings, one)}")
+    return settings

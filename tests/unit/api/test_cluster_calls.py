@@ -9,8 +9,8 @@ from urllib.parse import quote
 
 import pytest
 
-from swarm_agent.api import local
-from swarm_agent.api.cluster import CLUSTER
+from swarm_agent.api import routes
+from swarm_agent.api.cluster import HANDLERS
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Service, Task, TaskStatus, Version
 from swarm_agent.model.specs import TaskSpec
@@ -35,12 +35,18 @@ async def created(door: Door, document: dict[str, Any] | None = None, version: s
     return id_
 
 
-async def test_the_front_door_routes_every_cluster_call(door: Door) -> None:
-    for method, path in CLUSTER:
-        if path.startswith("/networks"):
-            continue  # these pass through networks.py
-        found = local.route(door.node, method, path.replace("{id}", "term"), "")
-        assert found == (local.ask_cluster, ""), f"{method} {path}"
+def test_every_route_is_found_and_has_its_handler() -> None:
+    for (method, path), route in routes.ROUTES.items():
+        term = "term" if "{id}" in path else "a/b" if "{path}" in path else ""
+        assert routes.find(method, path.format(id=term, path=term)) == (route, term), f"{method} {path}"
+        asks = routes.ask_cluster in (route.here, *getattr(route.here, "args", ()))
+        assert asks == callable(HANDLERS.get(route.on_manager)), f"{method} {path}"
+
+
+@pytest.mark.parametrize("path", ["/swarm/new", "/services/web/new", "/configs/a/b/c", "/swarm-agent/v2/new"])
+async def test_an_unknown_call_about_the_cluster_never_reaches_the_engine(door: Door, path: str) -> None:
+    assert routes.route(door.node, "GET", path, "") == (routes.ask_cluster, "")
+    assert await door.call("GET", path) == (404, {"message": "page not found"})
 
 
 async def names(door: Door, query: str = "", kind: str = "services") -> list[str]:

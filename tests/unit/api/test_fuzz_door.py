@@ -1,6 +1,6 @@
 """Send ten thousand mangled requests to the real front door's socket, with the real control API and store behind it.
 
-The test takes each call of the endpoint table (api/cluster.py, api/local.py) in turn and mangles a valid body. It
+The test takes each call of the endpoint table (api/routes.py) in turn and mangles a valid body. It
 drops, doubles or misspells fields, changes their type, puts numbers out of range, or sends half a document or none.
 It also mangles paths, queries, versions, content types and framing. It then checks three things:
 
@@ -30,7 +30,7 @@ from urllib.parse import quote
 
 import pytest
 
-from swarm_agent.api import cluster, local
+from swarm_agent.api import routes
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Task
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.api.swarm_story import EVERYTHING, web
@@ -87,14 +87,13 @@ RIGHT: dict[str, Any] = {
 }
 STREAMS = ("/events", "/swarm-agent/v1/snapshot", "/swarm-agent/v1/restore")
 """Calls to skip: endless streams, and calls that have their own fuzz tests."""
-LEAVES = ("/swarm/leave",)
+LEAVES = ("/swarm/leave", "/swarm-agent/v1/managers")
+"""Calls to skip because they change whom the node talks to."""
 
 
 def calls() -> list[tuple[str, str]]:
     """Return the method and path (with {id}) of each call that the front door handles itself."""
-    table = dict.fromkeys(
-        [*cluster.CLUSTER, *local.IN_A_CLUSTER, ("GET", "/containers/json"), ("POST", "/containers/create")]
-    )
+    table = [(method, path) for method, path in routes.ROUTES if "{path}" not in path]
     return [(method, path) for method, path in table if path not in (*STREAMS, *LEAVES)]
 
 

@@ -1,10 +1,13 @@
 """The settings file: defaults when it is missing, and clear errors for invalid content."""
 
+import dataclasses
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
-from swarm_agent.identity.settings import Settings, SettingsError, load
+from swarm_agent.identity.settings import RULES, Settings, SettingsError, load
 
 
 def test_no_file_means_defaults(tmp_path):
@@ -25,6 +28,21 @@ def test_values_replace_defaults(tmp_path):
         ("=", "agent.toml"),
         ("gossip_port = true", "must be of type int"),
         ('balancer = "nft"', "must be one of auto, ipvs, iptables"),
+        ("log_levl = 'info'", "did you mean log_level"),
+        ('log_level = "verbose"', "log_level must be one of debug, info, warning, error, critical, not 'verbose'"),
+        ('socket = ""', "socket must be the path of a socket"),
+        (f'socket = "/{"x" * 107}"', "at most 107 bytes"),
+        ('socket = "/run/docker.sock"', "socket and engine_socket must differ"),
+        ('socket_group = "a\\nb"', "socket_group must be the name of a group"),
+        ('engine_socket = "unix:///run/docker.sock"', "without unix://"),
+        ('state_dir = ""', "state_dir must be the path of a folder"),
+        ('run_dir = "/run/\\u0000"', "run_dir must be the path of a folder"),
+        ("gossip_port = 0", "gossip_port must be a port from 1 to 65535"),
+        ("management_port = 65536", "management_port must be a port"),
+        ("management_port = 7946", "gossip_port and management_port must differ, but both are 7946"),
+        ("dns_port = -1", "dns_port must be a port"),
+        ('metrics_addr = "9323"', "metrics_addr must be HOST:PORT"),
+        ("unused_image_days = -1", "unused_image_days must be a number of days"),
     ],
 )
 def test_invalid_settings_are_reported(tmp_path, text, complaint):
@@ -39,3 +57,26 @@ def test_an_unreadable_file_is_an_error_that_names_it(tmp_path) -> None:
     for path, reason in ((tmp_path, "Is a directory"), (tmp_path / "latin1.toml", "utf-8")):
         with pytest.raises(SettingsError, match=f"{path}: .*{reason}"):
             load(path)
+
+
+def test_every_setting_has_a_rule_that_accepts_its_default():
+    defaults = dataclasses.asdict(Settings())
+    assert RULES.keys() == defaults.keys()
+    for key, value in defaults.items():
+        assert RULES[key][0](str(value) if isinstance(value, Path) else value), key
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "code", "said"),
+    [
+        ('log_level = "WARN"', ["--check"], 0, ""),
+        ('log_level = "verbose"', [], 1, "log_level must be one of"),
+        ('socket = "{folder}/agent.toml/docker.sock"', [], 1, "cannot listen at"),
+    ],
+)
+def test_the_program_says_one_line_about_a_bad_setting(tmp_path, text, options, code, said):
+    file = tmp_path / "agent.toml"
+    file.write_text(text.format(folder=tmp_path))
+    command = [sys.executable, "-c", "from swarm_agent.daemon import main; main()", "--config", str(file), *options]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == code and said in done.stderr and done.stderr.count("\n") == code, done.stderr

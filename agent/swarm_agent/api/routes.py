@@ -1,0 +1,154 @@
+"""The route table: every call that the agent answers itself. All other requests go to the engine.
+
+A call is answered on the host that received it, or from a manager's store (cluster.py), or by both in turn. The
+managers' handlers are given by name, because their modules cost several MiB that few workers ever need.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.node.cluster_node import ClusterNode
+
+from . import events, images, logs, networks, plain_containers, system, this_node
+from .context import LocalContext, LocalHandler, match
+from .message import Response, Stream
+
+Condition = Callable[[ClusterNode, str], bool]
+"""Whether a route applies to this node and this query string."""
+
+
+async def ask_cluster(context: LocalContext) -> Response:
+    """Let the route's `on_manager` handler answer, here or on the leader."""
+    answer: Response = await importlib.import_module("swarm_agent.api.cluster").answer(context)
+    return answer
+
+
+async def _page(context: LocalContext) -> Response | Stream:
+    # Most hosts never need this module. Import it in a thread to avoid blocking the event loop.
+    ui = await asyncio.to_thread(importlib.import_module, "swarm_agent.api.ui")
+    answer: Response | Stream = await ui.handle(context)
+    return answer
+
+
+def _always(node: ClusterNode, query: str) -> bool:
+    return True
+
+
+def _member(node: ClusterNode, query: str) -> bool:
+    return node.local_state != "inactive"
+
+
+def _manager(node: ClusterNode, query: str) -> bool:
+    return node.is_manager
+
+
+def _cluster_filter(node: ClusterNode, query: str) -> bool:
+    return "is-task" in query or ("network" in query and _member(node, query))
+
+
+class Route(NamedTuple):
+    """Who answers a call."""
+
+    here: LocalHandler = ask_cluster  # on the host that received it
+    on_manager: str = ""  # MODULE.NAME, in this package, of the handler behind `ask_cluster`
+    when: Condition = _always  # if false, the request goes to the engine
+
+
+ROUTES: dict[tuple[str, str], Route] = {
+    # This node
+    ("GET", "/_ping"): Route(system.ping),
+    ("HEAD", "/_ping"): Route(system.ping),
+    ("GET", "/version"): Route(system.version),
+    ("GET", "/info"): Route(system.info),
+    ("GET", "/events"): Route(events.open_events, when=_manager),
+    ("POST", "/swarm/init"): Route(this_node.init),
+    ("POST", "/swarm/join"): Route(this_node.join),
+    ("POST", "/swarm/leave"): Route(this_node.leave),
+    ("POST", "/swarm/unlock"): Route(this_node.unlock),
+    # The cluster's objects
+    ("GET", "/swarm"): Route(on_manager="objects.inspect_swarm"),
+    ("POST", "/swarm/update"): Route(on_manager="objects.update_swarm"),
+    ("GET", "/swarm/unlockkey"): Route(on_manager="objects.unlock_key"),
+    ("GET", "/services"): Route(on_manager="objects.list_services"),
+    ("POST", "/services/create"): Route(partial(images.declare, ask_cluster), "objects.create_service"),
+    ("GET", "/services/{id}"): Route(on_manager="objects.inspect_service"),
+    ("POST", "/services/{id}/update"): Route(partial(images.declare, ask_cluster), "objects.update_service"),
+    ("DELETE", "/services/{id}"): Route(on_manager="objects.remove_service"),
+    ("GET", "/services/{id}/logs"): Route(partial(logs.open_logs, Service)),
+    ("GET", "/tasks"): Route(on_manager="objects.list_tasks"),
+    ("GET", "/tasks/{id}"): Route(on_manager="objects.inspect_task"),
+    ("GET", "/tasks/{id}/logs"): Route(partial(logs.open_logs, Task)),
+    ("GET", "/nodes"): Route(on_manager="objects.list_nodes"),
+    ("GET", "/nodes/{id}"): Route(on_manager="objects.inspect_node"),
+    ("POST", "/nodes/{id}/update"): Route(on_manager="objects.update_node"),
+    ("DELETE", "/nodes/{id}"): Route(on_manager="objects.remove_node"),
+    ("GET", "/secrets"): Route(on_manager="objects.list_secrets"),
+    ("POST", "/secrets/create"): Route(on_manager="objects.create_secret"),
+    ("GET", "/secrets/{id}"): Route(on_manager="objects.inspect_secret"),
+    ("POST", "/secrets/{id}/update"): Route(on_manager="objects.update_secret"),
+    ("DELETE", "/secrets/{id}"): Route(on_manager="objects.remove_secret"),
+    ("GET", "/configs"): Route(on_manager="objects.list_configs"),
+    ("POST", "/configs/create"): Route(on_manager="objects.create_config"),
+    ("GET", "/configs/{id}"): Route(on_manager="objects.inspect_config"),
+    ("POST", "/configs/{id}/update"): Route(on_manager="objects.update_config"),
+    ("DELETE", "/configs/{id}"): Route(on_manager="objects.remove_config"),
+    # Calls that concern both cluster and engine
+    ("GET", "/networks"): Route(networks.list_networks, when=_member),
+    ("GET", "/networks/{id}"): Route(networks.inspect, when=_member),
+    ("POST", "/networks/create"): Route(partial(networks.create, ask_cluster), "objects.create_network", _member),
+    ("POST", "/networks/prune"): Route(partial(networks.prune, ask_cluster), "objects.prune_networks", _member),
+    ("DELETE", "/networks/{id}"): Route(partial(networks.remove, ask_cluster), "objects.remove_network", _member),
+    ("POST", "/networks/{id}/connect"): Route(plain_containers.connect, when=_member),
+    ("POST", "/networks/{id}/disconnect"): Route(plain_containers.disconnect, when=_member),
+    ("POST", "/containers/create"): Route(plain_containers.create_container),
+    ("GET", "/containers/json"): Route(plain_containers.list_containers, when=_cluster_filter),
+    ("GET", "/distribution/{path}/json"): Route(images.distribution, when=_manager),
+    # Calls of swarmctl and the web page, which Swarm does not have
+    ("GET", "/swarm-agent/metrics"): Route(this_node.metrics),
+    ("GET", "/swarm-agent/v1/explain"): Route(this_node.explain),
+    ("GET", "/swarm-agent/v1/explain/{id}"): Route(on_manager="operations.explain_object"),
+    ("GET", "/swarm-agent/v1/images"): Route(images.list_images),
+    ("POST", "/swarm-agent/v1/images/push"): Route(on_manager="images.push_image"),
+    ("GET", "/swarm-agent/v1/level"): Route(this_node.level),
+    ("POST", "/swarm-agent/v1/managers"): Route(this_node.try_managers),
+    ("GET", "/swarm-agent/v1/members"): Route(this_node.members),
+    ("GET", "/swarm-agent/v1/mesh"): Route(this_node.mesh),
+    ("GET", "/swarm-agent/v1/overlaps"): Route(networks.list_overlaps),
+    ("GET", "/swarm-agent/v1/page-tokens"): Route(on_manager="operations.list_tokens"),
+    ("POST", "/swarm-agent/v1/page-tokens"): Route(on_manager="operations.create_token"),
+    ("DELETE", "/swarm-agent/v1/page-tokens/{id}"): Route(on_manager="operations.remove_token"),
+    ("POST", "/swarm-agent/v1/rebalance"): Route(on_manager="operations.rebalance"),
+    ("POST", "/swarm-agent/v1/restore"): Route(this_node.restore),
+    ("GET", "/swarm-agent/v1/samples"): Route(this_node.samples),
+    ("POST", "/swarm-agent/v1/services/{id}/pause"): Route(on_manager="operations.pause_update"),
+    ("POST", "/swarm-agent/v1/services/{id}/continue"): Route(on_manager="operations.continue_update"),
+    ("POST", "/swarm-agent/v1/snapshot"): Route(this_node.snapshot),
+    ("GET", "/swarm-agent/v1/ui/{path}"): Route(_page),
+}
+"""By method and path. `{id}` stands for one part of the path, and `{path}` for one or more."""
+
+_SPANNING = [(key[0], *key[1].split("{path}"), found) for key, found in ROUTES.items() if "{path}" in key[1]]
+
+_OF_THE_CLUSTER = {path.split("/")[1] for (_, path), found in ROUTES.items() if found.here is ask_cluster}
+"""First parts of paths that the engine never gets. It would answer an unknown call there as its own swarm mode."""
+
+
+def route(node: ClusterNode, method: str, path: str, query: str) -> tuple[LocalHandler, str] | None:
+    """Return a request's handler and search term, or None if it goes to the engine. `path` has no version prefix."""
+    if found := find(method, path):
+        return (found[0].here, found[1]) if found[0].when(node, query) else None
+    return (ask_cluster, "") if path.removeprefix("/").partition("/")[0] in _OF_THE_CLUSTER else None
+
+
+def find(method: str, path: str) -> tuple[Route, str] | None:
+    """Return a call's route and the search term in its path."""
+    for wanted, before, after, found in _SPANNING:
+        if method == wanted and path.startswith(before) and path.removeprefix(before).endswith(after):
+            return found, path.removeprefix(before).removesuffix(after)
+    return match(ROUTES, method, path)

@@ -1,6 +1,7 @@
 ---
 # Variables for playbooks that use this role:
-# - agent_check_only: in check mode, do not report a change. `agent_run.actions` lists what a real run would do.
+# - agent_check_only (or agent_only_look): in check mode, do not report a change. `agent_run.actions` lists what a real
+#   run would do.
 # - agent_defer_restart: do not restart the agent of a host that is in a cluster. If a restart is needed,
 #   `agent_run.deferred` is true, and the role must run again on those hosts, one at a time.
 
@@ -32,9 +33,25 @@
     unit: "{{ agent_unit }}"
     page_unit: "{{ agent_page_unit if swarm_agent_page else '' }}"
     context: "{{ swarm_engine_context }}"
+    engine_root: "{{ swarm_engine_daemon_options['data-root'] | default(ansible_facts['swarm_host']['engine_root']) }}"
+    state_dir: "{{ swarm_certificates_state_dir | default(omit, true) }}"
+    unlock_key: "{{ swarm_unlock_key | default(omit, true) }}"
     defer_restart: "{{ agent_defer_restart | default(false) }}"
   register: agent_run
-  changed_when: agent_run is changed and not (agent_check_only | default(false))
+  changed_when: agent_run is changed and not (agent_check_only | default(agent_only_look | default(false)))
   vars:
     agent_build: >-
       {{ agent_archives.results | selectattr('item', 'eq', ansible_facts['swarm_host']['platform']) | first }}
+
+- name: Stop if a host refused the agent
+  ansible.builtin.assert:
+    that: agent_refusing | length == 0
+    fail_msg: "The run stops before it restarts other agents. See the errors of {{ agent_refusing | join(', ') }}."
+    quiet: true
+  run_once: true
+  any_errors_fatal: true
+  when: ansible_play_hosts | length < ansible_play_hosts_all | length
+  vars:
+    agent_refusing: >-
+      {{ ansible_play_hosts_all | map('extract', hostvars) | selectattr('agent_run.refused', 'defined')
+         | map(attribute='inventory_hostname') | list }}

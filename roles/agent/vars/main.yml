@@ -46,7 +46,8 @@ agent_unit: |
   CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE
   NoNewPrivileges=yes
   ProtectSystem=strict
-  ReadWritePaths=/run -{{ swarm_engine_daemon_options['data-root'] | default(ansible_facts['swarm_host']['engine_root']) }}
+  # A drop-in adds the engine's data root and the folders of the settings.
+  ReadWritePaths=/run
   ProtectHome=yes
   PrivateTmp=yes
   PrivateDevices=yes
@@ -85,7 +86,7 @@ agent_page_unit: |
   StateDirectory=swarm-page
   StateDirectoryMode=0700
   # The page needs the agent's socket and a port, but not the agent's keys.
-  InaccessiblePaths=-/var/lib/swarm-agent
+  InaccessiblePaths="-{{ swarm_agent_settings.state_dir | default('/var/lib/swarm-agent') }}"
   CapabilityBoundingSet=CAP_NET_BIND_SERVICE
   NoNewPrivileges=yes
   ProtectSystem=strict

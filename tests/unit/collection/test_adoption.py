@@ -126,7 +126,7 @@ def test_the_gate_reports_unhealthy_services(found: dict[str, Any], text: str) -
 
 def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A fake systemctl answers like systemd and records its arguments."""
-    from ansible_collections.swarm.cluster.plugins.modules import swarm_agent
+    from ansible_collections.swarm.cluster.plugins.module_utils import agent_units
 
     program = tmp_path / "bin" / "systemctl"
     program.parent.mkdir()
@@ -136,20 +136,26 @@ def test_state_absent_removes_the_agent_completely(tmp_path: Path, monkeypatch: 
     )
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
-    monkeypatch.setattr(swarm_agent, "UNIT_FILE", str(tmp_path / "swarm-agent.service"))
-    (tmp_path / "swarm-agent.service").write_text("[Unit]")
+    for name in ("UNIT_FILE", "SOCKET_FILE", "DROP_IN_FILE", "NEEDRESTART_FILE"):
+        path = tmp_path / name if name in ("UNIT_FILE", "SOCKET_FILE") else tmp_path / f"{name}.d" / "file"
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("[Unit]")
+        monkeypatch.setattr(agent_units, name, str(path))
+    (tmp_path / "docker.sock").touch()
     (tmp_path / "home" / "v1").mkdir(parents=True)
     (tmp_path / "home" / "current").symlink_to("v1")
     (tmp_path / "state").mkdir()
     arguments = {"state": "absent", "home": str(tmp_path / "home"), "config": str(tmp_path / "agent.toml"),
-                 "state_dir": str(tmp_path / "state")}  # fmt: skip
+                 "state_dir": str(tmp_path / "state"),
+                 "settings": {"socket": str(tmp_path / "docker.sock")}}  # fmt: skip
     told = run_module("swarm_agent", arguments, True)
     assert told["changed"] and told["previous"] == "v1" and (tmp_path / "home").exists()
     done = run_module("swarm_agent", arguments, False)
     assert done["actions"] == told["actions"]
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "told"]
     said = (tmp_path / "told").read_text()
-    assert "stop swarm-agent.service" in said and "disable swarm-agent.service" in said and "daemon-reload" in said
+    assert "stop swarm-agent.socket\nstop swarm-agent.service" in said
+    assert "disable swarm-agent.service" in said and "daemon-reload" in said
 
 
 def test_state_present_needs_an_archive() -> None:

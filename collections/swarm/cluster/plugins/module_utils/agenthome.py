@@ -13,6 +13,7 @@ import platform
 import shutil
 import sys
 import tarfile
+import tempfile
 
 COMMANDS = ("swarm-agent", "swarmctl")
 MARKER = ".complete"
@@ -84,6 +85,17 @@ class Home:
                 f"{platform.machine()}, so it was not activated. Leave swarm_agent_archive empty to let the "
                 f"role build the archive, or set it to an archive built for this host. Output:\n{said}"
             )
+
+    def refusal_of(self, version, settings, name):
+        """Why an installed version refuses this text of the settings file `name`; "" if it accepts it."""
+        with tempfile.NamedTemporaryFile("w", suffix=".toml", encoding="utf-8") as file:
+            file.write(settings)
+            file.flush()
+            command = [os.path.join(self.path, version, "bin", COMMANDS[0]), "--check", "--config", file.name]
+            code, _output, errors = self.module.run_command(command)
+        if not code or "unrecognized arguments: --check" in errors:  # an older release cannot check
+            return ""
+        return errors.strip().removeprefix("swarm-agent: ").replace(file.name, name) or f"exit code {code}"
 
     def _compile(self, python, packages):
         """Compile the bytecode, which the archive lacks if the controller has another Python.

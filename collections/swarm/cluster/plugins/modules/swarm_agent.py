@@ -17,6 +17,9 @@ description:
     not have this version.
   - The agent restarts only if its version, settings or unit changed. A restart does not stop containers. If the host is
     in a cluster, the module waits until the host is back in the cluster.
+  - The unit C(swarm-agent.socket) holds the agent's socket, so containers that mount it keep it through restarts.
+  - The new version checks the settings before the running agent is touched.
+  - A manager with autolock is unlocked after its restart, with the key that it told before.
 version_added: 0.1.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -33,6 +36,7 @@ options:
   state_dir:
     description:
       - Directory with certificates and state to also remove if O(state=absent). By default, it is kept.
+      - If O(state=present), the directory is created. The agent uses it only if O(settings) names it too.
     type: path
   archive:
     description:
@@ -102,6 +106,18 @@ options:
     type: int
     default: 120
     version_added: 0.3.0
+  unlock_key:
+    description:
+      - Unlock key of a cluster with autolock. A locked manager is unlocked with it.
+      - It is also needed to restart a manager whose cluster has no quorum. Without it, the module fails and changes
+        nothing.
+    type: str
+    version_added: 0.5.0
+  engine_root:
+    description:
+      - The engine's data root. The agent may write there, even if O(unit) has a sandbox that hides the directory.
+    type: path
+    version_added: 0.5.0
 seealso:
   - module: swarm.cluster.swarm_engine
   - module: swarm.cluster.swarm_cluster
@@ -136,6 +152,11 @@ deferred:
   description: Whether the restart was postponed because of O(defer_restart=true).
   type: bool
   returned: with O(state=present)
+refused:
+  description: Whether the module left the agent alone because a restart would have harmed the cluster.
+  type: bool
+  returned: failure
+  version_added: 0.5.0
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -144,21 +165,23 @@ actions:
   sample: [installed swarm-agent-0123456789abcdef, restarted swarm-agent.service]
 """
 
+import contextlib
 import os
 import shutil
+from typing import NamedTuple
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import contexts
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, contexts
+from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
 from ansible_collections.swarm.cluster.plugins.module_utils.host_state import INACTIVE, check_recovery, read_state
 from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import PageUnit
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
-from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
 
-SERVICE = "swarm-agent.service"
-UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
+STATE_DIR = "/var/lib/swarm-agent"
+UNLOCKED = "unlocked the manager"
 
 
 class TextFile:
@@ -180,19 +203,38 @@ class TextFile:
         write_atomically(self.path, self.text, self.mode)
 
 
-def plan(version, previous, installed, activated, files, state):
-    """List the needed actions, one sentence each."""
-    actions = [] if installed else [f"installed {version}"]
-    if not activated:
-        actions.append(f"switched from {previous} to {version}" if previous else f"switched to {version}")
-    actions += [f"wrote {file.path}" for file in files if file.differs]
-    if not state["enabled"]:
+class Found(NamedTuple):
+    """What the host has, compared with the wanted version and files."""
+
+    previous: str  # the version that `current` links to
+    installed: bool
+    activated: bool
+    enabled: bool
+    active: bool
+    socket_lost: bool  # the running version could use systemd's socket, but systemd does not hold it
+    stale_files: list  # the files that the agent or systemd must read again
+
+
+class Plan(NamedTuple):
+    """Whether the agent needs a new process, and the changes as sentences for people."""
+
+    restart: bool
+    actions: list
+
+
+def plan(version, found):
+    """Decide what to do. Returns a Plan."""
+    actions = [] if found.installed else [f"installed {version}"]
+    if not found.activated:
+        actions.append(f"switched from {found.previous} to {version}" if found.previous else f"switched to {version}")
+    actions += [f"wrote {path}" for path in found.stale_files]
+    if not found.enabled:
         actions.append(f"enabled {SERVICE}")
-    if not state["active"]:
-        actions.append(f"started {SERVICE}")
-    elif not installed or previous != version or any(file.differs for file in files):
-        actions.append(f"restarted {SERVICE}")
-    return actions
+    outdated = not found.installed or found.previous != version or bool(found.stale_files)
+    restart = outdated or found.socket_lost or not found.active
+    if restart:
+        actions.append(f"restarted {SERVICE}" if found.active else f"started {SERVICE}")
+    return Plan(restart, actions)
 
 
 def state_before_restart(client):
@@ -216,15 +258,22 @@ def wait_for_return(module, client, before):
         )
 
 
-def remove(module, home, unit):
+def setting(module, name, default):
+    """A setting that is text. The agent itself refuses other values, before they have any effect."""
+    return str(module.params["settings"].get(name, default))
+
+
+def remove(module, home, units):
     """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
-    actions, state = page.plan(False), unit.state()
-    if state["active"]:
-        actions.append(f"stopped {SERVICE}")
+    actions, state = page.plan(False), units.service.state()
+    # The socket goes first, or a client could start the agent again.
+    stopping = [unit for unit in (units.socket, units.service) if unit.state()["exists"]]
+    actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
     if state["enabled"]:
         actions.append(f"disabled {SERVICE}")
-    files = [UNIT_FILE, module.params["config"], *home.commands()]
+    written = [agent_units.UNIT_FILE, agent_units.SOCKET_FILE, agent_units.DROP_IN_FILE, agent_units.NEEDRESTART_FILE]
+    files = [*written, module.params["config"], setting(module, "socket", SOCKET), *home.commands()]
     folders = [home.path, module.params["state_dir"]]
     gone = [path for path in (*files, *folders) if path and os.path.lexists(path)]
     actions += [f"removed {path}" for path in gone]
@@ -232,17 +281,143 @@ def remove(module, home, unit):
     if module.check_mode:
         return actions
     page.apply(actions)
-    for verb, action in (("stop", "stopped"), ("disable", "disabled")):
-        if f"{action} {SERVICE}" in actions:
-            unit.do(verb)
+    for unit in stopping:
+        unit.do("stop")
+    if state["enabled"]:
+        units.service.do("disable")
     for path in gone:
         if os.path.isdir(path) and not os.path.islink(path):
             shutil.rmtree(path)
-        else:
+        elif os.path.lexists(path):  # an agent that binds its socket removes it
             os.unlink(path)
+    for path in {agent_units.DROP_IN_FILE, agent_units.NEEDRESTART_FILE}.intersection(gone):
+        with contextlib.suppress(OSError):  # not empty
+            os.removedirs(os.path.dirname(path))
     if actions:
-        unit.reload_units()
+        units.service.reload_units()
     return actions
+
+
+class Installation:
+    """One run with `state: present`. Creating it reads the host and plans."""
+
+    def __init__(self, module, home, units, version, settings):
+        params, socket = module.params, setting(module, "socket", SOCKET)
+        self.module, self.home, self.units, self.version = module, home, units, version
+        self.client = Client(socket)
+        self.config = TextFile(params["config"], settings, 0o600)
+        own = [setting(module, name, "") for name in ("state_dir", "run_dir") if name in params["settings"]]
+        writable = [folder for folder in (*own, params["engine_root"]) if folder]
+        texts = agent_units.files(
+            params["unit"], home.path, socket, setting(module, "socket_group", "docker"), writable
+        )
+        self.files = [self.config, *(TextFile(path, text, 0o644) for path, text in texts.items())]
+        self.needrestart = TextFile(agent_units.NEEDRESTART_FILE, agent_units.NEEDRESTART_TEXT, 0o644)
+        self.folders = [path for path in dict.fromkeys([*own, params["state_dir"]]) if path and not os.path.isdir(path)]
+        self.page = PageUnit(module, params["page_unit"])
+        state, previous = units.service.state(), home.current()
+        takes_socket = agent_units.takes_socket(home.path, previous)
+        self.socket_is_held = takes_socket and units.socket_is_held()
+        self.found = Found(
+            previous=previous,
+            installed=home.has(version),
+            activated=home.activated(version),
+            enabled=state["enabled"],
+            active=state["active"],
+            socket_lost=takes_socket and not self.socket_is_held,
+            stale_files=[file.path for file in self.files if file.differs],
+        )
+        self.plan = plan(version, self.found)
+
+    def result(self):
+        """The module's result if everything is carried out."""
+        previous = self.found.previous
+        actions = [*self.plan.actions, *self.page.plan(previous != self.version)]
+        actions += [f"created {path}" for path in self.folders]
+        actions += [f"wrote {self.needrestart.path}"] if self.needrestart.differs else []
+        diff = [{"before": file.found, "after": file.text, "before_header": file.path, "after_header": file.path}
+                for file in (*self.files, self.needrestart) if file.differs]  # fmt: skip
+        if previous != self.version:
+            diff.append({"before": {"version": previous}, "after": {"version": self.version}})
+        created = contexts.ensure(self.module.params["context"], True, check=True)
+        if created:
+            actions += created
+            diff.append({"before": {}, "after": {"contexts": created}})
+        if self.module.params["unlock_key"] and self.found.active and autolock.is_locked(self.client):
+            actions.append(UNLOCKED)
+        return {"changed": bool(actions), "version": self.version, "previous": previous, "actions": actions,
+                "diff": diff, "deferred": False}  # fmt: skip
+
+    def unlock_key(self, before):
+        """The key that the restarted agent needs; "" if it needs none. Raises UnlockError."""
+        given = self.module.params["unlock_key"] or ""
+        if before == INACTIVE or before[0] == "locked":
+            return given
+        if not autolock.locks_on_restart(setting(self.module, "state_dir", STATE_DIR)):
+            return given
+        key = autolock.key_for_restart(self.client, given)
+        self.module.no_log_values.add(key)
+        return key
+
+    def check_settings(self):
+        """Fail if the installed version refuses the settings."""
+        refusal = self.home.refusal_of(self.version, self.config.text, self.config.path)
+        if refusal:
+            self.module.fail_json(
+                msg=f"The settings (swarm_agent_settings) are invalid, so the agent was left as it is. {refusal}",
+                refused=True,
+            )
+
+    def apply(self, actions, key):
+        """Switch to the installed version. Raises UnlockError."""
+        if not self.found.activated:
+            self.home.activate(self.version)
+        for path in self.folders:
+            os.makedirs(path, mode=0o700, exist_ok=True)
+        for file in (*self.files, self.needrestart):
+            if file.differs:
+                file.write()
+        self.units.service.reload_units()
+        if not self.found.enabled:
+            self.units.service.do("enable")
+        if self.plan.restart:
+            takes_socket = agent_units.takes_socket(self.home.path, self.version)
+            self.units.restart(keep_socket=self.socket_is_held and takes_socket)
+        if key and autolock.is_locked(self.client):
+            autolock.unlock(self.client, key)
+        contexts.ensure(self.module.params["context"], True, check=False)
+        self.page.apply(actions)
+
+
+def install(module, job):
+    """Carry out an Installation and exit. Everything that can refuse comes before the first change to the agent."""
+    params, result = module.params, job.result()
+    if not result["changed"]:
+        module.exit_json(**result)
+    if not job.found.installed and not params["remote_archive"] and not module.check_mode:
+        # Nothing has changed yet. The action plugin copies the archive and calls again.
+        module.exit_json(**{**result, "changed": False, "needs_archive": True})
+    before = state_before_restart(job.client) if job.plan.restart and job.found.active else INACTIVE
+    try:
+        key = job.unlock_key(before)
+    except autolock.UnlockError as error:
+        module.fail_json(msg=str(error), refused=True)
+    if not job.found.installed and not module.check_mode:
+        job.home.install(job.version, params["remote_archive"], params["checksum"])
+    if job.plan.restart and params["settings"] and job.home.has(job.version):
+        job.check_settings()
+    if module.check_mode:
+        module.exit_json(**result)
+    # A locked manager is no part of the quorum, and the others may need it for their own restarts.
+    if params["defer_restart"] and before != INACTIVE and before[0] != "locked":
+        module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
+    try:
+        job.apply(result["actions"], key)
+    except autolock.UnlockError as error:
+        module.fail_json(msg=str(error))
+    wait_for_return(module, job.client, before)
+    job.home.prune(params["keep"])
+    module.exit_json(**result)
 
 
 def main():
@@ -262,14 +437,16 @@ def main():
             "keep": {"type": "int", "default": 1},
             "defer_restart": {"type": "bool", "default": False},
             "wait_timeout": {"type": "int", "default": 120},
+            "unlock_key": {"type": "str", "no_log": True},
+            "engine_root": {"type": "path"},
         },
         required_if=[("state", "present", ("archive", "unit"))],
         supports_check_mode=True,
     )
-    home, unit = Home(module, module.params["home"]), Unit(module, SERVICE)
+    home, units = Home(module, module.params["home"]), AgentUnits(module, setting(module, "socket", SOCKET))
     if module.params["state"] == "absent":
         previous = home.current()
-        actions = remove(module, home, unit)
+        actions = remove(module, home, units)
         diff = {"before": {"version": previous}, "after": {"version": ""}} if previous else {}
         module.exit_json(changed=bool(actions), version="", previous=previous, actions=actions, diff=diff)
     name = os.path.basename(module.params["archive"])
@@ -280,52 +457,7 @@ def main():
         settings = toml(module.params["settings"])
     except ValueError as error:
         module.fail_json(msg=str(error))
-    files = [
-        TextFile(module.params["config"], settings, 0o600),
-        TextFile(UNIT_FILE, module.params["unit"].rstrip("\n") + "\n", 0o644),
-    ]
-    state, previous, installed = unit.state(), home.current(), home.has(version)
-    activated = home.activated(version)
-    actions = plan(version, previous, installed, activated, files, state)
-    page = PageUnit(module, module.params["page_unit"])
-    actions += page.plan(previous != version)
-    created = contexts.ensure(module.params["context"], True, check=True)
-    diff = [{"before": file.found, "after": file.text, "before_header": file.path, "after_header": file.path}
-            for file in files if file.differs]  # fmt: skip
-    if previous != version:
-        diff.append({"before": {"version": previous}, "after": {"version": version}})
-    if created:
-        actions += created
-        diff.append({"before": {}, "after": {"contexts": created}})
-    result = {"changed": bool(actions), "version": version, "previous": previous, "actions": actions, "diff": diff}
-    result["deferred"] = False
-    if module.check_mode or not actions:
-        module.exit_json(**result)
-    client = Client(module.params["settings"].get("socket", SOCKET))
-    before = state_before_restart(client) if f"restarted {SERVICE}" in actions else INACTIVE
-    if not installed:
-        if not module.params["remote_archive"]:
-            # Nothing has changed yet. The action plugin copies the archive and calls again.
-            module.exit_json(**{**result, "changed": False, "needs_archive": True})
-        home.install(version, module.params["remote_archive"], module.params["checksum"])
-    if module.params["defer_restart"] and before != INACTIVE:
-        module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
-    if not activated:
-        home.activate(version)
-    for file in files:
-        if file.differs:
-            file.write()
-    unit.reload_units()
-    if not state["enabled"]:
-        unit.do("enable")
-    for verb in ("start", "restart"):
-        if f"{verb}ed {SERVICE}" in actions:
-            unit.do(verb)
-    contexts.ensure(module.params["context"], True, check=False)
-    page.apply(actions)
-    wait_for_return(module, client, before)
-    home.prune(module.params["keep"])
-    module.exit_json(**result)
+    install(module, Installation(module, home, units, version, settings))
 
 
 if __name__ == "__main__":

@@ -9,17 +9,21 @@ from __future__ import annotations
 import logging
 import random
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Sequence
 
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
+from swarm_agent.model.objects import Node
+from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
 from .allocator.core import Allocator
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
+from .gossip_keys import GossipKeys
 from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
+from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
@@ -28,12 +32,16 @@ from .scheduler.core import Scheduler
 
 log = logging.getLogger(__name__)
 
+KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
+"""Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
+
 
 class Leader:
     """The leader's loops.
 
     `rng`: id source (`random.SystemRandom()`). `clock`: wall clock in ns since the epoch. `liveness(node_id)`: gossip's
-    verdict (True alive, False dead, None unknown). `more`: extra loops. `dispatcher` serves node sessions.
+    verdict (True alive, False dead, None unknown). `raft`: None for a store without it.
+    `dispatcher` serves node sessions.
     """
 
     def __init__(
@@ -44,7 +52,8 @@ class Leader:
         clock: Clock = time.time_ns,
         liveness: Gossip = lambda _: None,
         gossip_port: int = DEFAULT_GOSSIP_PORT,
-        more: Iterable[BackgroundLoop] = (),
+        raft: RaftNode | None = None,
+        keys_settled: KeysSettled = lambda keys, nodes: False,
     ) -> None:
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
@@ -57,8 +66,10 @@ class Leader:
             RowSigning(store),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
-            *more,
+            GossipKeys(store, lambda keys: keys_settled(keys, {node.id for node in store.view().all(Node)})),
         ]
+        if raft is not None:
+            self._loops.append(RaftRoster(store, raft))
 
     async def start(self) -> None:
         """Start all loops. Returns when they are running."""

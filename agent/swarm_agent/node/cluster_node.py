@@ -46,7 +46,9 @@ from swarm_agent.worker.engine_calls import Engine
 
 from . import bootstrap
 from .introspection import Introspection
-from .membership import Host, Membership
+from .local_node import Host
+from .membership import Membership
+from .workload import remove_leftovers
 
 if TYPE_CHECKING:
     from .manager_role import ApiHandler, ManagerRole
@@ -78,7 +80,8 @@ class ClusterNode:
         self._port = settings.management_port
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
-        self._new_membership = partial(Membership, Host(settings, self._folder, engine, api, on_fatal))
+        self._host = Host(settings, self._folder, engine, api, on_fatal)
+        self._new_membership = partial(Membership, self._host)
         self._membership: Membership | None = None
         self._locked: SavedState | None = None  # set while a manager waits for its unlock key
         self._changing = asyncio.Lock()
@@ -140,7 +143,7 @@ class ClusterNode:
 
     async def ask_leader(self, data: bytes) -> bytes:
         """Execute an encoded API request on the leader. Raises ClusterError."""
-        return await self._require_membership().leader.post("/v1/api", data)
+        return await self._require_membership().node.leader.post("/v1/api", data)
 
     def _require_membership(self) -> Membership:
         if self._membership is None:
@@ -150,7 +153,7 @@ class ClusterNode:
     @property
     def attachments(self) -> Attachments | None:
         """The network attachments of plain containers; None outside a cluster."""
-        return self._membership.attachments if self._membership is not None else None
+        return self._membership.workload.attachments if self._membership is not None else None
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to the engine (or agent) of any node of the cluster, from a manager. Raises Unavailable."""
@@ -173,7 +176,7 @@ class ClusterNode:
 
     async def mesh_report(self) -> MeshReport:
         """The state of this host's balancer. Raises Unavailable unless the data plane is running."""
-        return await self._require_membership().data_plane.mesh_report()
+        return await self._require_membership().workload.data_plane.mesh_report()
 
     def samples(self) -> Mapping[str, object]:
         """The last hour of this host's CPU, memory, disk and network. Raises Unavailable outside a cluster."""
@@ -330,7 +333,7 @@ class ClusterNode:
             await fresh.stop()
             await self._load_membership(old.state, certificates.keys.lock)
             _fail(error, state)
-        fresh.save_state()
+        fresh.node.save_state()
         try:
             await manager.store.update(lambda tx: bootstrap.take_over(tx, request, state.node_id, self._rng))
         except ClusterError as error:
@@ -407,10 +410,11 @@ class ClusterNode:
                 if not force:
                     raise Unavailable(errors.leave_warning(*membership.manager.count_managers()))
                 await membership.role.leave_raft()
-            saved = await asyncio.to_thread(self._folder.load) if membership is None else None
-            if saved is not None:  # locked, or without a certificate
-                stopped = self._new_membership(saved, NodeCertificate("", "", ""))
-                await stopped.remove_leftovers()
+            if membership is None or not membership.workload.started:  # locked or broken
+                if membership is not None:
+                    await self._end(membership)
+                if saved := await asyncio.to_thread(self._folder.load):
+                    await remove_leftovers(self._host, saved)
             self._membership = self._locked = None
             self._failure = ""
             if membership is not None:
@@ -427,7 +431,7 @@ class ClusterNode:
         self._membership = membership
         try:
             await starting
-            membership.save_state()
+            membership.node.save_state()
         except BaseException as error:
             log.warning("cannot become a member: %s", error)
             self._membership = None

@@ -66,9 +66,9 @@ class Introspection:
 
     def _gossip(self) -> GossipNode:
         membership = self._membership()
-        if membership is None or membership.data_plane.parts is None:
+        if membership is None or membership.workload.data_plane.parts is None:
             raise Unavailable(f"this host has no members to show: its state is {self._state()}")
-        return membership.data_plane.parts.gossip
+        return membership.workload.data_plane.parts.gossip
 
     def _view(self) -> View | None:
         membership = self._membership()
@@ -85,10 +85,10 @@ class Introspection:
         yield from metrics.node(membership.state.cluster_id, membership.state.node_id, membership.manager is not None)
         connected = membership.session.connected.is_set()
         yield gauge("swarm_session_connected", "1 while this node has a session with the leader.", connected)
-        yield from metrics.worker(membership.worker)
-        if membership.data_plane.parts is not None:
-            yield from metrics.gossip(membership.data_plane.parts.gossip.stats())
-            yield from metrics.network(membership.data_plane.parts.network)
+        yield from metrics.worker(membership.workload.worker)
+        if membership.workload.data_plane.parts is not None:
+            yield from metrics.gossip(membership.workload.data_plane.parts.gossip.stats())
+            yield from metrics.network(membership.workload.data_plane.parts.network)
         manager = membership.manager
         if manager is not None and manager.ready:
             yield from metrics.raft(manager.raft.status())

@@ -11,7 +11,7 @@ import logging
 import random
 import secrets
 import ssl
-from collections.abc import Awaitable, Callable, Container, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from typing import TypeVar
@@ -26,9 +26,8 @@ from swarm_agent.management.server.signing import reaches
 from swarm_agent.manager.counts import Counts
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.events import History
-from swarm_agent.manager.gossip_keys import GossipKeys
-from swarm_agent.manager.leader import Leader
-from swarm_agent.manager.role_manager import UNREACHABLE, RoleManager, can_remove
+from swarm_agent.manager.leader import KeysSettled, Leader
+from swarm_agent.manager.raft_roster import UNREACHABLE, can_remove
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import MANAGER_NOT_READY, ClusterError, Unavailable, reason_of
 from swarm_agent.model.objects import Cluster, Node
@@ -79,7 +78,7 @@ class ManagerRole:
     api: ApiHandler
     on_fatal: Callable[[BaseException], None]
     liveness: Callable[[str], bool | None]  # whether gossip considers a node alive
-    keys_settled: Callable[[Sequence[bytes], Container[str]], bool]  # see DataPlane.all_hold
+    keys_settled: KeysSettled
     relocked: Callable[[], None]  # called when a new unlock key encrypts this node's keys
     gossip_port: int = DEFAULT_GOSSIP_PORT
 
@@ -242,16 +241,17 @@ class ManagerRole:
             self._leadership.clear()
 
     async def _start_leading(self, raft: RaftNode) -> None:
-        loops = (RoleManager(self.store, raft), GossipKeys(self.store, self._all_hold))
         leader = Leader(
-            self.store, liveness=self.liveness, rng=random.SystemRandom(), gossip_port=self.gossip_port, more=loops
+            self.store,
+            rng=random.SystemRandom(),
+            raft=raft,
+            liveness=self.liveness,
+            keys_settled=self.keys_settled,
+            gossip_port=self.gossip_port,
         )
         await leader.start()
         self._leader = leader
         log.info("this manager is now the leader (raft member %d)", self.state.raft_id)
-
-    def _all_hold(self, keys: Sequence[bytes]) -> bool:
-        return self.keys_settled(keys, {node.id for node in self.store.view().all(Node)})
 
     async def _stop_leading(self) -> None:
         leader, self._leader = self._leader, None

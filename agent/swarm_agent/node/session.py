@@ -14,8 +14,8 @@ import asyncio
 import logging
 import random
 import sys
+from collections.abc import Callable
 from pathlib import Path
-from typing import Protocol
 
 import aiohttp
 import msgspec
@@ -23,31 +23,26 @@ import msgspec
 from swarm_agent.background import is_set_within, race
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity.addresses import join_host_port, split_host_port
-from swarm_agent.identity.certificates import CertificateHolder
-from swarm_agent.identity.state import SavedState
-from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.management.engine_streams import EngineStreams
 from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
-from swarm_agent.model.host_use import HostUse
-from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import (
     MAX_MESSAGE,
     Assignments,
     Describe,
     FromNode,
-    GetImage,
     Heartbeat,
     Hello,
     NotWelcome,
-    OpenStream,
     Statuses,
-    TaskStatusUpdate,
+    ToNode,
     Welcome,
     decode_to_node,
     encode_message,
 )
-from swarm_agent.model.states import TaskState
+
+from .description import Describer
+from .local_node import LocalNode
+from .news import NodeNews
 
 log = logging.getLogger(__name__)
 
@@ -60,8 +55,6 @@ SOCKET_OPTIONS = {
     "heartbeat": 3.0,  # pings detect a frozen manager with open connections after 3 s + 1.5 s of silence
     "timeout": aiohttp.ClientWSTimeout(ws_close=0.5),  # seconds for the close handshake; the manager may be dead
 }
-# No manager acts on these states, and each report costs a log entry. So they wait for the next report, up to this time.
-PROGRESS, PROGRESS_DELAY = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.STARTING), 0.5
 
 
 def build() -> str:
@@ -70,53 +63,29 @@ def build() -> str:
     return name.removeprefix("swarm-agent-")[:12] if name.startswith("swarm-agent-") else ""
 
 
-class SessionOwner(Protocol):
-    """The part of `Membership` that a session uses."""
-
-    state: SavedState
-    description: NodeDescription
-    host_uses: list[HostUse]
-    certificates: CertificateHolder
-    data_plane: DataPlane
-    streams: EngineStreams
-    images: ImageSharing
-
-    def leader_by_raft(self) -> str: ...
-    def welcome(self, message: Welcome) -> None: ...
-    def assign(self, message: Assignments) -> None: ...
-
-
 class SessionClient:
-    """Runs a node's session. It reads the address, managers and description from `node`, and passes the leader's
-    messages to it."""
+    """Runs a node's session. It sends `news`, and calls `receive(message, address of the leader)`."""
 
-    def __init__(self, node: SessionOwner, rng: random.Random) -> None:
+    def __init__(
+        self,
+        node: LocalNode,
+        plane: DataPlane,
+        describer: Describer,
+        news: NodeNews,
+        receive: Callable[[ToNode, str], None],
+        rng: random.Random,
+    ) -> None:
         self._node = node
+        self._plane = plane
+        self._describer = describer
+        self._news = news
+        self._receive = receive
         self._rng = rng
-        self._latest: dict[str, TaskStatus] = {}
-        self._unsent: set[str] = set()
-        self._new_description = False
-        self._wake = asyncio.Event()
         self._preferred = ""  # the leader's address from the last redirect
         self._hints: list[str] = []
         self._interval = 1.0
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self._last_error = ""
-
-    def report(self, updates: list[TaskStatusUpdate]) -> None:
-        """Send observed states to the leader, now or as soon as there is one."""
-        if any(update.status.state not in PROGRESS for update in updates):
-            self._wake.set()
-        elif not self._unsent:
-            asyncio.get_running_loop().call_later(PROGRESS_DELAY, self._wake.set)
-        for update in updates:
-            self._latest[update.task_id] = update.status
-            self._unsent.add(update.task_id)
-
-    def description_changed(self) -> None:
-        """Send the node's description and data path again."""
-        self._new_description = True
-        self._wake.set()
 
     def also_try(self, addresses: list[str]) -> None:
         """Try these addresses first, until the next Welcome. TLS verifies that a manager of this cluster answers."""
@@ -156,7 +125,7 @@ class SessionClient:
         known = {peer.addr: peer.node_id for peer in self._node.state.managers}
         for peer in self._node.state.managers:
             host, port = split_host_port(peer.addr)
-            now = self._node.data_plane.address_of(peer.node_id)
+            now = self._plane.address_of(peer.node_id)
             if now and now != host:
                 known.setdefault(join_host_port(now, port), peer.node_id)
         return known
@@ -164,7 +133,7 @@ class SessionClient:
     def _is_dead(self, address: str) -> bool:
         """Whether gossip says that the manager at this address is dead."""
         node_id = self._known().get(address)
-        return node_id is not None and self._node.data_plane.liveness(node_id) is False
+        return node_id is not None and self._plane.liveness(node_id) is False
 
     async def _attempt(self, address: str) -> None:
         """Run one session. Returns when it was established and has ended."""
@@ -183,17 +152,15 @@ class SessionClient:
             await self._exchange(socket, address)
 
     async def _exchange(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
-        node = self._node
         hello = Hello(
-            description=node.description,
-            advertise=node.state.advertise,
-            data_path=node.data_plane.data_path,
+            description=self._describer.description,
+            advertise=self._node.state.advertise,
+            data_path=self._plane.data_path,
             agent=build(),
-            host_uses=node.host_uses,
+            host_uses=self._describer.host_uses,
         )
         await self._post(socket, hello)
-        self._unsent = set(self._latest)
-        self._wake.set()
+        self._news.resend()
         self._preferred = ""
         read, sent = await race(self._read(socket, address), self._send(socket, address))
         if isinstance(sent, Exception):
@@ -206,31 +173,20 @@ class SessionClient:
             if message.type is not aiohttp.WSMsgType.BINARY:
                 break
             match received := decode_to_node(message.data):
-                case OpenStream():
-                    self._node.streams.serve(received, self._node.state.reach(address))
-                case GetImage():
-                    self._node.images.order(received.reference)
+                case NotWelcome():
+                    raise Forbidden(received.reason)
                 case Welcome():
                     self._welcome(received)
                 case Assignments():
-                    self._assign(received)
-                case NotWelcome():
-                    raise Forbidden(received.reason)
+                    self._news.forget_unassigned(received)
+            self._receive(received, self._node.state.reach(address))
 
     def _welcome(self, message: Welcome) -> None:
         self._interval = message.heartbeat
         self._last_error, self._hints = "", []
-        self._node.welcome(message)
         if not self.connected.is_set():
             self.connected.set()
             log.info("session established")
-
-    def _assign(self, message: Assignments) -> None:
-        assigned = {task.id for task in message.tasks}
-        for task_id in self._latest.keys() - assigned if message.complete else message.gone_tasks:
-            self._latest.pop(task_id, None)
-            self._unsent.discard(task_id)
-        self._node.assign(message)
 
     async def _send(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         # Only changes count: at the start, the manager may be more up to date than gossip and raft.
@@ -239,28 +195,25 @@ class SessionClient:
         loop = asyncio.get_running_loop()
         next_beat = loop.time() + self._interval
         while True:
-            await is_set_within(self._wake, next_beat - loop.time())
-            self._wake.clear()
+            await is_set_within(self._news.pending, next_beat - loop.time())
+            self._news.pending.clear()
             if not was_dead and self._is_dead(address):
                 log.info("closing the session with %s: gossip reports it as dead", address)
                 return
             if (leader := self._node.leader_by_raft()) not in ("", led, address):
                 log.info("closing the session with %s: %s is now the leader", address, leader)
                 return
-            if self._new_description:
-                self._new_description = False
-                node = self._node
-                path = node.data_plane.data_path
-                await self._post(
-                    socket, Describe(description=node.description, data_path=path, host_uses=node.host_uses)
-                )
-            if self._unsent:
-                updates = [TaskStatusUpdate(task_id, self._latest[task_id]) for task_id in sorted(self._unsent)]
-                self._unsent.clear()
+            if self._news.take_description():
+                await self._post(socket, self._describe())
+            if updates := self._news.take_statuses():
                 await self._post(socket, Statuses(updates=updates))
             if loop.time() >= next_beat:
                 await self._post(socket, Heartbeat())
                 next_beat = loop.time() + self._interval
+
+    def _describe(self) -> Describe:
+        own = self._describer
+        return Describe(description=own.description, data_path=self._plane.data_path, host_uses=own.host_uses)
 
     async def _post(self, socket: aiohttp.ClientWebSocketResponse, message: FromNode) -> None:
         await socket.send_bytes(encode_message(message))

@@ -31,7 +31,7 @@ async def test_a_manager_does_not_need_to_reach_its_advertised_address(hosts):
     await node.init(init_request(advertise_addr=ELSEWHERE))
     assert (node.local_state, node.node_addr) == ("active", ELSEWHERE)
     assert node.manager().leader_addr.startswith(ELSEWHERE)
-    await node._membership.leader.renew(node.manager().cluster.ca_cert)
+    await node._membership.node.leader.renew(node.manager().cluster.ca_cert)
 
 
 async def test_a_restarted_manager_answers_once_it_is_settled(hosts):
@@ -78,7 +78,7 @@ async def test_a_worker_whose_promotion_failed_says_that_it_is_no_manager(hosts)
     await manager.init(request)
     token = manager.manager().cluster.join_tokens.worker
     await worker.join(JoinRequest(remote_addrs=[request.listen_addr], join_token=token))
-    worker._membership.save_state(role="manager")  # a promotion saves this before it opens the manager's port
+    worker._membership.node.save_state(role="manager")  # a promotion saves this before it opens the manager's port
     with pytest.raises(Unavailable, match="Worker nodes"):
         worker.manager()
 

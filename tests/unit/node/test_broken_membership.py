@@ -10,9 +10,10 @@ from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.requests import InitRequest, JoinRequest
+from swarm_agent.node import cluster_node
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.membership import Membership
-from swarm_agent.node.own_role import OwnRole
+from swarm_agent.node.role_switch import RoleSwitch
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -85,10 +86,10 @@ async def test_a_damaged_log_is_reported_with_recovery_steps(host):
 async def test_a_missing_certificate_is_reported(host, monkeypatch):
     cleaned = []
 
-    async def clean(membership):
-        cleaned.append((membership.state.node_id, membership.manager))
+    async def clean(host, state):
+        cleaned.append(state.node_id)
 
-    monkeypatch.setattr(Membership, "remove_leftovers", clean)
+    monkeypatch.setattr(cluster_node, "remove_leftovers", clean)
     folder = host.member("worker")
     (folder.certificates / "node.key").unlink()
     await host.start()
@@ -100,7 +101,7 @@ async def test_a_missing_certificate_is_reported(host, monkeypatch):
             await enter
     await host.leave(force=True)
     assert host.local_state == "inactive" and folder.load() is None
-    assert cleaned == [("n", None)], "its tasks would run on without a cluster"
+    assert cleaned == ["n"], "its tasks would run on without a cluster"
 
 
 async def test_expired_certificates_are_reported_with_swarms_message(host):
@@ -138,7 +139,7 @@ async def test_leaving_ends_a_membership_that_is_still_being_resumed(host, monke
     async def start(membership):
         started.append(membership)
 
-    monkeypatch.setattr(OwnRole, "resume_manager", slowly)
+    monkeypatch.setattr(RoleSwitch, "resume_manager", slowly)
     monkeypatch.setattr(Membership, "start", start)
     await host.start()
     await looking.wait()

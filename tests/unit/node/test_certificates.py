@@ -13,13 +13,14 @@ from swarm_agent.identity.certificates import CertificateHolder, renewal_time
 from swarm_agent.identity.keys import NodeKeys
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.management.management_client import LeaderClient
 from swarm_agent.management.server.server import ManagementServer
 from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Cluster, JoinTokens, Node
 from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import CAConfig, NodeSpec, SwarmSpec
-from swarm_agent.node.membership import Host, Membership
-from swarm_agent.node.own_role import OwnRole
+from swarm_agent.node.local_node import Host
+from swarm_agent.node.membership import Membership
 from swarm_agent.pki import authority, tls, tokens
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
@@ -145,7 +146,7 @@ async def member(tmp_path):
 
 
 async def _renewed(membership: Membership, first: str, seconds: float) -> bool:
-    keeping = asyncio.create_task(membership.role.follow())
+    keeping = asyncio.create_task(membership.renewal.run())
     try:
         async with asyncio.timeout(seconds):
             while membership.certificates.current.cert == first:  # noqa: ASYNC110
@@ -174,14 +175,14 @@ async def test_a_recent_certificate_is_kept(member):
 
 async def test_a_new_unlock_key_causes_a_renewal_that_is_repeated_until_it_succeeds(member, monkeypatch):
     """The old key was stored unencrypted."""
-    failures, renew = [NoLeader()], OwnRole._renew
+    failures, renew = [NoLeader()], LeaderClient.renew
 
-    async def fail_once(role: OwnRole) -> None:
+    async def fail_once(leader: LeaderClient, root: str) -> NodeCertificate:
         if failures:
             raise failures.pop()
-        await renew(role)
+        return await renew(leader, root)
 
-    monkeypatch.setattr(OwnRole, "_renew", fail_once)
+    monkeypatch.setattr(LeaderClient, "renew", fail_once)
     membership = member(NOW, 10 * HOUR)
     certificates = membership.certificates
     await certificates.change_lock(bytes(32))

@@ -4,25 +4,24 @@ import asyncio
 from types import SimpleNamespace
 
 from swarm_agent.model.objects import NodeDescription
-from swarm_agent.node.membership import Membership
+from swarm_agent.node.description import Describer
 from tests.sim.virtual_time import clock, run
 
 
 def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
-    answers = iter(["a", "a", "a", "b"])
+    answers = iter(["a", "a", "a", "a", "b"])
     told: list[tuple[float, str]] = []
 
-    async def describe() -> NodeDescription:
-        return NodeDescription(hostname=next(answers))
+    class Scripted(Describer):
+        async def _read(self):
+            return NodeDescription(hostname=next(answers)), []
 
     async def main() -> None:
         start = clock()
-        node = SimpleNamespace(description=NodeDescription(hostname="a"), _describe=describe, host_uses=[])
-        node._read_host_uses = lambda: asyncio.sleep(0, [])
-        node.session = SimpleNamespace(
-            description_changed=lambda: told.append(((clock() - start) / 1e9, node.description.hostname))
-        )
-        watching = asyncio.create_task(Membership._watch_description(node))  # type: ignore[arg-type]
+        node = SimpleNamespace(certificates=SimpleNamespace(current=SimpleNamespace(tls_info=None)))
+        describer = Scripted(node, None, lambda: told.append(((clock() - start) / 1e9, describer.description.hostname)))
+        await describer.refresh()
+        watching = asyncio.create_task(describer.watch())
         await asyncio.sleep(90)
         watching.cancel()
 

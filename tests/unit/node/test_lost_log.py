@@ -8,7 +8,8 @@ import pytest
 
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState, StateFolder
-from swarm_agent.node.membership import Host, Membership
+from swarm_agent.node.local_node import Host
+from swarm_agent.node.membership import Membership
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate

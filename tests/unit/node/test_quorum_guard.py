@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.manager.role_manager import can_remove
+from swarm_agent.manager.raft_roster import can_remove
 from swarm_agent.raft.settings import MemberStatus, Status
 
 

@@ -12,6 +12,7 @@ from swarm_agent.background import end
 from swarm_agent.model.objects import NodeDescription, TaskStatus
 from swarm_agent.model.session import DataPath, ManagerPeer, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
+from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
 from tests.unit.node.two_managers import until
 
@@ -26,7 +27,6 @@ class Knowledge:
         self._caplog = caplog
         self.state = replace(managers[1].state, managers=[ManagerPeer(each.id, each.address) for each in managers])
         self.certificates = managers[1].holder
-        self.data_plane = self
         self.data_path = DataPath("127.0.0.1")
         self.dead: set[str] = set()
         self.leader = ""
@@ -48,8 +48,8 @@ class Knowledge:
     def leader_by_raft(self):
         return self.leader
 
-    def welcome(self, message): ...
-    def assign(self, message): ...
+    def client(self):
+        return SessionClient(self, self, self, NodeNews(), lambda message, sender: None, random.Random(1))
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def known(two, caplog):
 @pytest.fixture
 async def session(known):
     """The second manager's session with the first manager."""
-    client = SessionClient(known, random.Random(1))
+    client = known.client()
     running = asyncio.create_task(client.run())
     await until(client.connected.is_set)
     yield client
@@ -104,15 +104,15 @@ async def test_a_dead_manager_that_had_moved_is_tried_last_at_both_of_its_addres
 
 @pytest.mark.parametrize("state", [TaskState.PREPARING, TaskState.READY, TaskState.STARTING, TaskState.RUNNING])
 async def test_only_states_that_managers_act_on_are_sent_at_once(state):
-    client = SessionClient(None, random.Random(1))
-    client.report([TaskStatusUpdate("t1", TaskStatus(state=state))])
-    assert client._wake.is_set() == (state in (TaskState.READY, TaskState.RUNNING))
-    await until(client._wake.is_set)
+    news = NodeNews()
+    news.report([TaskStatusUpdate("t1", TaskStatus(state=state))])
+    assert news.pending.is_set() == (state in (TaskState.READY, TaskState.RUNNING))
+    await until(news.pending.is_set)
 
 
 async def test_a_follower_redirects_the_session_to_the_leader(two, known, caplog):
     known.state = replace(known.state, managers=[ManagerPeer(two[1].id, two[1].address)])
-    client = SessionClient(known, random.Random(1))
+    client = known.client()
     running = asyncio.create_task(client.run())
     await until(client.connected.is_set)
     await end(running)

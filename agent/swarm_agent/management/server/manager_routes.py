@@ -73,7 +73,7 @@ async def _join(request: web.Request) -> web.Response:
         await raft.members.add_learner(asked.raft_id, asked.address)
     elif member.address != asked.address:
         await raft.members.set_address(asked.raft_id, asked.address)
-    # Before the member can vote, its node object must name it. Otherwise the role manager would remove it.
+    # Before the member can vote, its node object must name it. Otherwise the raft roster would remove it.
     await manager.store.update(lambda tx: _set_raft_id(tx, identity.node_id, asked.raft_id))
     member = raft.membership.get(asked.raft_id)
     if member is not None and not member.voter:

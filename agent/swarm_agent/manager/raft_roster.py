@@ -1,8 +1,8 @@
 """Reconciles raft's members with the node specs, and records leader and reachability in the node objects.
 
-Runs on the leader. A promoted node joins raft itself (own_role.py). This loop removes members whose node was demoted or
-removed. A demoted leader first transfers leadership to another manager, which then removes it. A drained leader
-transfers leadership to a manager that is not drained. Each pass compares store and members and makes one change.
+Runs on the leader. A promoted node joins raft itself (node/role_switch.py). This loop removes members whose node was
+demoted or removed. A demoted leader first transfers leadership to another manager, which then removes it. A drained
+leader transfers leadership to a manager that is not drained. Each pass compares store and members and makes one change.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ DRAIN = "drain"
 
 
 @dataclass(frozen=True, slots=True)
-class RolePlan:
+class RosterPlan:
     """The result of one pass: at most one change of the members, and new node objects."""
 
     remove: int = 0  # raft id of the member to remove; 0: none
@@ -36,7 +36,7 @@ class RolePlan:
     nodes: tuple[Node, ...] = ()
 
 
-def plan(nodes: list[Node], status: Status) -> RolePlan:
+def plan(nodes: list[Node], status: Status) -> RosterPlan:
     """Compare the nodes with the raft members, from the leader's view. Pure."""
     members = {member.id: member for member in status.members}
     managers = [node for node in nodes if node.raft_id or node.manager_status is not None]
@@ -50,7 +50,7 @@ def plan(nodes: list[Node], status: Status) -> RolePlan:
     remove = next((member.id for member in surplus if member.id != status.id), 0)
     must_go = any(member.id == status.id for member in surplus)
     changed = tuple(fresh for node in managers if (fresh := _with_status(node, members, status)) != node)
-    return RolePlan(remove, 0 if remove else _successor(by_raft_id, status, must_go=must_go), changed)
+    return RosterPlan(remove, 0 if remove else _successor(by_raft_id, status, must_go=must_go), changed)
 
 
 def _shall_manage(node: Node | None) -> bool:
@@ -96,10 +96,10 @@ def _with_status(node: Node, members: dict[int, MemberStatus], status: Status) -
     )
 
 
-class RoleManager(SingleLoop):
+class RaftRoster(SingleLoop):
     """The control loop that applies `plan`."""
 
-    NAME = "role-manager"
+    NAME = "raft-roster"
     KINDS = (Node,)
 
     def __init__(self, store: Store, raft: RaftNode) -> None:

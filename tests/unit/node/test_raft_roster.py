@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.manager.role_manager import RoleManager, plan
+from swarm_agent.manager.raft_roster import RaftRoster, plan
 from swarm_agent.model.errors import leave_warning
 from swarm_agent.model.objects import ManagerStatus, Node
 from swarm_agent.model.specs import NodeSpec
@@ -90,11 +90,11 @@ def test_a_former_member_has_no_manager_status():
     assert [(n.id, n.manager_status, n.raft_id) for n in found.nodes] == [("n3", None, 0)]
 
 
-async def test_stopping_the_role_manager_removes_its_listener():
+async def test_stopping_the_roster_removes_its_listener():
     """A manager may gain and lose leadership many times over the years."""
     store, raft = memory_store(), Listening()
     for _ in range(3):
-        control = RoleManager(store, raft)
+        control = RaftRoster(store, raft)
         await control.start()
         assert len(raft.listeners) == 1
         await control.stop()
@@ -114,7 +114,7 @@ async def test_a_node_that_becomes_a_member_during_a_reconcile_stays_a_member():
             await store.update(lambda tx: tx.update(replace(tx.get(Node, "n1"), raft_id=1)))
             return await store.update(change)
 
-    await RoleManager(Overtaken(), Listening(led_by_1(member(1)))).reconcile()
+    await RaftRoster(Overtaken(), Listening(led_by_1(member(1)))).reconcile()
     assert store.view().get(Node, "n1").raft_id == 1
     await store.close()
 

@@ -1,0 +1,56 @@
+"""Keeps a node's description of itself current: engine, kernel, agent, certificate and addresses in use."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from swarm_agent import __version__
+from swarm_agent.dataplane.host_use import host_uses
+from swarm_agent.model import levels
+from swarm_agent.model.encryption import described
+from swarm_agent.model.host_use import HostUse
+from swarm_agent.model.objects import AgentDescription, NodeDescription
+from swarm_agent.network.kernel import wireguard
+
+from .local_node import LocalNode
+from .workload import Workload
+
+AGENT = AgentDescription(version=__version__, feature_level=levels.CURRENT)
+INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
+
+
+class Describer:
+    """Holds the latest description. `watch` calls `changed()` after each change."""
+
+    def __init__(self, node: LocalNode, workload: Workload, changed: Callable[[], None]) -> None:
+        self._node = node
+        self._workload = workload
+        self._changed = changed
+        self._of_host = NodeDescription()
+        self.host_uses: list[HostUse] = []
+
+    @property
+    def description(self) -> NodeDescription:
+        return replace(self._of_host, tls_info=self._node.certificates.current.tls_info, agent=AGENT)
+
+    async def refresh(self) -> bool:
+        """Ask engine and kernel again. Returns whether anything changed."""
+        before = self._of_host, self.host_uses
+        self._of_host, self.host_uses = await self._read()
+        return before != (self._of_host, self.host_uses)
+
+    async def watch(self) -> None:
+        """Refresh until cancelled."""
+        while True:
+            await asyncio.sleep(INTERVAL)
+            if await self.refresh():
+                self._changed()
+
+    async def _read(self) -> tuple[NodeDescription, list[HostUse]]:
+        worker, state = self._workload.worker, self._node.state
+        lacking = "NAT" if self._workload.data_plane.behind_nat else await asyncio.to_thread(wireguard.available)
+        uses = await host_uses(worker.engine, state.advertise, state.data_path)
+        return described(await worker.describe(), lacking), uses

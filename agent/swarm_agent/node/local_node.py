@@ -1,0 +1,57 @@
+"""What the parts of a member share: the host's resources, and the node's state, certificate and way to the leader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from swarm_agent.identity.certificates import CertificateHolder
+from swarm_agent.identity.keys import NodeKeys
+from swarm_agent.identity.settings import Settings
+from swarm_agent.identity.state import SavedState, StateFolder
+from swarm_agent.management.management_client import LeaderClient
+from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.worker.engine_calls import Engine
+
+if TYPE_CHECKING:
+    from .manager_role import ApiHandler, ManagerRole
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """Settings and resources that all memberships of one agent process share."""
+
+    settings: Settings
+    folder: StateFolder
+    engine: Engine
+    api: ApiHandler
+    on_fatal: Callable[[BaseException], None]
+
+
+class LocalNode:
+    """This host as a node of one cluster. `manager` is None on workers; only `RoleSwitch` sets it."""
+
+    def __init__(
+        self, folder: StateFolder, state: SavedState, certificate: NodeCertificate, lock: bytes | None
+    ) -> None:
+        self.folder = folder
+        self.state = state
+        self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
+        self.manager: ManagerRole | None = None
+        self.leader = LeaderClient(self.certificates.client_context, self._likely_leaders, state.reach)
+
+    def save_state(self, **changes: object) -> None:
+        """Save the state with these changes. It blocks, so that two writes of the file never overlap."""
+        self.state = replace(self.state, **changes)
+        self.folder.save(self.state)
+
+    def leader_by_raft(self) -> str:
+        """host:port of the leader according to the local raft member; "" when unknown, and on workers."""
+        return self.manager.leader_addr if self.manager is not None else ""
+
+    def _likely_leaders(self) -> list[str]:
+        """Addresses of managers, the likeliest leader first."""
+        return [self.leader_by_raft(), *(peer.addr for peer in self.state.managers)]

@@ -1,0 +1,105 @@
+"""The parts that run tasks on this host: data plane, images, worker, and the attachments of plain containers."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
+from typing import NoReturn
+
+from swarm_agent.dataplane.attachments import Attachments
+from swarm_agent.dataplane.container_names import configure_task
+from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity.state import SavedState
+from swarm_agent.images.exchange import GREETING
+from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.model.errors import NO_SWARM, Unavailable
+from swarm_agent.model.session import Assignments, Welcome
+from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.worker.worker import Worker
+
+from .local_node import Host
+from .news import NodeNews
+
+DAY = 24 * 3600.0  # seconds
+
+
+class Workload:
+    """Runs the tasks of the node in `state`. `post` sends a request to the leader (LeaderClient.post)."""
+
+    def __init__(
+        self,
+        host: Host,
+        state: SavedState,
+        news: NodeNews,
+        post: Callable[..., Awaitable[bytes]],
+        certificate: Callable[[], NodeCertificate],
+    ) -> None:
+        settings, folder, engine = host.settings, host.folder, host.engine
+        self.images = ImageSharing(
+            folder.images,
+            engine,
+            post,
+            certificate,
+            lambda: self.data_plane.row_key,
+            settings.gossip_port,
+            settings.unused_image_days * DAY,
+        )
+        self.data_plane: DataPlane = DataPlane(
+            state, settings, on_data_path=news.description_changed, guests={GREETING: self.images.serve}
+        )
+        self.worker = Worker(
+            engine=engine,
+            node_id=state.node_id,
+            hostname=socket.gethostname(),
+            run_dir=settings.run_dir,
+            state_dir=folder.worker,
+            networks=self.data_plane,
+            report=news.report,
+            resolvers=self.data_plane.names.resolvers,
+            inspected=configure_task,
+            images=self.images,
+        )
+        self.attachments = Attachments(engine, self.data_plane, post, news.report)
+        self.started = False
+        self._leaving = False
+        self._parts = AsyncExitStack()
+
+    async def start(self) -> None:
+        """Adopt the running containers. This also works while the engine is unavailable. Gossip and network start with
+        the first Welcome."""
+        # Each stop is registered before its start, which may fail or be cancelled half-way.
+        self._parts.push_async_callback(lambda: self.data_plane.stop(leave=self._leaving))
+        self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
+        await self.images.start()
+        self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())
+        await self.worker.start()
+        self._parts.push_async_callback(lambda: self.attachments.stop(leave=self._leaving))
+        await self.attachments.start()
+        self.started = True
+
+    async def stop(self, *, leave: bool) -> None:
+        """Stop the parts that started. With `leave`, remove the tasks, DNS settings and networks from this host."""
+        self._leaving = leave
+        await self._parts.aclose()
+
+    def welcome(self, message: Welcome) -> None:
+        self.worker.node(message.node)
+        self.data_plane.welcome(message)
+
+    def assign(self, message: Assignments) -> None:
+        self.data_plane.assigned(message)
+        self.worker.assign(self.attachments.assign(message))
+
+
+async def remove_leftovers(host: Host, state: SavedState) -> None:
+    """Remove what an earlier process left on this host. This needs neither a certificate nor a manager."""
+    workload = Workload(host, state, NodeNews(), _offline, _offline)
+    try:
+        await workload.start()
+    finally:
+        await workload.stop(leave=True)
+
+
+def _offline(*arguments: object) -> NoReturn:
+    raise Unavailable(NO_SWARM)

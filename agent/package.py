@@ -8,8 +8,8 @@ The name carries a hash of the agent's sources, its pinned dependencies and the 
 never built, copied or installed twice. Run it on the controller; it prints one JSON line:
 {"archive": PATH, "name": NAME, "changed": BOOL}.
 
-An installed collection has prebuilt archives and no sources. `collections/package.py` puts the archives
-next to this file, with a list of their checksums.
+The collection that pip installs has the sources next to this file, as a checkout does. The collection's tarball has
+prebuilt archives instead: `collections/package.py` puts them here, with a list of their checksums.
 """
 
 from __future__ import annotations
@@ -176,10 +176,17 @@ def shipped(python: str, machine: str) -> Path:
     return archive
 
 
+def default_cache() -> Path:
+    """The checkout's cache. An installed copy uses the user's cache, because its own folder may be read-only."""
+    if (HERE.parent / "site.yml").exists():
+        return HERE.parent / ".cache"
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "swarm-cluster"
+
+
 def main() -> None:
     """Command line."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--cache", type=Path, default=HERE.parent / ".cache", help="where archives and wheels are kept")
+    parser.add_argument("--cache", type=Path, default=default_cache(), help="where archives and wheels are kept")
     parser.add_argument("--python", default="3.11", help="the hosts' Python, MAJOR.MINOR")
     parser.add_argument("--machine", default="x86_64", help="the hosts' architecture, as uname -m says")
     arguments = parser.parse_args()

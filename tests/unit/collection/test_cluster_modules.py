@@ -26,6 +26,13 @@ async def test_only_the_given_settings_change(swarm: Door, module: Module) -> No
     assert (await module("swarm_cluster", cert_expiry="720h", task_history_limit=5))["changed"] is False
 
 
+async def test_declared_labels_keep_the_limits(swarm: Door, module: Module) -> None:
+    await module("swarm_cluster", labels={"swarm.limits.tasks": "500", "site": "a"})
+    changed = await module("swarm_cluster", labels={"team": "b"})
+    assert changed["diff"]["after"] == {"labels": {"swarm.limits.tasks": "500", "team": "b"}}
+    assert (await module("swarm_cluster", labels={"team": "b"}))["changed"] is False
+
+
 async def test_a_cluster_with_another_id_is_not_changed(swarm: Door, module: Module) -> None:
     refused = await module("swarm_cluster", cluster_id="another", task_history_limit=1)
     assert refused["failed"] and CLUSTER_ID in refused["msg"]

@@ -1,5 +1,8 @@
 ---
 minor_changes:
+  - "``pip install git+URL`` installs Ansible and the whole collection, so ``ansible-playbook swarm.cluster.site`` works
+    from any folder."
+  - swarm_cluster - warns if ``data_path_port`` or ``default_addr_pool`` differs from an existing cluster.
   - playbooks - the variable names of version 0.3, without the prefix ``swarm_``, work in every release. If both names are
     set, the one with the prefix wins. The role and the tag ``certificates`` work too.
   - playbooks - a variable name that looks misspelt causes a warning.

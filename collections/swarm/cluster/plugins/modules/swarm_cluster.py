@@ -168,7 +168,8 @@ options:
     type: str
   labels:
     description:
-      - Cluster labels. Replaces the existing labels.
+      - Cluster labels. Replaces the existing labels, except for limits that you do not list (C(swarm.limits.NAME)).
+        C(swarmctl limits NAME default) removes such a label.
     type: dict
   wait_timeout:
     description:
@@ -257,6 +258,14 @@ def same_cas(found):
     )
 
 
+def with_limits(params, spec):
+    """Add the cluster's limits to the declared labels. `swarmctl limits` stores them as labels."""
+    if params["labels"] is None:
+        return params
+    limits = {key: text for key, text in (spec.get("Labels") or {}).items() if key.startswith("swarm.limits.")}
+    return {**params, "labels": {**limits, **params["labels"]}}
+
+
 SETTINGS = (
     Option("task_history_limit", "Orchestration.TaskHistoryRetentionLimit", default=5),
     Option("snapshot_interval", "Raft.SnapshotInterval", default=10000),
@@ -325,7 +334,8 @@ class Cluster(LocalNode):
     def _keep(self):
         """Make one attempt to update the settings and the root certificate."""
         cluster = self.client.get("/swarm")
-        settings = plan(SETTINGS, self.params, cluster["Spec"])
+        self._warn_about_fixed_settings(cluster)
+        settings = plan(SETTINGS, with_limits(self.params, cluster["Spec"]), cluster["Spec"])
         if settings.changed:
             self.note(f"set {', '.join(sorted(settings.after))}", settings.before, settings.after)
         if self.params["rotate_root"] and not self._has_root(cluster):
@@ -339,6 +349,12 @@ class Cluster(LocalNode):
                 ca["ForceRotate"] = ca.get("ForceRotate", 0) + 1
         if self.actions and not self.check:
             self.client.post("/swarm/update", settings.wanted, version=cluster["Version"]["Index"])
+
+    def _warn_about_fixed_settings(self, cluster):
+        """Warn about options that differ from the cluster but apply only to a new one."""
+        for name, field in (("data_path_port", "DataPathPort"), ("default_addr_pool", "DefaultAddrPool")):
+            if self.params[name] and self.params[name] != cluster.get(field):
+                self.module.warn(f"{name} has no effect on an existing cluster, which keeps {cluster.get(field)}")
 
     def _has_root(self, cluster):
         """Whether the cluster's trust root is already `signing_ca_cert`. False if that option is unset."""

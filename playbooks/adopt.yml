@@ -6,7 +6,7 @@
 #   ansible-playbook playbooks/adopt.yml -e swarm_adopt_from=old-manager -e swarm_adopt_apply=true -e @secrets.yml
 # secrets.yml (in a vault) has swarm_adopt_secrets: {NAME: VALUE}. docs/guide/variables.md has more variables.
 - name: Read the Docker Swarm
-  hosts: "{{ swarm_adopt_from | default('localhost', true) }}"
+  hosts: "{{ swarm_adopt_from | default(adopt_from | default('')) or 'localhost' }}"
   become: true
   gather_facts: false
   roles:
@@ -40,6 +40,8 @@
         services: "{{ swarm_adopt_services | default(omit) }}"
         keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
         replicas: "{{ swarm_adopt_replicas | default(omit) }}"
+        registry_auth: "{{ swarm_registry_auth | default([]) }}"
+        with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
       check_mode: true
       changed_when: false
       register: adopt_plan
@@ -55,6 +57,8 @@
         services: "{{ swarm_adopt_services | default(omit) }}"
         keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
         replicas: "{{ swarm_adopt_replicas | default(omit) }}"
+        registry_auth: "{{ swarm_registry_auth | default([]) }}"
+        with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
       when: swarm_adopt_apply | bool
 
     - name: Wait until all services run

@@ -10,6 +10,10 @@
   hosts: swarm_answering[0]
   become: true
   gather_facts: false
+  vars:
+    services_logins:
+      registry_auth: "{{ swarm_registry_auth | default([]) }}"
+      with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
   roles:
     - role: swarm
   tasks:
@@ -35,19 +39,20 @@
       loop_control:
         label: "{{ item.name }}"
 
+    # These loops count, because Ansible prints a loop's items, and an item may hold credentials.
     - name: Declare stacks
       swarm.cluster.swarm_stack:
-      args: "{{ item }}"
-      loop: "{{ swarm_services_stacks }}"
+      args: "{{ services_logins | combine(swarm_services_stacks[item]) }}"
+      loop: "{{ range(swarm_services_stacks | length) | list }}"
       loop_control:
-        label: "{{ item.name }}"
+        label: "{{ swarm_services_stacks[item].name }}"
 
     - name: Declare services
       swarm.cluster.swarm_service:
-      args: "{{ item }}"
-      loop: "{{ swarm_services_declared }}"
+      args: "{{ services_logins | combine(swarm_services_declared[item]) }}"
+      loop: "{{ range(swarm_services_declared | length) | list }}"
       loop_control:
-        label: "{{ item.name }}"
+        label: "{{ swarm_services_declared[item].name }}"
 
     - name: Show the cluster
       ansible.builtin.include_tasks: tasks/show_cluster.yml

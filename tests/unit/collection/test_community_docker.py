@@ -67,7 +67,6 @@ def test_networks_secrets_and_stacks() -> None:
         ("swarm_service", {"docker_host": "tcp://10.0.0.1:2376"}, "run the task on a manager"),
         ("swarm_network", {"connected": ["web"]}, "docker network connect"),
         ("swarm_network", {"scope": "local"}, "cluster networks are overlay networks"),
-        ("swarm_stack", {"with_registry_auth": True}, "log in to the registry on each host"),
     ],
 )
 def test_unsupported_options_are_rejected_with_advice(module: str, given: dict[str, object], says: str) -> None:

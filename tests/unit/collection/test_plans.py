@@ -431,7 +431,7 @@ class Registry:
         self.digest = digest
 
     def get(self, path: str) -> dict[str, dict[str, str]]:
-        assert path in ("/distribution/web:1/json", "/distribution/web:latest/json")
+        assert path in [f"/distribution/web:{tag}/json" for tag in ("1", "latest", "1@sha256:b")]
         if not self.digest:
             raise ApiError("GET", 404, "no such image")
         return {"Descriptor": {"digest": self.digest}}

@@ -41,6 +41,10 @@ class ActionModule(Declaring):
 
         return {**options, **self._read(str(options.get("name")), parts, options.get("env") or {}, content)}
 
+    def images(self, options):
+        """Return the images of the stack's services."""
+        return [service["image"] for service in options.get("desired", {}).get("services", {}).values()]
+
     def _read(self, stack, parts, variables, content):
         """Merge and parse files and definitions. Later ones override earlier ones. `content` reads a file.
         As in Docker, relative paths start at the first file's folder."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 import copy
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import deep_canonical, image_name
 
 HIDDEN_LABEL = "com.docker.swarm.predefined"
@@ -72,6 +73,7 @@ def portable(spec, networks):
     """Copy a service spec with names instead of ids. `networks` maps network ids to names."""
     spec = copy.deepcopy(spec)
     task = spec.get("TaskTemplate") or {}
+    (spec.get("Labels") or {}).pop(LOGIN_LABEL, None)  # credentials are not exported
     for place in (spec, task):
         for entry in place.get("Networks") or []:
             entry["Target"] = networks.get(entry.get("Target"), entry.get("Target"))
@@ -112,6 +114,7 @@ def same_service(found, wanted):
 def _normalize(spec):
     spec = copy.deepcopy(spec)
     task = spec.get("TaskTemplate") or {}
+    (spec.get("Labels") or {}).pop(LOGIN_LABEL, None)
     task.pop("ForceUpdate", None)
     task.pop("Runtime", None)
     box = task.get("ContainerSpec") or {}

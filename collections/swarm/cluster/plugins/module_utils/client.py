@@ -9,6 +9,7 @@ server answers 500 "update out of sequence", and the caller must read the object
 
 from __future__ import annotations
 
+import copy
 import http.client
 import json
 import socket
@@ -60,7 +61,9 @@ class ApiError(ClientError):
         return self.status in (500, 503) and any(text in self.reason for text in TRANSIENT_ERRORS)
 
 
-class _UnixConnection(http.client.HTTPConnection):
+class UnixConnection(http.client.HTTPConnection):
+    """An HTTP connection to a unix socket."""
+
     def __init__(self, path, timeout):
         super().__init__("localhost", timeout=timeout)
         self._path = path
@@ -77,6 +80,13 @@ class Client:
     def __init__(self, path=SOCKET, timeout=60):
         self.path = path
         self.timeout = timeout
+        self.headers = {}
+
+    def with_login(self, header):
+        """Return a client that sends registry credentials (X-Registry-Auth) with its requests."""
+        other = copy.copy(self)
+        other.headers = {"X-Registry-Auth": header}
+        return other
 
     def get(self, path, **query):
         """Send a GET request and return the decoded response. Retries during an election."""
@@ -97,8 +107,9 @@ class Client:
         """Send a DELETE request."""
         return self.call("DELETE", path, query)
 
-    def call(self, method, path, query=None, body=None):
-        """One request. Filters may be given as dicts. Raises Unreachable, ApiError, ClientError."""
+    def call(self, method, path, query=None, body=None, raw=False):
+        """One request. Filters may be given as dicts. `raw` returns bytes. Raises Unreachable, ApiError and
+        ClientError."""
         texts = {
             key: json.dumps(value) if isinstance(value, (dict, bool)) else str(value)
             for key, value in (query or {}).items()
@@ -106,21 +117,30 @@ class Client:
         }
         target = quote(path) + (f"?{urlencode(texts)}" if texts else "")
         call = f"{method} {path} on {self.path}"
-        connection = _UnixConnection(self.path, self.timeout)
+        payload = None if body is None else json.dumps(body)
+        headers = {**self.headers, **({"Content-Type": "application/json"} if payload else {})}
         try:
-            payload = None if body is None else json.dumps(body)
-            connection.request(method, target, payload, {"Content-Type": "application/json"} if payload else {})
-            response = connection.getresponse()
-            data = response.read()
+            status, data = self.exchange(method, target, payload, headers)
         except (FileNotFoundError, ConnectionRefusedError) as error:
             raise Unreachable(f"{call}: nothing listens there ({error.strerror}); is swarm-agent running?") from None
+        except (ConnectionResetError, BrokenPipeError) as error:
+            kind = Unreachable if method == "GET" else ClientError  # another request may have had its effect
+            raise kind(f"{call}: the connection was closed ({error}); is swarm-agent running?") from None
         except TimeoutError:
             raise ClientError(f"{call}: no answer within {self.timeout} s") from None
         except (OSError, http.client.HTTPException) as error:
             raise ClientError(f"{call}: {error or type(error).__name__}") from None
+        return data if raw and status < 400 else _decode(call, status, data)
+
+    def exchange(self, method, target, payload, headers):
+        """Send one HTTP request. Returns the response's status and body."""
+        connection = UnixConnection(self.path, self.timeout)
+        try:
+            connection.request(method, target, payload, headers)
+            response = connection.getresponse()
+            return response.status, response.read()
         finally:
             connection.close()
-        return _decode(call, response.status, data)
 
 
 def _decode(call, status, data):

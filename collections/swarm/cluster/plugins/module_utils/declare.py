@@ -90,19 +90,24 @@ class Declaration:
         return {}
 
 
+def _warn(module, declaration):
+    for warning in dict.fromkeys(declaration.warnings):
+        module.warn(warning)
+
+
 def run_and_exit(module, declaration, work):
     """Run `work`, then exit the module with its result or error."""
     try:
         work()
         result = declaration.result()
     except (ClientError, ValueError) as error:
+        _warn(module, declaration)  # a warning often names the cause
         module.fail_json(
             msg=str(error),
             actions=declaration.actions,
             diff={"before": declaration.before, "after": declaration.after},
         )
-    for warning in declaration.warnings:
-        module.warn(warning)
+    _warn(module, declaration)
     module.exit_json(
         changed=bool(declaration.actions),
         actions=declaration.actions,

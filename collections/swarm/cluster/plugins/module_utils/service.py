@@ -10,6 +10,7 @@ import time
 from ansible_collections.swarm.cluster.plugins.module_utils import rollout
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable, by_name
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL, Logins, registry_of
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import (
     BLANKS,
@@ -18,11 +19,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
     mode_of,
     mode_options,
     octal,
+    set_of_objects,
     with_label_options,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND
 
 IMAGE = "TaskTemplate.ContainerSpec.Image"
+PLATFORMS = "TaskTemplate.Placement.Platforms"
 RESOLVE = ("changed", "always", "never")
 REFERENCES = {"secrets": ("Secret", "/secrets", ""), "configs": ("Config", "/configs", "/")}
 
@@ -30,7 +33,7 @@ REFERENCES = {"secrets": ("Secret", "/secrets", ""), "configs": ("Config", "/con
 def service_plan(name, params, current, whole=False):
     """Plan the service's spec. `params` must contain ids (see `Services.resolved`). `current` is the current spec, or
     None for a new service. Raises ClientError for an invalid change."""
-    spec = current or {}
+    spec, login = _without_login(current or {})
     mode = params["mode"] or mode_of(spec)
     if current is not None and mode != mode_of(spec):
         raise ClientError(
@@ -52,6 +55,8 @@ def service_plan(name, params, current, whole=False):
     change.wanted = count.wanted
     change.before.update(count.before)
     change.after.update(count.after)
+    if login:
+        _set_login(change.wanted, login)
     if current is None:
         change.wanted["Name"] = name
         change.wanted.setdefault("Mode", {MODES[mode][0]: {}})
@@ -59,12 +64,33 @@ def service_plan(name, params, current, whole=False):
     return change
 
 
+def _without_login(spec):
+    """Split off the label for the registry credentials, which is not one of the user's labels."""
+    labels = dict(spec.get("Labels") or {})
+    login = labels.pop(LOGIN_LABEL, "")
+    return ({**spec, "Labels": labels} if login else spec), login
+
+
+def _set_login(spec, login):
+    spec["Labels"] = {**(spec.get("Labels") or {}), LOGIN_LABEL: login}
+
+
+def platforms_of(answer):
+    """Return the platforms in a response of /distribution, as the docker CLI puts them into a spec."""
+    pairs = [(item.get("os") or "", item.get("architecture") or "") for item in answer.get("Platforms") or []]
+    # Nodes call 32-bit ARM armv6l or armv7l, so "arm" would match none. Attestations have the platform "unknown".
+    pairs = [
+        (system, "" if machine == "arm" else machine) for system, machine in pairs if system not in ("", "unknown")
+    ]
+    return [{"OS": system, "Architecture": machine} for system, machine in dict.fromkeys(pairs)]
+
+
 def _keep_platforms(change, spec):
     """Keep the platforms of a pinned image. The docker CLI sets them when it pins the image."""
     pinned = "@" in (read(spec, IMAGE) or "")
     if pinned and change.after.pop("placement.platforms", None) is not None:
         del change.before["placement.platforms"]
-        write(change.wanted, "TaskTemplate.Placement.Platforms", read(spec, "TaskTemplate.Placement.Platforms"))
+        write(change.wanted, PLATFORMS, read(spec, PLATFORMS))
 
 
 def force(change):
@@ -77,9 +103,11 @@ def force(change):
 class Services:
     """Reads, writes and waits for services. In check mode (`check`), objects from earlier tasks may be missing."""
 
-    def __init__(self, client, check=False):
+    def __init__(self, client, check=False, params=None, warnings=None):
         self.client = client
         self.check = check
+        self.warnings = [] if warnings is None else warnings
+        self.logins = Logins(params or {}, self.warnings)
 
     def find(self, name):
         """Return the service with exactly this name, or None."""
@@ -91,33 +119,81 @@ class Services:
             raise
         return next((service for service in found if service["Spec"]["Name"] == name), None)
 
-    def pin(self, change, current, declared, resolve):
+    def client_for(self, image):
+        """Return a client that sends the credentials for the image's registry, if there are any."""
+        header = self.logins.header(image)
+        return self.client.with_login(header) if header else self.client
+
+    def look_up(self, image, otherwise):
+        """Ask what an image name means. If that fails, warn with the consequence `otherwise` and return {}."""
+        try:
+            answer = self.client_for(image).get(f"/distribution/{image}/json")
+        except (ApiError, Unreachable) as error:
+            if not error.no_cluster:
+                hint = ""
+                if error.status in (401, 403) and not self.logins.header(image):
+                    hint = f" No credentials for {registry_of(image)} were given: set registry_auth or log in."
+                self.warnings.append(f"cannot resolve image {image}: {error.reason.rstrip('.')}. {otherwise}{hint}")
+            return {}
+        self.warnings.extend(answer.get("Warnings") or [])
+        return answer
+
+    def pin(self, change, current, declared, resolve, platforms=None):
         """Pin the image to its current digest, as the docker CLI does, so that all hosts run the same build. `resolve`
-        is one of RESOLVE. `current` is the spec before the change, or None. A digest in `declared` is kept."""
+        is one of RESOLVE. `current` is the spec before the change, or None. A digest in `declared` is kept. The
+        service gets the image's platforms, unless the user chose `platforms`."""
         image = read(change.wanted, IMAGE) or ""
         name, _at, digest = image.partition("@")
         name = image_name(name)
         renamed = current is None or "image" in change.after
-        if resolve == "never" or "@" in (declared or "") or not (renamed or resolve == "always"):
+        if resolve == "never" or not (renamed or resolve == "always") or ("@" in (declared or "") and not renamed):
             return
-        try:
-            found = read(self.client.get(f"/distribution/{name}/json"), "Descriptor.digest")
-        except (ApiError, Unreachable):  # each host then resolves the name itself
+        if "@" in (declared or ""):
+            answer = self.look_up(declared, "Hosts may be unable to pull it.")
+        else:
+            otherwise = "The service keeps its present build." if digest else "Hosts may run different builds, or none."
+            answer = self.look_up(name, otherwise)
+            found = read(answer, "Descriptor.digest")
+            if found in (None, digest):
+                return
+            write(change.wanted, IMAGE, f"{name}@{found}")
+            if not renamed:
+                change.before["image"], change.after["image"] = image, f"{name}@{found}"
+        if platforms is None:
+            self._follow_platforms(change.wanted, read(current, IMAGE) or "", platforms_of(answer))
+
+    def _follow_platforms(self, spec, old_image, platforms):
+        """Give the spec the new image's platforms, unless its present ones are the user's choice."""
+        present = set_of_objects(read(spec, PLATFORMS))
+        if not platforms or present == set_of_objects(platforms):
             return
-        if found in (None, digest):
+        if present and "@" not in old_image:
             return
-        write(change.wanted, IMAGE, f"{name}@{found}")
-        if not renamed:
-            change.before["image"], change.after["image"] = image, f"{name}@{found}"
+        if present:
+            try:
+                offered = platforms_of(self.client_for(old_image).get(f"/distribution/{old_image}/json"))
+            except ApiError:
+                offered = []
+            if any(platform not in present for platform in set_of_objects(offered)):
+                return
+        write(spec, PLATFORMS, platforms)
+
+    def log_in(self, change):
+        """Plan an update if the service does not have the given credentials yet. It replaces no running task."""
+        header = self.logins.header(read(change.wanted, IMAGE) or "")
+        stored = (change.wanted.get("Labels") or {}).get(LOGIN_LABEL, "")
+        if header and (label := self.logins.label(header, stored)) != stored:
+            _set_login(change.wanted, label)
+            change.after["registry_auth"] = "(new credentials)"
 
     def send(self, service, spec):
-        """Create the service, or update the one that was read. Returns the server's warnings."""
+        """Create the service, or update the one that was read. Records the server's warnings."""
+        client = self.client_for(read(spec, IMAGE) or "")
         if service is None:
-            answer = self.client.post("/services/create", spec)
+            answer = client.post("/services/create", spec)
         else:
-            version = service["Version"]["Index"]
-            answer = self.client.post(f"/services/{service['ID']}/update", spec, version=version)
-        return (answer or {}).get("Warnings") or []
+            answer = client.post(f"/services/{service['ID']}/update", spec, version=service["Version"]["Index"])
+        self.warnings.extend((answer or {}).get("Warnings") or [])
 
     def resolved(self, name, params):
         """Return the parameters with the names of networks, secrets and configs resolved to API references."""

@@ -46,7 +46,7 @@ class Stack(Declaration):
     def __init__(self, module):
         super().__init__(module)
         self.name = module.params["name"]
-        self.services = Services(self.client, self.check)
+        self.services = Services(self.client, self.check, self.params, self.warnings)
         self.changed_services = []
         self.rolled_out = []
 
@@ -114,6 +114,7 @@ class Stack(Declaration):
         current = service["Spec"] if service else None
         change = service_plan(name, params, current, whole=True)
         self.services.pin(change, current, params["image"], self.params["resolve_image"])
+        self.services.log_in(change)
         state = ((service or {}).get("UpdateStatus") or {}).get("State")
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})
@@ -130,7 +131,7 @@ class Stack(Declaration):
             return
         self.changed_services.append(name)
         if not self.check:
-            self.warnings += self.services.send(service, change.wanted)
+            self.services.send(service, change.wanted)
 
     def _prune(self, desired, names):
         wanted = {f"{self.name}_{short}" for short in desired["services"]}

@@ -21,6 +21,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.registry
 options:
   export:
     description:
@@ -74,7 +75,7 @@ actions:
   returned: always
   sample: [created network back, created service web]
 skipped:
-  description: Services that were not created, and what they are missing.
+  description: Services that were not created and what they are missing, and given names that the export lacks.
   type: list
   elements: str
   returned: always
@@ -87,11 +88,15 @@ conflicts:
   sample: ["service web already exists and differs"]
 """
 
+import difflib
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.adoption import resolve_ids, same_service, select_services
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
 
 
 class Import(Declaration):
@@ -100,13 +105,16 @@ class Import(Declaration):
     def __init__(self, module):
         super().__init__(module)
         self.export = module.params["export"]
+        self.services = Services(self.client, self.check, self.params, self.warnings)
         self.skipped = []
         self.conflicts = []
 
     def work(self):
         """Networks, configs and secrets first, then the services that refer to them."""
         services, unknown = select_services(self.export.get("services") or [], self.params["services"])
-        self.skipped += [f"there is no service {name} in the export" for name in unknown]
+        self.skipped += [self._unknown("service", name) for name in unknown]
+        exported = {secret["Name"] for secret in self.export.get("secrets") or []}
+        self.skipped += [self._unknown("secret", name) for name in self.params["secrets"] if name not in exported]
         for network in self.export.get("networks") or []:
             self._network(network)
         for config in self.export.get("configs") or []:
@@ -120,6 +128,10 @@ class Import(Declaration):
     def result(self):
         """Return the skipped objects and the conflicts."""
         return {"skipped": self.skipped, "conflicts": self.conflicts}
+
+    def _unknown(self, kind, name):
+        near = difflib.get_close_matches(str(name), [item["Name"] for item in self.export.get(f"{kind}s") or []], 1)
+        return f"there is no {kind} {name} in the export" + (f"; did you mean {near[0]}?" if near else "")
 
     def _network(self, wanted):
         found = next((item for item in self.ask("/networks", []) if item["Name"] == wanted["Name"]), None)
@@ -182,18 +194,18 @@ class Import(Declaration):
         replicated = (spec.get("Mode") or {}).get("Replicated")
         if replicated is not None and self.params["replicas"] is not None:
             replicated["Replicas"] = self.params["replicas"]
-        self.note(
-            f"created service {name}", {}, {f"service {name}": spec["TaskTemplate"]["ContainerSpec"].get("Image", "")}
-        )
+        image = spec["TaskTemplate"]["ContainerSpec"].get("Image", "")
+        self.services.look_up(image, f"Hosts that lack it cannot run service {name}.")
+        self.note(f"created service {name}", {}, {f"service {name}": image})
         if not self.check:
-            answer = self.client.post("/services/create", spec)
-            self.warnings += (answer or {}).get("Warnings") or []
+            self.services.send(None, spec)
 
 
 def main():
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
+            **REGISTRY_SPEC,
             "export": {"type": "dict", "required": True},
             "secrets": {"type": "dict", "default": {}, "no_log": True},
             "services": {"type": "list", "elements": "str"},

@@ -21,6 +21,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.registry
   - swarm.cluster.service
 options:
   name:
@@ -88,6 +89,16 @@ EXAMPLES = r"""
     name: web
     image: nginx:1.28
 
+- name: Roll out the newest build of a private image
+  swarm.cluster.swarm_service:
+    name: web
+    image: registry.example.com/web:latest
+    resolve_image: always
+    registry_auth:
+      - registry: registry.example.com
+        username: deploy
+        password: "{{ vault_registry_password }}"
+
 - name: Scale to five replicas
   swarm.cluster.swarm_service:
     name: web
@@ -134,6 +145,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNEC
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import argument_spec
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import differences, read
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE, Services, force, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS, OPTIONS
 
@@ -147,7 +159,7 @@ class Service(Declaration):
     def __init__(self, module):
         super().__init__(module)
         self.name = module.params["name"]
-        self.services = Services(self.client, self.check)
+        self.services = Services(self.client, self.check, self.params, self.warnings)
         self.verdict = None
 
     def present(self):
@@ -222,7 +234,9 @@ class Service(Declaration):
         params = self.params if params is None else params
         current = service["Spec"] if service else None
         change = service_plan(self.name, self.services.resolved(self.name, params), current)
-        self.services.pin(change, current, params["image"], params.get("resolve_image"))
+        platforms = read(params, "placement.platforms")
+        self.services.pin(change, current, params["image"], params.get("resolve_image"), platforms)
+        self.services.log_in(change)
         if service and (forced or params.get("force_update")):
             force(change)
         state = read(service or {}, "UpdateStatus.State") or ""
@@ -233,7 +247,7 @@ class Service(Declaration):
         elif state in PAUSED:
             self.note(f"resumed the paused update of {self.name}", {"update": state}, {"update": "updating"})
         if self.actions and not self.check:
-            self.warnings += self.services.send(service, change.wanted)
+            self.services.send(service, change.wanted)
 
     def _wait(self):
         if self.params["wait"] and not self.check:
@@ -244,6 +258,7 @@ def main():
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
+            **REGISTRY_SPEC,
             **argument_spec(FIELDS),
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": list(STATES), "default": "present"},

@@ -23,6 +23,7 @@ author:
 extends_documentation_fragment:
   - swarm.cluster.attributes
   - swarm.cluster.connection
+  - swarm.cluster.registry
 options:
   name:
     description:
@@ -143,6 +144,7 @@ actions:
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import Stack
 
@@ -151,6 +153,7 @@ def main():
     module = AnsibleModule(
         argument_spec={
             **CONNECTION_SPEC,
+            **REGISTRY_SPEC,
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
             "file": {"type": "list", "elements": "path"},

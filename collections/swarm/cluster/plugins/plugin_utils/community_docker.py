@@ -82,7 +82,6 @@ def stack(given, read):
     options = connection(given)
     for name in ("absent_retries", "absent_retries_interval", "cli_context", "docker_cli"):
         options.pop(name, None)
-    refuse(options, {"with_registry_auth": False}, "log in to the registry on each host")
     if "detach" in options:
         options["wait"] = not options.pop("detach")
     return options

@@ -8,7 +8,9 @@ from __future__ import annotations
 import base64
 
 from ansible.errors import AnsibleActionFail
+from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import headers_for
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import WORDS
 
 
@@ -18,7 +20,21 @@ class Declaring(ActionBase):
     def run(self, tmp=None, task_vars=None):
         """Translate the options, then call the module."""
         super().run(tmp, task_vars)
-        return self._execute_module(module_args=self.options(task_vars), task_vars=task_vars)
+        options = self.options(task_vars)
+        if boolean(options.get("with_registry_auth"), strict=False):
+            warnings = []
+            options["controller_logins"] = headers_for(filter(None, self.images(options)), warnings)
+            for warning in warnings:
+                self._display.warning(f"on the controller, {warning}")
+        return self.execute(options, task_vars)
+
+    def execute(self, options, task_vars):
+        """Call the module."""
+        return self._execute_module(module_args=options, task_vars=task_vars)
+
+    def images(self, options):
+        """Return the images for which the module may need the controller's Docker login."""
+        return [options.get("image")]
 
     def options(self, task_vars):
         """Translate the task's options. Raises AnsibleActionFail if one has no counterpart."""

@@ -1,0 +1,146 @@
+"""Registry credentials in the modules: where they come from, where they go, and that no output shows them."""
+
+import base64
+import json
+import os
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import client, registry_logins
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import Logins, header_of, registry_of
+
+from swarm_agent.model.objects import Service
+
+IMAGE = "registry.test:5000/app:1"
+LOGIN = {"registry": "registry.test:5000", "username": "deploy", "password": "correct:horse"}
+AMD, ARM = ({"OS": "linux", "Architecture": machine} for machine in ("amd64", "arm64"))
+
+
+def decoded(header):
+    return json.loads(base64.urlsafe_b64decode(header))
+
+
+@pytest.fixture(autouse=True)
+def docker_folder(tmp_path, monkeypatch):
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    return tmp_path
+
+
+@pytest.fixture
+def registry(monkeypatch):
+    """Answers /distribution from this dict, by image, for LOGIN's user. All other requests reach the agent."""
+    answers, exchange = {}, client.Client.exchange
+
+    def answer(self, method, target, payload, headers):
+        if not target.startswith("/distribution/"):
+            return exchange(self, method, target, payload, headers)
+        if "X-Registry-Auth" not in headers or decoded(headers["X-Registry-Auth"])["username"] != "deploy":
+            return 401, b'{"message": "unauthorized"}'
+        found = answers.get(target[len("/distribution/") : -len("/json")].replace("%3A", ":").replace("%40", "@"))
+        return (200, json.dumps(found).encode()) if found else (429, b'{"message": "too many requests"}')
+
+    monkeypatch.setattr(client.Client, "exchange", answer)
+    return answers
+
+
+def build(digit, *machines, **more):
+    platforms = [{"os": "unknown" if name == "unknown" else "linux", "architecture": name} for name in machines]
+    return {"Descriptor": {"digest": "sha256:" + digit * 64}, "Platforms": platforms, **more}
+
+
+def stored_login(door):
+    [service] = door.node.manager().store.view().all(Service)
+    return decoded(service.registry_auth) if service.registry_auth else None
+
+
+@pytest.mark.parametrize(
+    ("image", "host"),
+    [
+        ("nginx", "docker.io"),
+        ("me/app:1.2", "docker.io"),
+        ("index.docker.io/me/app", "docker.io"),
+        ("localhost/app", "localhost"),
+        ("ghcr.io/me/app@sha256:1", "ghcr.io"),
+        ("host:5000/app", "host:5000"),
+    ],
+)
+def test_the_registry_of_an_image(image, host):
+    assert registry_of(image) == host
+
+
+async def test_credentials_reach_the_service_and_no_output(swarm, module, registry):
+    registry[IMAGE] = build("a", "amd64", "arm64", "unknown")
+    given = {"name": "web", "image": IMAGE, "labels": {"a": "1"}, "wait": False}
+    told = await module("swarm_service", **given, registry_auth=[LOGIN])
+    assert stored_login(swarm)["password"] == "correct:horse"
+    assert told["service"]["Spec"]["TaskTemplate"]["Placement"]["Platforms"] == [AMD, ARM]
+    assert "horse" not in json.dumps(told) and header_of(LOGIN) not in json.dumps(told)
+    assert not (await module("swarm_service", **given, registry_auth=[LOGIN]))["changed"]
+    assert not (await module("swarm_service", **given))["changed"]
+
+    told = await module("swarm_service", **given, registry_auth=[{**LOGIN, "password": "battery"}])
+    assert told["actions"] == ["changed registry_auth of web"] and stored_login(swarm)["password"] == "battery"
+
+
+async def test_another_registry_gets_no_credentials(swarm, module, registry):
+    told = await module("swarm_service", name="web", image="other.test/app", registry_auth=[LOGIN], wait=False)
+    assert stored_login(swarm) is None
+    assert "No credentials for other.test were given" in str(told["warnings"])
+
+
+async def test_a_failed_or_stand_in_resolution_is_a_warning(swarm, module, registry):
+    given = {"name": "web", "image": IMAGE, "registry_auth": [LOGIN], "resolve_image": "always", "wait": False}
+    registry[IMAGE] = build("a", "amd64", Warnings=["using the copy on host1"])
+    assert "using the copy on host1" in str((await module("swarm_service", **given))["warnings"])
+    registry.clear()
+    told = await module("swarm_service", **given)
+    assert not told["changed"] and "too many requests. The service keeps its present build" in str(told["warnings"])
+
+
+@pytest.mark.parametrize(("chosen", "after"), [(None, [ARM]), (["linux/amd64"], [AMD])])
+async def test_platforms_follow_the_image_unless_the_user_chose_them(swarm, module, registry, chosen, after):
+    given = {"name": "web", "registry_auth": [LOGIN], "resolve_image": "always", "wait": False}
+    registry[IMAGE] = registry[f"{IMAGE}@sha256:{'a' * 64}"] = build("a", "amd64", "arm64")
+    await module("swarm_service", **given, image=IMAGE, placement={"platforms": chosen})
+    registry[IMAGE] = build("b", "arm64")
+    told = await module("swarm_service", **given)
+    assert told["service"]["Spec"]["TaskTemplate"]["Placement"]["Platforms"] == after
+
+
+async def test_an_import_sends_credentials_and_names_unknown_secrets(swarm, module, registry):
+    spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}}}
+    export = {"services": [spec], "secrets": [{"Name": "db_password", "Labels": {}}]}
+    told = await module("swarm_import", export=export, registry_auth=[LOGIN], secrets={"db_pasword": "zzz"})
+    assert stored_login(swarm)["username"] == "deploy"
+    assert told["skipped"] == ["there is no secret db_pasword in the export; did you mean db_password?"]
+
+
+def test_the_login_comes_from_options_then_this_machine_then_the_controller(docker_folder):
+    auth = base64.b64encode(b"local:a:b").decode()
+    auths = {"https://index.docker.io/v1/": {"auth": auth}, "https://one.test": {"auth": auth}}
+    (docker_folder / "config.json").write_text(json.dumps({"auths": auths}))
+    far = [header_of({**LOGIN, "registry": name, "username": "far"}) for name in ("docker.io", "two.test")]
+    params = {"registry_auth": [{**LOGIN, "registry": "one.test"}], "controller_logins": far}
+    logins = Logins({**params, "with_registry_auth": True}, [])
+    users = [decoded(logins.header(image))["username"] for image in ("one.test/a", "nginx", "two.test/a")]
+    assert users == ["deploy", "local", "far"] and decoded(logins.header("nginx"))["password"] == "a:b"
+    assert Logins(params, []).header("nginx") == ""
+
+
+def test_credential_helpers(docker_folder, monkeypatch):
+    helper = docker_folder / "docker-credential-test"
+    helper.write_text("""#!/bin/sh
+case $(cat) in
+  one.test) echo '{"Username": "u", "Secret": "p"}';;
+  token.test) echo '{"Username": "<token>", "Secret": "t"}';;
+  *) echo 'credentials not found in native keychain'; exit 1;;
+esac""")
+    helper.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{docker_folder}:{os.environ['PATH']}")
+    (docker_folder / "config.json").write_text('{"credsStore": "test", "credHelpers": {"gone.test": "gone"}}')
+    warnings = []
+    found = registry_logins.headers_for(["one.test/a", "token.test/a", "none.test/a", "gone.test/a"], warnings)
+    assert sorted(map(decoded, found), key=len) == [
+        {"identitytoken": "t", "serveraddress": "token.test"},
+        {"username": "u", "password": "p", "serveraddress": "one.test"},
+    ]
+    assert len(warnings) == 1 and "cannot run docker-credential-gone" in warnings[0]

@@ -18,7 +18,7 @@
 
     - name: Group hosts by membership
       ansible.builtin.group_by:
-        key: "add_{{ 'newcomers' if add_state.local_state in ['absent', 'inactive'] else 'members' }}"
+        key: "add_{{ 'newcomers' if add_state.local_state in ['absent', 'inactive'] or add_state.clone | default(false) else 'members' }}"
       changed_when: false
 
     - name: Check that a cluster exists

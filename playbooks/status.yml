@@ -14,9 +14,12 @@
     - name: Check the health of the cluster
       swarm.cluster.swarm_ready:
         wait_timeout: 0
+      check_mode: false
       register: status_ready
       failed_when: false
 
     - name: Show problems
       ansible.builtin.debug:
-        msg: "{{ status_ready.problems | default([]) or 'All nodes are ready and all services have their tasks.' }}"
+        msg: >-
+          {{ status_ready.problems | default([]) + shown_cluster.nodes | swarm.cluster.agent_problems
+             or 'All nodes are ready and all services have their tasks.' }}

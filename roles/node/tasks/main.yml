@@ -15,7 +15,7 @@
     advertise_addr: "{{ ansible_facts['swarm_host']['address'] }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.manager }}"
-    remote_addrs: "{{ node_token.remote_addrs }}"
+    remote_addrs: "{{ node_managers }}"
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
     wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:
@@ -30,7 +30,7 @@
     advertise_addr: "{{ ansible_facts['swarm_host']['address'] }}"
     data_path_addr: "{{ ansible_facts['swarm_host']['data_path_address'] | default(omit, true) }}"
     join_token: "{{ node_token.worker }}"
-    remote_addrs: "{{ node_token.remote_addrs }}"
+    remote_addrs: "{{ node_managers }}"
     listen_addr: "{{ swarm_cluster_settings.listen_addr | default(omit) }}"
     wait_timeout: "{{ swarm_cluster_settings.wait_timeout | default(swarm_cluster_wait_timeout) }}"
   when:

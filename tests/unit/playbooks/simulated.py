@@ -49,6 +49,7 @@ def nodes() -> list[dict[str, Any]]:
             "id": host["node"], "hostname": host["hostname"], "address": host["hostname"], "role": host["role"],
             "availability": "active", "state": "down" if host["dead"] else "ready", "leader": False,
             "reachability": "reachable" if host["role"] == "manager" else "", "labels": {},
+            "message": "", "agent": "0.5.0", "feature_level": 3, **host.get("summary", {}),
         }
         for host in hosts
         if host["node"]

@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.preflight import (
     manager_warning,
     public_notice,
 )
+from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
 from ansible_collections.swarm.cluster.plugins.plugin_utils.variables import (
     local_path,
     node_settings,
@@ -120,6 +121,7 @@ class FilterModule:
         """Return the filters by name."""
         return {
             "adoption_text": adoption_text,
+            "agent_problems": agent_problems,
             "all_findings": all_findings,
             "cluster_text": cluster_text,
             "containers_text": containers_text,

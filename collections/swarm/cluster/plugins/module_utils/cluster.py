@@ -23,7 +23,15 @@ def node_summary(node):
         "reachability": manager.get("Reachability", ""),
         "labels": read(node, "Spec.Labels") or {},
         "engine": read(node, "Description.Engine.EngineVersion") or "",
+        "message": read(node, "Status.Message") or "",
+        "agent": read(node, "Description.Agent.Version") or "",
+        "feature_level": read(node, "Description.Agent.FeatureLevel") or 0,
     }
+
+
+def is_clone(swarm):
+    """Whether the Swarm section of /info says that the host has a copy of another host's identity."""
+    return (swarm.get("Error") or "").startswith("this host is a clone of node ")
 
 
 def find_node(nodes, name):

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 
 # Options for creating or joining a cluster.
@@ -87,11 +87,16 @@ class LocalNode(Declaration):
 
     def join(self, token):
         """Join a cluster unless the host is already a member. Tries the managers in turn."""
-        swarm = self.wait_while_pending()
-        if self.state(swarm) == "active":
+        remotes = self.params["remote_addrs"] or []
+        swarm = self.swarm()
+        if is_clone(swarm) and remotes and token:
+            self._drop_copied_identity()
+        elif self.state(swarm) == "pending" and swarm.get("NodeID") and remotes:
+            self._reconnect(remotes)
+            return
+        elif self.state(swarm := self.wait_while_pending()) == "active":
             self.check_cluster(swarm)
             return
-        remotes = self.params["remote_addrs"] or []
         self.membership(f"joined the cluster at {', '.join(remotes) or 'its manager'}", "active")
         if self.check:
             return
@@ -112,6 +117,25 @@ class LocalNode(Declaration):
             self.wait_for("active")
             return
         raise ClientError("no manager accepted this host. " + "; ".join(failures))
+
+    def _drop_copied_identity(self):
+        """Make a clone forget its cluster. That is local, so the original's node is not affected."""
+        self.note("dropped the identity that was copied from another host")
+        if not self.check:
+            self.client.post("/swarm/leave", force=1)
+            self.wait_for("inactive")
+
+    def _reconnect(self, remotes):
+        """Tell a member that reaches no manager where the managers are, and wait until it is back."""
+        self.membership(f"reconnected to the managers at {', '.join(remotes)}", "active", "pending")
+        if self.check:
+            return
+        try:
+            self.client.post("/swarm-agent/v1/managers", {"RemoteAddrs": remotes})
+        except ApiError as error:
+            if error.status != 404:  # an agent before 0.5 can only try the addresses that it knows
+                raise
+        self.check_cluster(self.wait_for("active"))
 
     def _request_join(self, remote, token):
         """Join through one manager. Retries during an election, which the previous manager's join may cause."""

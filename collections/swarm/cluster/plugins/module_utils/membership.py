@@ -19,8 +19,8 @@ def membership_plan(hosts, managers, settings=None):
     node_ids). A result without local_state means that the host did not answer, so its membership is unknown. `managers`
     lists the inventory's managers in order. `settings` holds the inventory's availability and labels for each host of
     this run. The result has seed (the host to talk to), found (whether the seed must create the cluster), newcomers
-    (the other hosts outside any cluster), differing (hosts of this run that must join or whose node differs from the
-    inventory), and problem (a sentence, or "").
+    (the other hosts outside any cluster, clones, and members that reach no manager), differing (hosts of this run that
+    must join or whose node differs from the inventory), and problem (a sentence, or "").
     """
     silent = {name: info.get("msg") or "no answer" for name, info in hosts.items() if "local_state" not in info}
     states = {name: info["local_state"] for name, info in hosts.items() if name not in silent}
@@ -29,17 +29,45 @@ def membership_plan(hosts, managers, settings=None):
     ruling.sort(key=lambda name: managers.index(name) if name in managers else len(managers))
     seed = ruling[0] if ruling else next(iter(managers), "")
     nodes = {node["id"]: node for node in hosts.get(seed, {}).get("nodes") or []}
+    # Joining gives a clone its own identity, and tells a pending member where the managers are.
+    returning = [name for name, info in inside.items() if ruling and name != seed and _can_return(info, nodes)]
+    found = not inside
+    for name in returning:
+        del inside[name], states[name]
+    ruling = [name for name in ruling if name in inside]
     return {
         "seed": seed,
-        "found": not inside,
-        "newcomers": [name for name in states if name not in inside and name != seed],
+        "found": found,
+        "newcomers": [name for name in states if name not in inside and name != seed] + returning,
         "differing": [
             name
             for name, wanted in (settings or {}).items()
-            if not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
+            if name in returning or not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
         ],
-        "problem": _state_problem(states) or _unreachable_problem(silent, ruling) or _cluster_problem(inside, ruling),
+        "problem": _state_problem(states)
+        or _unreachable_problem(silent, ruling)
+        or _cluster_problem(inside, ruling)
+        or _twin_problem(hosts),
     }
+
+
+def _can_return(info, nodes):
+    """Whether a host is a clone, or a node of this cluster that reaches no manager."""
+    return info.get("clone") or (info["local_state"] == "pending" and info.get("node_id") in nodes)
+
+
+def _twin_problem(hosts):
+    """Report hosts with the same node id. The cluster needs a few seconds to find out which one is the clone."""
+    names = {}
+    for name, info in hosts.items():
+        names.setdefault(info.get("node_id"), []).append(name)
+    twins = [" and ".join(found) for node_id, found in names.items() if node_id and len(found) > 1]
+    if not twins:
+        return ""
+    return (
+        f"These hosts have the same node id, so one is a clone of the other: {'; '.join(twins)}. Run this playbook "
+        f"again in a minute, or run on the clone: docker --context swarm swarm leave --force"
+    )
 
 
 def _is_as_wanted(node, manager, wanted):

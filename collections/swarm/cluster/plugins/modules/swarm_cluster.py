@@ -13,6 +13,8 @@ short_description: Create, join or leave a cluster, and change its settings
 description:
   - V(present) creates a cluster if the host is not in one. If the host is a manager, it applies the settings.
   - V(joined) joins a cluster with a token; V(left) leaves it.
+  - With V(joined), a clone of another host drops the copied identity and joins as a new node. A member that reaches no
+    manager gets O(remote_addrs) and keeps its identity.
   - Omitted settings are not changed.
 version_added: 0.1.0
 author:
@@ -310,6 +312,7 @@ class Cluster(LocalNode):
                 "this host is a worker of a cluster and cannot manage one: promote it on a manager "
                 "(swarm_node, role manager), or leave the cluster first"
             )
+        self._warn_about_fixed_settings(swarm.get("Cluster") or {})
         self.retry(self._keep)
         if self.params["rotate_root"] and not self.check:
             self._wait_for_root()
@@ -334,7 +337,6 @@ class Cluster(LocalNode):
     def _keep(self):
         """Make one attempt to update the settings and the root certificate."""
         cluster = self.client.get("/swarm")
-        self._warn_about_fixed_settings(cluster)
         settings = plan(SETTINGS, with_limits(self.params, cluster["Spec"]), cluster["Spec"])
         if settings.changed:
             self.note(f"set {', '.join(sorted(settings.after))}", settings.before, settings.after)
@@ -353,8 +355,8 @@ class Cluster(LocalNode):
     def _warn_about_fixed_settings(self, cluster):
         """Warn about options that differ from the cluster but apply only to a new one."""
         for name, field in (("data_path_port", "DataPathPort"), ("default_addr_pool", "DefaultAddrPool")):
-            if self.params[name] and self.params[name] != cluster.get(field):
-                self.module.warn(f"{name} has no effect on an existing cluster, which keeps {cluster.get(field)}")
+            if self.params[name] and self.params[name] != cluster.get(field, self.params[name]):
+                self.warnings.append(f"{name} has no effect on an existing cluster, which keeps {cluster.get(field)}")
 
     def _has_root(self, cluster):
         """Whether the cluster's trust root is already `signing_ca_cert`. False if that option is unset."""

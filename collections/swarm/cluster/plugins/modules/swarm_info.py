@@ -48,6 +48,12 @@ local_state:
   type: str
   returned: always
   sample: active
+clone:
+  description: Whether the host is a copy of another host and has its identity. Its RV(local_state) is V(error) then.
+  type: bool
+  returned: always
+  sample: false
+  version_added: 0.5.0
 control_available:
   description: Whether the host is a manager that can answer queries about the cluster.
   type: bool
@@ -75,7 +81,10 @@ node_ids:
   returned: always
   sample: [8q2s1c4k0w8m3v7t5x9z2b4n6]
 nodes:
-  description: The nodes, sorted by hostname. Empty if the host is not a manager.
+  description:
+    - The nodes, sorted by hostname. Empty if the host is not a manager.
+    - C(agent) is the agent's version. It is empty, and C(feature_level) may be 0, if that agent or the leader is older
+      than version 0.5.
   type: list
   elements: dict
   returned: always
@@ -90,6 +99,9 @@ nodes:
       reachability: reachable
       labels: {}
       engine: 20.10.24
+      message: ""
+      agent: 0.5.0
+      feature_level: 3
 services:
   description: The services, sorted by name.
   type: list
@@ -112,10 +124,11 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     ClientError,
     Unreachable,
 )
-from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary, service_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, node_summary, service_summary
 
 OUTSIDE = {
     "local_state": "absent",
+    "clone": False,
     "control_available": False,
     "node_id": "",
     "node_addr": "",
@@ -132,6 +145,7 @@ def gather(client, services):
     nodes = [node_summary(node) for node in client.get("/nodes")] if manager else []
     result = {
         "local_state": info.get("LocalNodeState") or "inactive",
+        "clone": is_clone(info),
         "control_available": manager,
         "node_id": info.get("NodeID") or "",
         "node_addr": info.get("NodeAddr") or "",

@@ -1,0 +1,44 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Finds hosts whose agent is older than the others, from the nodes that swarm_info returns."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+Node = Mapping[str, Any]
+UPGRADE = "run the playbook upgrade.yml"
+
+
+def age(node: Node) -> tuple[int, list[int], bool]:
+    """A key that sorts nodes from the oldest agent to the newest. A development version precedes its release."""
+    release, _dash, suffix = node["agent"].partition("-")
+    return node["feature_level"], [int(number) for number in re.findall(r"\d+", release)], not suffix
+
+
+def agent_of(node: Node) -> str:
+    """Describe a node's agent."""
+    version = f"agent {node['agent']}" if node["agent"] else "an agent older than 0.5"
+    return f"{version} (feature level {node['feature_level']})" if node["feature_level"] else version
+
+
+def agent_problems(nodes: Sequence[Node]) -> list[str]:
+    """One sentence for each node that is down for a known reason, and for each whose agent is behind."""
+    found = [
+        f"node {node['hostname'] or node['id']}: {node['message']}"
+        for node in nodes
+        if node["state"] != "ready" and node["message"]
+    ]
+    if any(node["leader"] and not node["agent"] for node in nodes):
+        # Such a leader does not record what the other agents report.
+        return [*found, f"the leader runs an agent older than 0.5, and other hosts may too: {UPGRADE}"]
+    newest = max(nodes, key=age, default={})
+    return found + [
+        f"node {node['hostname'] or node['id']} runs {agent_of(node)}, "
+        f"but {newest['hostname']} runs {agent_of(newest)}: {UPGRADE}"
+        for node in nodes
+        if age(node) < age(newest)
+    ]

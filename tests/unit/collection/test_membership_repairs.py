@@ -1,0 +1,33 @@
+"""The plan of site.yml for clones and for members that lost their managers. tests/operations runs it on hosts."""
+
+from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
+
+AS_IT_IS = {"availability": "", "labels": {}}
+NODES = [{"id": id, "role": role, **AS_IT_IS} for id, role in (("1", "manager"), ("2", "worker"))]
+MANAGER = {"local_state": "active", "control_available": True, "node_id": "1", "node_ids": ["1", "2"], "nodes": NODES}
+CLONE = {"local_state": "error", "node_id": "", "clone": True}
+
+
+def plan(**hosts):
+    return membership_plan(hosts, ["m"], dict.fromkeys(hosts, AS_IT_IS))
+
+
+def test_a_clone_joins_and_its_original_is_left_alone():
+    found = plan(m=MANAGER, original={"local_state": "active", "node_id": "2"}, copy=CLONE)
+    assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["copy"], ["copy"])
+
+
+def test_a_clone_never_creates_a_second_cluster():
+    found = plan(m=CLONE)
+    assert not found["found"] and "m (error)" in found["problem"]
+
+
+def test_a_clone_that_is_not_known_yet_stops_the_run():
+    twin = {"local_state": "active", "node_id": "2"}
+    assert "one is a clone of the other: a and b" in plan(m=MANAGER, a=twin, b=twin)["problem"]
+
+
+def test_a_pending_host_is_reconnected_only_to_its_own_cluster():
+    found = plan(m=MANAGER, w={"local_state": "pending", "node_id": "2"})
+    assert (found["problem"], found["newcomers"], found["differing"]) == ("", ["w"], ["w"])
+    assert "w (pending)" in plan(m=MANAGER, w={"local_state": "pending", "node_id": "9"})["problem"]

@@ -1,0 +1,36 @@
+"""status.yml names the hosts whose agent is behind or refused."""
+
+from __future__ import annotations
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
+from ansible_collections.swarm.cluster.plugins.plugin_utils.agents import agent_problems
+
+from swarm_agent.model.levels import too_old
+
+
+def node(name, version="", level=0, leader=False):
+    description = {"Hostname": name, "Agent": {"Version": version, "FeatureLevel": level}}
+    about = {"Description": description, "Status": {"State": "ready"}, "ManagerStatus": {"Leader": leader}}
+    return node_summary({"ID": name, **about})
+
+
+@pytest.mark.parametrize(("older", "newer"), [("0.9.0", "0.10.0"), ("0.5.0-dev0", "0.5.0"), ("", "0.5.0")])
+def test_only_the_older_agent_is_behind(older, newer):
+    [problem] = agent_problems([node("a", older, 3), node("b", newer, 3, leader=True), node("c", newer, 3)])
+    assert problem.startswith("node a runs ") and f"but b runs agent {newer} (feature level 3)" in problem
+
+
+def test_an_old_leader_is_reported_although_it_knows_no_versions():
+    [problem] = agent_problems([node("a", leader=True), node("b")])
+    assert problem.startswith("the leader runs an agent older than 0.5")
+
+
+def test_the_playbook_lists_hosts_that_are_behind_or_refused(fleet):
+    fleet.add("node1", member=True)
+    assert "All nodes are ready" in fleet.play("playbooks/status.yml").text
+    fleet.add("node2", "workers", member=True, summary={"agent": "", "feature_level": 2})
+    fleet.add("node3", "workers", member=True, summary={"state": "down", "message": too_old(2, 3)})
+    text = fleet.play("playbooks/status.yml").text
+    assert "node node2 runs an agent older than 0.5 (feature level 2)" in text, text
+    assert "node node3: the agent is too old for this cluster" in text and "All nodes are ready" not in text

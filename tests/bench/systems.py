@@ -162,6 +162,7 @@ def switch(lab: Lab, system: System) -> None:
         + f"""
         [ -e {DAEMON_JSON}.kept ] || cp {DAEMON_JSON} {DAEMON_JSON}.kept
         systemctl {verb} -q swarm-agent
+        systemctl is-enabled -q swarm-agent || systemctl stop swarm-agent.socket
         if [ "$(cat {DAEMON_JSON})" != '{options}' ]; then
             echo '{options}' > {DAEMON_JSON}; systemctl reset-failed docker; systemctl restart docker
         fi

@@ -19,6 +19,7 @@ description:
     in a cluster, the module waits until the host is back in the cluster.
   - The unit C(swarm-agent.socket) holds the agent's socket, so containers that mount it keep it through restarts.
   - The new version checks the settings before the running agent is touched.
+  - A version below the feature level of the host's cluster is refused.
   - A manager with autolock is unlocked after its restart, with the key that it told before.
 version_added: 0.1.0
 author:
@@ -171,7 +172,7 @@ import shutil
 from typing import NamedTuple
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, contexts
+from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, contexts, feature_level
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
@@ -359,8 +360,14 @@ class Installation:
         self.module.no_log_values.add(key)
         return key
 
-    def check_settings(self):
-        """Fail if the installed version refuses the settings."""
+    def check_version(self):
+        """Fail if the cluster would refuse the installed version, or that version the settings."""
+        level = feature_level.of_installed(os.path.join(self.home.path, self.version))
+        refusal = feature_level.refusal(level, feature_level.of_cluster(self.home.link, self.config.path))
+        if refusal:
+            self.module.fail_json(msg=refusal, refused=True)
+        if not self.module.params["settings"]:
+            return
         refusal = self.home.refusal_of(self.version, self.config.text, self.config.path)
         if refusal:
             self.module.fail_json(
@@ -404,8 +411,8 @@ def install(module, job):
         module.fail_json(msg=str(error), refused=True)
     if not job.found.installed and not module.check_mode:
         job.home.install(job.version, params["remote_archive"], params["checksum"])
-    if job.plan.restart and params["settings"] and job.home.has(job.version):
-        job.check_settings()
+    if job.plan.restart and job.home.has(job.version):
+        job.check_version()
     if module.check_mode:
         module.exit_json(**result)
     # A locked manager is no part of the quorum, and the others may need it for their own restarts.

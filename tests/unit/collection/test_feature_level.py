@@ -36,8 +36,10 @@ def test_the_level_of_an_archive(tmp_path, level):
     [(None, 2, 0), ({}, 1, 1), ({}, 2, 2), ({"level": 0}, levels.CURRENT, 1), ({"level": 7}, levels.CURRENT, 7)],
 )
 def test_the_level_of_a_hosts_cluster(tmp_path, state, installed, level):
-    with tarfile.open(archive(tmp_path, installed)) as tar:
-        tar.extractall(tmp_path / "current/lib/python3.11/site-packages", filter="data")
+    [name] = FILES[installed]
+    file = tmp_path / "current/lib/python3.11/site-packages" / name
+    file.parent.mkdir(parents=True)
+    file.write_bytes((ROOT / "agent" / name).read_bytes())
     (tmp_path / "agent.toml").write_text(f'state_dir = "{tmp_path}"\n')
     if state is not None:
         (tmp_path / "state.json").write_text(json.dumps(state))

@@ -1,7 +1,7 @@
 """Logs of services and tasks: GET /services/{id}/logs and /tasks/{id}/logs.
 
-Each task's log comes from the engine of its node. Lines of one task stay in order; lines of different tasks interleave
-as they arrive, as in Swarm. With `follow`, new tasks are added, and a broken stream resumes where it stopped.
+Each task's log comes from the engine of its node. Lines of one task stay in order; whole lines of different tasks
+interleave as they arrive. With `follow`, new tasks are added, and a broken stream resumes where it stopped.
 
 The engine always sends `TIME k=v,k2=v2 message` (`render` converts it for the client). The log of a TTY has no frames;
 its bytes pass through unchanged.
@@ -31,6 +31,7 @@ from swarm_agent.store.view import Change
 
 from .context import LocalContext
 from .engine_queries import engine_of
+from .log_lines import Lines
 from .message import Request, Stream
 
 log = logging.getLogger(__name__)
@@ -41,7 +42,8 @@ MULTIPLEXED_SINCE = (1, 42)  # older clients always get the raw content type, as
 
 SYSTEM = 3  # the stream of error messages, after stdout (1) and stderr (2)
 HEADER = struct.Struct(">BxxxL")  # of a frame: its stream and the length of its payload
-QUEUED = 256  # frames buffered for the client before reads from the engines pause
+QUEUED = 256  # parts buffered for the client before reads from the engines pause
+PART = 64 * 1024  # the most bytes in one part
 RETRY = 0.5  # seconds before a broken stream is opened again
 
 _TIME = re.compile(r"\d{1,18}(\.\d{1,9})?")
@@ -142,6 +144,7 @@ class _Logs:
     started: set[str] = field(default_factory=set)  # the tasks that have a reader
     errors: dict[str, None] = field(default_factory=dict)  # the reasons in the stream's closing message, each once
     changed: asyncio.Event = field(default_factory=asyncio.Event)
+    writing: asyncio.Lock = field(default_factory=asyncio.Lock)  # keeps the parts of a long line together
 
     async def parts(self) -> AsyncGenerator[bytes, None]:
         """Yield log data until it ends or, with `follow`, until the service or task is gone."""
@@ -230,19 +233,34 @@ class _Logs:
     async def _copy(self, task: Task, query: Options) -> bool:
         """Copy the task's log from its engine to the queue, and advance `query` past the copied lines. Returns whether
         the log can be resumed: the output of a TTY has no positions. Raises ClusterError."""
-        own, rest = origin(task), b""
+        own, rest, lines = origin(task), b"", Lines()
         path = f"/containers/{task.container_id}/logs"
         async with engine_of(self.node, task.node_id) as engine, engine.stream("GET", path, query) as body:
             async for chunk in body.iter_any():
                 if self.tty:
-                    await self.queue.put(chunk)
+                    await self._write(0, lines.add_raw(chunk), own)
                     continue
                 frames, rest = split_frames(rest + chunk)
                 for stream, payload in frames:
-                    await self.queue.put(frame(stream, render(payload, own, self.options)))
-                    if "follow" in query:
+                    await self._write(stream, lines.add_frame(stream, payload), own)
+                    if "follow" in query and not lines.waiting:  # after a break, an unfinished line is read again
                         query |= _after(payload)
+            for stream, line in lines.rest():
+                await self._write(stream, line, own)
+                if "follow" in query and not self.tty:
+                    query |= _after(line)
             return not self.tty or body.total_bytes == 0
+
+    async def _write(self, stream: int, line: bytes, own: list[bytes]) -> None:
+        """Queue a line of a task. If it lacks its newline and another task's line could follow, it gets one."""
+        if not line:
+            return
+        if not line.endswith(b"\n") and len(self.started) > 1:
+            line += b"\n"
+        data = line if self.tty else frame(stream, render(line, own, self.options))
+        async with self.writing:
+            for start in range(0, len(data), PART):
+                await self.queue.put(data[start : start + PART])
 
 
 def _after(payload: bytes) -> Options:

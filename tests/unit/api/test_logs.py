@@ -16,6 +16,7 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from swarm_agent.api import logs
+from swarm_agent.api.log_lines import MAX_LINE, Lines
 from swarm_agent.model.objects import ContainerStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
@@ -387,3 +388,43 @@ async def test_a_client_that_leaves_a_long_log_unread_leaves_nothing_behind(worl
     async with asyncio.timeout(10):
         while any(task.get_name() == "logs" for task in asyncio.all_tasks()):  # noqa: ASYNC110
             await asyncio.sleep(0.01)
+
+
+def pieces(line: str, stream: int = 1) -> list[tuple[int, str, str]]:
+    """A line as the engine logs it."""
+    return [(stream, "", line[at : at + 16384]) for at in range(0, len(line), 16384)]
+
+
+async def test_long_lines_of_several_tasks_stay_whole(world):
+    door, first, second = world
+    await put(door, task_of(1, container="aa"), task_of(2, OTHER, container="bb"))
+    one, two, error = "a " * 200_000 + "\n", "b" * 300_000 + "\n", "e" * 20_000 + "\n"
+    first.logs["aa"] = [pieces(one)[0], *pieces(error, 2), *pieces(one)[1:]]
+    second.logs["bb"] = pieces(two) * 2
+    body = (await get(door, "/services/web/logs?stdout=1&stderr=1&details=1"))[2]
+    assert sorted(frames(body)) == sorted(
+        [(1, f"{origin(1)} {one}"), (2, f"{origin(1)} {error}"), *[(1, f"{origin(2, OTHER)} {two}")] * 2]
+    )
+
+
+async def test_a_last_line_gets_a_newline_only_beside_other_tasks(world):
+    door, first, second = world
+    await put(door, task_of(1, container="aa"), task_of(2, OTHER, container="bb"))
+    first.logs["aa"], second.logs["bb"] = [(1, "", "one")], [(1, "", "two")]
+    assert sorted(frames((await get(door, "/services/web/logs?stdout=1"))[2])) == [(1, "one\n"), (1, "two\n")]
+    assert frames((await get(door, f"/tasks/task{1:021d}/logs?stdout=1"))[2]) == [(1, "one")]
+
+
+async def test_an_endless_line_is_passed_on_in_parts(world):
+    door, first, _ = world
+    await put(door, task_of(1, container="aa"))
+    line = "x" * (MAX_LINE + 50_000) + "\n"
+    first.logs["aa"] = pieces(line)
+    parts = [text for _, text in frames((await get(door, "/services/web/logs?stdout=1"))[2])]
+    assert len(parts) == 2 and "".join(parts) == line
+
+
+def test_the_output_of_a_tty_is_passed_on_in_whole_lines():
+    lines = Lines()
+    assert [lines.add_raw(data) for data in (b"on", b"e\r\ntw", b"o", b"\r\nthr")] == [b"", b"one\r\n", b"", b"two\r\n"]
+    assert lines.rest() == [(0, b"thr")]

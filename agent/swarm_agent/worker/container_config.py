@@ -185,13 +185,12 @@ def _host_config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
 
 def _resources(spec: specs.TaskSpec) -> dict[str, Any]:
     requirements = spec.resources or specs.ResourceRequirements()
-    limits, reserved = requirements.limits or specs.Limits(), requirements.reservations or specs.Resources()
+    limits = requirements.limits or specs.Limits()  # reservations are only for the scheduler, as in Swarm
     found = _filled(
         {
             "NanoCpus": limits.nano_cpus,
             "Memory": limits.memory_bytes,
             "PidsLimit": limits.pids,
-            "MemoryReservation": reserved.memory_bytes,
         }
     )
     swap = requirements.swap_bytes

@@ -145,7 +145,6 @@ def test_every_container_field_is_passed_to_the_engine() -> None:
         "NanoCpus": 5,
         "Memory": 600,
         "PidsLimit": 7,
-        "MemoryReservation": 300,
         "Mounts": [
             {"Type": "bind", "Source": "/s", "Target": "/t", "ReadOnly": True,
              "BindOptions": {"Propagation": "rslave"}},

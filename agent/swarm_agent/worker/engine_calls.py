@@ -83,6 +83,7 @@ class Container(_Reply, frozen=True):
     state: ContainerState = ContainerState()
     config: ContainerConfig = ContainerConfig()
     host_config: HostConfig = HostConfig()
+    mount_label: str = ""  # the SELinux label of the files that it may use
     resolv_conf_path: str = ""  # the host file that is mounted as the container's /etc/resolv.conf
     network_settings: NetworkSettings = NetworkSettings()
 

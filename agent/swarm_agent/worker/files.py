@@ -7,8 +7,10 @@ task's files stay as long as its container exists, because the engine may start 
 from __future__ import annotations
 
 import base64
+import logging
 import os
 import posixpath
+import re
 import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -17,14 +19,18 @@ from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.objects import Config, Secret
-from swarm_agent.model.specs import ContainerSpec, Driver, FileTarget, Mount
+from swarm_agent.model.specs import BindOptions, ContainerSpec, Driver, FileTarget, Mount
 
 from .gotemplate import TemplateError, expand
 from .templates import payload_functions
 
+log = logging.getLogger(__name__)
+
 SECRETS_FOLDER = "/run/secrets"
 CONFIGS_FOLDER = "/"
 _MEMORY_FILESYSTEMS = ("tmpfs", "ramfs")
+# The runtime remounts a plain read-only bind, which drops the `noexec` of /run. A recursive one would keep it.
+_EXECUTABLE = BindOptions(read_only_non_recursive=True)
 
 
 class FilesError(Exception):
@@ -42,6 +48,23 @@ class PlannedFile:
     uid: int
     gid: int
     mode: int
+
+
+@dataclass(frozen=True, slots=True)
+class Confinement:
+    """How the engine confines containers. `uid` and `gid`: the host's ids of their root, not 0 with `userns-remap`."""
+
+    uid: int = 0
+    gid: int = 0
+    selinux: bool = False
+
+
+def confinement(info: Mapping[str, Any]) -> Confinement:
+    """Read the engine's GET /info. It shows the remapped ids only in its folder's name: /var/lib/docker/UID.GID."""
+    options = {option.partition(",")[0] for option in info.get("SecurityOptions") or ()}
+    ids = re.search(r"/(\d+)\.(\d+)$", info.get("DockerRootDir", "")) if "name=userns" in options else None
+    uid, gid = map(int, ids.groups()) if ids else (0, 0)
+    return Confinement(uid, gid, "name=selinux" in options)
 
 
 def plan_files(
@@ -120,14 +143,15 @@ class FileStore:
         if filesystem_of(self.root) in _MEMORY_FILESYSTEMS:
             return
         done = subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", "nosuid,nodev,noexec,mode=0700", "swarm-agent-files", str(self.root)],
+            ["mount", "-t", "tmpfs", "-o", "nosuid,nodev,mode=0700", "swarm-agent-files", str(self.root)],
             capture_output=True, text=True, check=False,
         )  # fmt: skip
         if done.returncode != 0:
             raise FilesError(f"{self.root} is on a disk, and mounting a tmpfs there failed: {done.stderr.strip()}")
 
-    def write(self, task_id: str, files: Sequence[PlannedFile]) -> list[Mount]:
-        """Write a task's files, replacing old ones, and return their mounts."""
+    def write(self, task_id: str, files: Sequence[PlannedFile], root: tuple[int, int] = (0, 0)) -> list[Mount]:
+        """Write a task's files, replacing old ones, and return their mounts. `root`: the host's uid and gid of the
+        container's root."""
         self.prepare()
         self.remove(task_id)
         folder = self.root / task_id
@@ -137,10 +161,21 @@ class FileStore:
             path = folder / str(number)
             path.touch(0o600, exist_ok=False)
             path.write_bytes(file.data)
-            os.chown(path, file.uid, file.gid)
+            os.chown(path, root[0] + file.uid, root[1] + file.gid)
             path.chmod(file.mode)
-            mounts.append(Mount(type="bind", source=str(path), target=file.target, read_only=True))
+            mounts.append(
+                Mount(type="bind", source=str(path), target=file.target, read_only=True, bind_options=_EXECUTABLE)
+            )
         return mounts
+
+    def label(self, task_id: str, label: str) -> None:
+        """Give a task's files the SELinux label of its container. As in Swarm, a failure is only logged, because a
+        permissive host needs no label."""
+        try:
+            for path in (self.root / task_id).iterdir():
+                os.setxattr(path, "security.selinux", label.encode())
+        except OSError as error:
+            log.warning("task %s: cannot give its secrets and configs the SELinux label %s: %s", task_id, label, error)
 
     def remove(self, task_id: str) -> None:
         shutil.rmtree(self.root / task_id, ignore_errors=True)

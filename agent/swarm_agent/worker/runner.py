@@ -31,7 +31,7 @@ from swarm_agent.model.states import TaskState
 
 from . import container_config, task_state, templates
 from .engine_calls import Container, Engine
-from .files import FilesError, FileStore, MissingDependency, plan_files
+from .files import Confinement, FilesError, FileStore, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
@@ -292,7 +292,10 @@ class Runner:
         image, networks = await self._interruptible(
             _both(host.puller.fetch(reference, task.registry_auth, self._report_image), self._attach_networks())
         )
-        mounts = await asyncio.to_thread(host.files.write, task.id, files) if files else []
+        confined = confinement(await host.engine.info()) if files else Confinement()
+        mounts = (
+            await asyncio.to_thread(host.files.write, task.id, files, (confined.uid, confined.gid)) if files else []
+        )
         body, later = container_config.plan(
             task,
             msgspec.structs.replace(spec, image=image, mounts=spec.mounts + mounts),
@@ -316,6 +319,8 @@ class Runner:
         try:
             for network, endpoint in later.items():
                 await host.engine.connect(network, created, endpoint)
+            if confined.selinux and (label := (await host.engine.inspect(created)).mount_label):
+                await asyncio.to_thread(host.files.label, task.id, label)
         except EngineRefusal:
             await host.engine.remove(created)
             raise

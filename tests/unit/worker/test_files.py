@@ -19,7 +19,16 @@ from swarm_agent.model.specs import (
     SecretReference,
     SecretSpec,
 )
-from swarm_agent.worker.files import FilesError, FileStore, MissingDependency, PlannedFile, filesystem_of, plan_files
+from swarm_agent.worker.files import (
+    Confinement,
+    FilesError,
+    FileStore,
+    MissingDependency,
+    PlannedFile,
+    confinement,
+    filesystem_of,
+    plan_files,
+)
 from swarm_agent.worker.gotemplate import TemplateError
 
 
@@ -118,3 +127,29 @@ def test_files_are_written_with_owner_and_mode_and_removed(tmp_path: Path) -> No
     finally:
         store.remove_all()
     assert not store.root.exists()
+
+
+@pytest.mark.parametrize(
+    ("options", "folder", "expected"),
+    [
+        (["name=seccomp,profile=builtin"], "/srv/1.2", Confinement()),
+        (["name=userns"], "/var/lib/docker/100000.165536", Confinement(100000, 165536)),
+        (["name=selinux"], "/var/lib/docker", Confinement(selinux=True)),
+        (None, "/var/lib/docker", Confinement()),
+    ],
+)
+def test_how_the_engine_confines_containers(options, folder, expected) -> None:
+    assert confinement({"SecurityOptions": options, "DockerRootDir": folder}) == expected
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="owners and labels can be set by root only")
+def test_files_get_the_remapped_owner_and_the_containers_label(tmp_path: Path) -> None:
+    store, label = FileStore(tmp_path / "tasks"), "system_u:object_r:container_file_t:s0:c1,c2"
+    try:
+        [mount] = store.write("t", [PlannedFile("/a", b"one", 1000, 50, 0o400)], (100000, 200000))
+        store.label("t", label)
+        facts = Path(mount.source).stat()
+        assert (facts.st_uid, facts.st_gid) == (101000, 200050)
+        assert os.getxattr(mount.source, "security.selinux").rstrip(b"\0") == label.encode()
+    finally:
+        store.remove_all()

@@ -22,18 +22,19 @@ import pytest
 from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
-from swarm_agent.images import exchange
 from swarm_agent.images.archive import EngineArchive
 from swarm_agent.images.cache import LayerCache
 from swarm_agent.images.contents import digest_of
-from swarm_agent.images.exchange import GREETING
+from swarm_agent.images.exchange import GREETING, LayerRequest
 from swarm_agent.images.layers import find_layers
 from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket, LayerRequest
+from swarm_agent.model.images import ImageOffer, ImageRequest
+from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
+from swarm_agent.transfers import connection
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
@@ -52,7 +53,7 @@ class Cluster:
         self.root = Authority.create(NOW)
         self.key = new_key()
         self.image = ""
-        self.sources: list[ImageSource] = []
+        self.sources: list[Source] = []
         self.told: list[ImageRequest] = []
         self.port = 0
 
@@ -71,7 +72,7 @@ class Cluster:
         return msgspec.json.encode(self.offer())
 
     def offer(self, node_id: str = "target") -> ImageOffer:
-        ticket = ImageTicket(node_id, self.image, int(time.time()) + 60)
+        ticket = Ticket(node_id, self.image, int(time.time()) + 60)
         return ImageOffer(ticket=sign_ticket(self.key, ticket), exact=True, sources=self.sources)
 
     @contextlib.asynccontextmanager
@@ -87,7 +88,7 @@ class Cluster:
         )
         server = await asyncio.start_server(streams.handle, address, self.port)
         self.port = server.sockets[0].getsockname()[1]
-        self.sources.append(ImageSource(name, name, address))
+        self.sources.append(Source(name, name, address))
         try:
             yield member
         finally:
@@ -239,7 +240,7 @@ async def test_wrong_bytes_never_reach_the_engine_as_an_image(cluster: Cluster, 
 async def test_another_source_takes_over_from_a_slow_one(
     cluster: Cluster, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(exchange, "SLOW_SECONDS", 0.3)
+    monkeypatch.setattr(connection, "SLOW_SECONDS", 0.3)
 
     def slow(pieces: Iterable[bytes]) -> Iterator[bytes]:
         for piece in pieces:
@@ -297,7 +298,7 @@ class NeverReady(Disturbed):
 async def test_a_hostile_source_cannot_block_the_next_one(
     cluster: Cluster, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch, hostile: type[Disturbed]
 ) -> None:
-    monkeypatch.setattr(exchange, "ANSWER_TIMEOUT", 1)
+    monkeypatch.setattr(connection, "ANSWER_TIMEOUT", 1)
     async with (
         cluster.source("host1", "127.0.0.1", lambda cache: hostile(cache, iter)),
         cluster.source("host2", "127.0.0.2"),
@@ -317,7 +318,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 async def test_a_full_disk_is_reported(cluster: Cluster, engine: PrivateEngine, small_disk: Path) -> None:
     async with cluster.source("host1", "127.0.0.1"):
-        with pytest.raises(EngineRefusal, match=r"^no space left on device: it needs 90 MB, and 2\d MB are free$"):
+        with pytest.raises(EngineRefusal, match=r"^no space left on device: it needs 90 MB, and 2\d MB are free in /"):
             await fetched(cluster, engine, small_disk / "images")
     assert "no space left" in cluster.told[-1].error
 

@@ -16,10 +16,12 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.engine import EngineRefusal
-from swarm_agent.model.images import LayerRequest
+from swarm_agent.transfers.connection import TransferReply
+from swarm_agent.transfers.tickets import SourceError
 
 from .archive import EngineArchive
 from .contents import Contents
+from .exchange import LayerRequest
 from .layers import LayerFile, StoredLayer
 
 TTL = 120.0
@@ -27,10 +29,6 @@ TTL = 120.0
 
 UPLOADS = 4
 """Maximum number of concurrent layer uploads. Further clients try another source or retry."""
-
-
-class SourceError(Exception):
-    """The source host cannot or will not send the data. The message says why."""
 
 
 class CachedImage:
@@ -82,10 +80,6 @@ class LayerCache:
         self._folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._folder.mkdir(mode=0o700)
 
-    def free(self) -> int:
-        """Free disk space in bytes."""
-        return shutil.disk_usage(self._folder).free
-
     def expect(self, image: str) -> CachedImage:
         """Add an entry for an incoming image. Requests for it wait until the entry is filled or dropped."""
         self.drop(image)
@@ -126,6 +120,12 @@ class LayerCache:
             entry.close(f"its engine cannot export the image: {error}")
             if self._entries.get(image) is entry:
                 del self._entries[image]
+
+    def respond(self, request: LayerRequest, reply: TransferReply) -> None:
+        """Answer another host's request. Raises SourceError."""
+        for _ in self.prepare(request.ticket.subject):
+            reply.preparing()
+        self.serve(request, reply.send)
 
     def serve(self, request: LayerRequest, send: Callable[[int, Iterable[bytes]], None]) -> None:
         """Call `send` with the size and the chunks of the requested data. Call `prepare` first. Raises SourceError."""

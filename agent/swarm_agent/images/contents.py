@@ -35,6 +35,10 @@ class Contents(msgspec.Struct, frozen=True):
         return self.documents[-1]
 
     @property
+    def architecture(self) -> str:
+        return str(msgspec.json.decode(self.configuration).get("architecture") or "")
+
+    @property
     def diff_ids(self) -> list[str]:
         """The digests of the unpacked layers. They show which layers an engine already has."""
         rootfs = msgspec.json.decode(self.configuration).get("rootfs") or {}

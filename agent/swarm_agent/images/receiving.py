@@ -6,28 +6,30 @@ with another source.
 
 from __future__ import annotations
 
-import threading
+import platform
+import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
-from typing import TypeVar
+from pathlib import Path
 
 import msgspec
 
 from swarm_agent.engine import EngineRefusal
+from swarm_agent.transfers.threads import in_thread
+from swarm_agent.transfers.tickets import SourceError
 
 from .archive import EngineArchive, pack
-from .cache import LayerCache, SourceError
+from .cache import LayerCache
 from .contents import Contents, check
 from .exchange import LayerClient
 from .layers import LayerFile
+from .platforms import architecture, can_run
 
-T = TypeVar("T")
-
-DISK_FACTOR = 3
-"""Disk space needed, as a multiple of the image's size: the download, the engine's copy, and the unpacked layers."""
+ENGINE_COPIES = 2
+"""How often an image lies in the engine's folder while it is loaded: as an archive, and unpacked."""
 
 REPORT = 2.0  # seconds between reports of progress
 
@@ -88,13 +90,11 @@ class Receiver:
             check(self.image, contents)
         except (ValueError, RecursionError) as error:  # msgspec's errors, too
             raise SourceError(f"it sent an invalid image: {error}") from error
+        if not can_run(own := architecture(platform.machine()), contents.architecture):
+            raise ImageUnavailable(f"the cluster's copy is for {contents.architecture}, and this host is {own}")
         self._omitted = self.engine.present(contents.diff_ids) if self._may_omit else 0
         wanted = list(dict.fromkeys(contents.layers[self._omitted :]))
-        needed, free = sum(layer.size for layer in wanted) * DISK_FACTOR, self.cache.free()
-        if needed > free:
-            raise ImageUnavailable(
-                f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free"
-            )
+        check_space(sum(layer.size for layer in wanted), self._entry.folder, self.engine.folder())
         files = [LayerFile(self._entry.folder, layer) for layer in wanted]
         self._entry.fill(contents, files)
         archive = list(pack(contents, self.tag, files))
@@ -122,19 +122,19 @@ class Receiver:
             raise SourceError(f"the engine needs all layers: {error}") from error
 
 
-def in_thread(work: Callable[[], T]) -> Future[T]:
-    """Run blocking work in a thread of its own. The pool of `asyncio.to_thread` is small, and raft's disk needs it."""
-    future: Future[T] = Future()
-    future.set_running_or_notify_cancel()
-
-    def run() -> None:
-        try:
-            future.set_result(work())
-        except BaseException as error:
-            future.set_exception(error)
-
-    threading.Thread(target=run, name="image", daemon=True).start()
-    return future
+def check_space(size: int, cache: Path, data_root: Path) -> None:
+    """Raise ImageUnavailable unless `size` bytes of layers fit into the cache and into the engine's folder, which may
+    be on another disk. A folder that the agent cannot see is left to the engine."""
+    disks: dict[int, tuple[Path, int]] = {}  # device → a folder on it, and the bytes needed
+    for folder, copies in ((cache, 1), (data_root, ENGINE_COPIES)):
+        with suppress(OSError):
+            device = folder.stat().st_dev
+            disks[device] = folder, copies * size + disks.get(device, (folder, 0))[1]
+    for folder, needed in disks.values():
+        if needed > (free := shutil.disk_usage(folder).free):
+            raise ImageUnavailable(
+                f"no space left on device: it needs {format_size(needed)}, and {format_size(free)} are free in {folder}"
+            )
 
 
 def format_size(size: int) -> str:

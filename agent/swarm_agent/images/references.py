@@ -12,6 +12,16 @@ import msgspec
 from swarm_agent.engine import EngineHttp, EngineRefusal
 
 
+class PulledFrom(msgspec.Struct, frozen=True, rename="pascal"):
+    repository: str = ""
+
+
+class ImageIdentity(msgspec.Struct, frozen=True, rename="pascal"):
+    """What the containerd store knows of an image's origin (API 1.53). A push counts as a pull."""
+
+    pull: list[PulledFrom] | None = None
+
+
 class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     """GET /images/NAME/json. `size` is bytes."""
 
@@ -22,6 +32,7 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     created: str | int = ""  # a timestamp; in image lists, seconds since the epoch
     architecture: str = ""
     os: str = ""
+    identity: ImageIdentity | None = None
 
 
 def image_reference(image: str) -> str:
@@ -40,6 +51,12 @@ def registry_host(reference: str) -> str:
     """The registry that serves a reference: the first part when it looks like a host, else Docker Hub."""
     first, slash, _ = reference.partition("/")
     return first if slash and ("." in first or ":" in first or first == "localhost") else "docker.io"
+
+
+def repository(reference: str) -> str:
+    """The reference without its tag and digest."""
+    path, slash, last = reference.partition("@")[0].rpartition("/")
+    return path + slash + last.partition(":")[0]
 
 
 def is_digest(reference: str) -> bool:
@@ -78,5 +95,4 @@ def name_for(info: ImageInfo, reference: str) -> str:
     if not digest or of_registry:
         return reference
     tags = info.repo_tags or []
-    repository = name.rpartition(":")[0] or name
-    return next((tag for tag in (name, *tags) if tag in tags and tag.startswith(f"{repository}:")), info.id)
+    return next((tag for tag in (name, *tags) if tag in tags and tag.startswith(f"{repository(name)}:")), info.id)

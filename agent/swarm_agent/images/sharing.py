@@ -6,15 +6,13 @@ The leader names the hosts that have an image (manager/image_sources.py) and sig
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
-import socket
+import platform
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -22,16 +20,21 @@ import msgspec
 from swarm_agent.background import end, spawn
 from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.model.errors import ClusterError
-from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket
+from swarm_agent.model.images import ImageOffer, ImageRequest
+from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.transfers.connection import TransferServer
+from swarm_agent.transfers.threads import in_thread, threadsafe
+from swarm_agent.transfers.tickets import SourceError
 
 from . import exchange
 from .archive import EngineArchive
 from .arrivals import Arrival, Arrivals
-from .cache import LayerCache, SourceError
-from .receiving import ImageUnavailable, Receiver, in_thread
-from .references import find, name_for
+from .cache import LayerCache
+from .platforms import can_run
+from .receiving import ImageUnavailable, Receiver
+from .references import ImageInfo, digest_in, find, name_for
 
 log = logging.getLogger(__name__)
 
@@ -97,11 +100,15 @@ class ImageSharing:
 
     async def present(self, reference: str) -> str:
         """The image's name on this host, to create a container from; "" when it is not here. Raises EngineError."""
-        if (info := await find(self.engine, reference)) is not None:
+        if (info := await find(self.engine, reference)) is not None and self._is_usable(info):
             return name_for(info, reference)
-        if (info := await self._arrivals.find(reference)) is not None:
+        if (info := await self._arrivals.find(reference)) is not None and self._is_usable(info):
             return name_for(info, f"{reference.partition('@')[0]}@{info.id}")
         return ""
+
+    def _is_usable(self, info: ImageInfo) -> bool:
+        """An older agent accepted images of any architecture. One that a user put here may be meant for an emulator."""
+        return info.id not in self._arrivals or can_run(platform.machine(), info.architecture)
 
     async def offer(self, reference: str, *, everywhere: bool = False) -> ImageOffer:
         """Find the hosts that have the image. With `everywhere`, ask all hosts, not only managers."""
@@ -119,7 +126,7 @@ class ImageSharing:
         Raises EngineError, also if no host can provide the image."""
         async with self._downloads:
             try:
-                name = await self._get(reference, offer, _threadsafe(report))
+                name = await self._get(reference, offer, threadsafe(report))
             except EngineError as failure:
                 await self._ask(ImageRequest(reference=reference, done=True, error=str(failure)))
                 raise
@@ -167,18 +174,20 @@ class ImageSharing:
         reasons = [f"{names[node_id]}: {reason}" for node_id, reason in failures.items()]
         raise ImageUnavailable("; ".join([*reasons, *filter(None, [offer.reason])]) or "no host has it")
 
-    def _download(self, receiver: Receiver, source: ImageSource, ticket: ImageTicket) -> None:
+    def _download(self, receiver: Receiver, source: Source, ticket: Ticket) -> None:
         """Runs in a thread."""
         context = tls.client_context(self.certificate())
         receiver.download(exchange.LayerClient((source.address, self.port), context, ticket), source.hostname)
 
     async def _tag(self, image: str, reference: str) -> str:
-        """The tag for an incoming image: the declared one, or a longer one if a user's image has that name."""
+        """The tag for an incoming image: the declared one, or a longer one if a user's image has that name. The copy
+        of a registry's image gets a longer one too: it has no registry digest, so it would pass for a local build."""
         name = reference.partition("@")[0]
         if ":" not in name.rpartition("/")[2]:
             return f"{name}:{image.removeprefix('sha256:')[:SHORT_ID]}"
         there = await find(self.engine, name)
-        if there is None or there.id == image or there.id in self._arrivals:
+        is_free = there is None or there.id == image or there.id in self._arrivals
+        if is_free and digest_in(reference) in ("", image):
             return name
         return f"{name}-{image.removeprefix('sha256:')[:SHORT_ID]}"
 
@@ -199,21 +208,7 @@ class ImageSharing:
 
     async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], object]) -> None:
         """Serve images on a connection whose greeting has been read."""
-        context = tls.server_context(self.certificate())
-        with writer.get_extra_info("socket").dup() as connection:
-            writer.transport.abort()  # closes only the event loop's descriptor
-            # The thread gets its own duplicate, because TLS takes over the socket that it wraps.
-            work = partial(exchange.serve, connection.dup(), context, self.key(), self._cache, _threadsafe(proven))
-            try:
-                await asyncio.wrap_future(in_thread(work))
-            except OSError as error:
-                log.debug("a host disconnected during an image transfer: %s", error)
-            except asyncio.CancelledError:
-                with contextlib.suppress(OSError):
-                    connection.shutdown(socket.SHUT_RDWR)  # this ends the thread
-                raise
-
-
-def _threadsafe(callback: Callable[..., object]) -> Callable[..., Any]:
-    """Wrap a callback so that a thread can call it. It runs in this event loop."""
-    return partial(asyncio.get_running_loop().call_soon_threadsafe, callback)
+        server = TransferServer(
+            exchange.IMAGES, tls.server_context(self.certificate()), self.key(), self._cache.respond
+        )
+        await server.accept(writer, proven)

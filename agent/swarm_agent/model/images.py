@@ -31,11 +31,3 @@ class ImageOffer(msgspec.Struct, frozen=True):
     exact: bool = False
     sources: list[Source] = []  # the best first
     reason: str = ""  # why there is no ticket, for display
-
-
-class LayerRequest(msgspec.Struct, frozen=True):
-    """A request to another host: for a layer from `offset` on, or for the image's contents if `digest` is empty."""
-
-    ticket: Ticket
-    digest: str = ""
-    offset: int = 0

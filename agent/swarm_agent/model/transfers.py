@@ -30,7 +30,7 @@ class Source(msgspec.Struct, frozen=True, array_like=True):
     address: str
 
 
-class Answer(msgspec.Struct, frozen=True):
+class AnswerHeader(msgspec.Struct, frozen=True):
     """The header of a response, followed by `size` bytes. If the request failed, `error` says why."""
 
     size: int = 0

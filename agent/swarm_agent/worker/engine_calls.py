@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import base64
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any
 
 import msgspec
 
-from swarm_agent.engine import ANSWER_SECONDS, EngineGone, EngineHttp, EngineRefusal, decoded, lines
+from swarm_agent.engine import ANSWER_SECONDS, EngineHttp, EngineRefusal, decoded, lines
 
 NEWEST_API = (1, 51)
 
@@ -57,6 +57,7 @@ class EndpointSettings(_Reply, frozen=True):
 
     ip_address: str = msgspec.field(default="", name="IPAddress")
     mac_address: str = ""
+    gateway: str = ""
     ipam_config: EndpointAddresses | None = msgspec.field(default=None, name="IPAMConfig")
     aliases: list[str] | None = None
 
@@ -192,17 +193,12 @@ class Engine(EngineHttp):
 
     # --- images -------------------------------------------------------------------------------------------------------
 
-    async def pull(self, reference: str, auth: str, stall: float) -> None:
-        """Pull an image; `auth` is X-Registry-Auth as the client sent it. Gives up after `stall` seconds without
-        progress. Raises `EngineRefusal` with the registry's reason."""
+    async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
+        """Pull an image, without a time limit. `auth` is X-Registry-Auth as the client sent it. `progress()` is called
+        at each of the engine's reports. Raises `EngineRefusal` with the registry's reason."""
         headers = {"X-Registry-Auth": auth or base64.urlsafe_b64encode(b"{}").decode()}
-        query = {"fromImage": reference}
-        try:
-            async with self.stream("POST", "/images/create", query, headers=headers, stall=stall) as content:
-                async for line in lines(content):
-                    if problem := msgspec.json.decode(line).get("error"):
-                        raise EngineRefusal(500, str(problem))
-        except EngineGone as error:
-            if isinstance(error.__cause__, TimeoutError):
-                raise EngineRefusal(504, f"pull of {reference}: the registry was silent for {stall:g} s") from None
-            raise
+        async with self.stream("POST", "/images/create", {"fromImage": reference}, headers=headers) as content:
+            async for line in lines(content):
+                if problem := msgspec.json.decode(line).get("error"):
+                    raise EngineRefusal(500, str(problem))
+                progress()

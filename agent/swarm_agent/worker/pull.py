@@ -13,28 +13,24 @@ from collections.abc import Callable
 
 from swarm_agent.background import end
 from swarm_agent.engine import EngineRefusal
+from swarm_agent.images.origins import Failure, failure_of
 from swarm_agent.images.references import is_digest, registry_host
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.images import ImageOffer
 
 from .engine_calls import Engine
+from .pull_watch import PullWatch, Stalled
 
 log = logging.getLogger(__name__)
 
 FORGET_SECONDS = 10.0
-# Seconds to wait for a silent registry: short if the image is available elsewhere, long if it is not.
+# Seconds to wait for a registry's first answer: short if the image is available elsewhere, long if it is not.
 STALL_PRESENT, STALL_ABSENT = 10.0, 60.0
-_UNREACHABLE = (
-    "dial tcp", "no such host", "i/o timeout", "connection refused", "network is unreachable", "no route to host",
-    "request canceled", "tls handshake timeout", "deadline exceeded", "server misbehaving", "temporary failure",
-    "connection reset", "was silent for",
-)  # fmt: skip
 
 
-def unreachable(error: EngineRefusal) -> bool:
+def unreachable(error: Exception) -> bool:
     """True if the error message means that the registry was unreachable, not that it refused the pull."""
-    text = str(error).lower()
-    return any(sign in text for sign in _UNREACHABLE)
+    return failure_of(500, str(error)) is Failure.UNREACHABLE
 
 
 class Puller:
@@ -44,6 +40,7 @@ class Puller:
         self._engine = engine
         self._images = images
         self._clock = clock
+        self._watch = PullWatch()
         # (reference, auth) → the running fetch, and the `report` of each task that waits for it
         self._fetches: dict[tuple[str, str], tuple[asyncio.Task[str], list[Callable[[str], None]]]] = {}
         self._unreachable: dict[str, float] = {}  # registry host → time until which it is skipped
@@ -82,8 +79,8 @@ class Puller:
         if name and is_digest(reference):
             return name
         offer = await self._images.offer(reference) if is_digest(reference) else ImageOffer()
-        if offer.exact:  # built on the cluster: no registry has it
-            return await self._images.get(reference, offer, report)
+        if offer.exact:
+            return await self._transfer_or_pull(reference, auth, offer, report)
         failure = await self._pull(reference, auth, STALL_PRESENT if name or offer.ticket else STALL_ABSENT)
         if not failure:
             return reference
@@ -93,8 +90,19 @@ class Puller:
         try:
             return await self._images.get(reference, offer, report)
         except EngineRefusal as error:
-            reasons = "; ".join(filter(None, (failure, str(error))))
-            raise EngineRefusal(404, f"No such image: {reference} ({reasons})") from error
+            raise _no_such_image(reference, failure, str(error)) from error
+
+    async def _transfer_or_pull(
+        self, reference: str, auth: str, offer: ImageOffer, report: Callable[[str], None]
+    ) -> str:
+        """Fetch an image that is pinned to its id. It was built on the cluster, or a containerd store has pulled it:
+        there, the id is the registry's digest."""
+        try:
+            return await self._images.get(reference, offer, report)
+        except EngineRefusal as error:
+            if failure := await self._pull(reference, auth, STALL_ABSENT):
+                raise _no_such_image(reference, str(error), failure) from error
+            return reference
 
     async def _pull(self, reference: str, auth: str, stall: float) -> str:
         """Pull from the registry. Returns the reason for a failure, or "" on success. Raises `EngineGone`."""
@@ -102,8 +110,9 @@ class Puller:
         if self._clock() < self._unreachable.get(host, 0.0):
             return f"registry {host} did not answer a moment ago"
         try:
-            await self._engine.pull(reference, auth, stall)
-        except EngineRefusal as error:
+            async with self._watch.watching(host, stall) as progress:
+                await self._engine.pull(reference, auth, progress)
+        except (EngineRefusal, Stalled) as error:
             log.warning("pull of %s failed: %s", reference, error)
             if unreachable(error):
                 self._unreachable[host] = self._clock() + FORGET_SECONDS
@@ -113,3 +122,7 @@ class Puller:
 
     async def close(self) -> None:
         await end(*(work for work, _ in self._fetches.values()))
+
+
+def _no_such_image(reference: str, *reasons: str) -> EngineRefusal:
+    return EngineRefusal(404, f"No such image: {reference} ({'; '.join(filter(None, reasons))})")

@@ -7,10 +7,13 @@ import contextlib
 import datetime
 import json
 import os
+import platform
+import shutil
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -21,18 +24,25 @@ from swarm_agent.gossip.seal import Keyring
 from swarm_agent.gossip.streams import StreamServer
 from swarm_agent.images import sharing
 from swarm_agent.images.archive import EngineArchive
+from swarm_agent.images.arrivals import Arrival
 from swarm_agent.images.contents import Contents, Layer, digest_of, file_name
-from swarm_agent.images.exchange import GREETING, WELCOME
+from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.layers import CHUNK, LayerFile
+from swarm_agent.images.platforms import architecture
+from swarm_agent.images.receiving import check_space
 from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.model.images import ImageOffer, ImageRequest, ImageSource, ImageTicket
+from swarm_agent.model.images import ImageOffer, ImageRequest
+from swarm_agent.model.transfers import Source, Ticket
 from swarm_agent.pki import authority
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.pki.row_signatures import new_key, public_key, sign_ticket
+from swarm_agent.transfers.connection import WELCOME
 
 BLOBS = [b"base", os.urandom(3 * CHUNK)]
 LAYERS = [Layer(digest_of(blob), len(blob)) for blob in BLOBS]
-CONFIGURATION = json.dumps({"rootfs": {"diff_ids": [layer.digest for layer in LAYERS]}}).encode()
+CONFIGURATION = json.dumps(
+    {"architecture": architecture(platform.machine()), "rootfs": {"diff_ids": [layer.digest for layer in LAYERS]}}
+).encode()
 IMAGE = digest_of(CONFIGURATION)
 REFERENCE = f"app:1@{IMAGE}"
 
@@ -46,7 +56,7 @@ class Cluster:
         self.folder, self.stack = folder, stack
         self.now = datetime.datetime.now(datetime.UTC)
         self.root, self.key = authority.Authority.create(self.now), new_key()
-        self.sources: list[ImageSource] = []
+        self.sources: list[Source] = []
         self.told: list[ImageRequest] = []
         self.loaded: list[bytes] = []
         self.port = 0
@@ -80,11 +90,11 @@ class Cluster:
         self.stack.callback(server.close)
         self.stack.push_async_callback(streams.close)
         self.port = server.sockets[0].getsockname()[1]
-        self.sources.append(ImageSource(name, name, address))
+        self.sources.append(Source(name, name, address))
         return streams
 
     def offer(self) -> ImageOffer:
-        ticket = sign_ticket(self.key, ImageTicket("target", IMAGE, int(time.time()) + 600))
+        ticket = sign_ticket(self.key, Ticket("target", IMAGE, int(time.time()) + 600))
         return ImageOffer(ticket=ticket, exact=True, sources=self.sources)
 
     async def post(self, path: str, body: bytes, timeout: float) -> bytes:
@@ -94,7 +104,7 @@ class Cluster:
     async def get(self, kind: type, path: str) -> Any:
         if not self.loaded:
             raise EngineRefusal(404, "no such image")
-        return kind(id=IMAGE)
+        return kind(id=IMAGE, architecture=json.loads(CONFIGURATION)["architecture"])
 
     def load(self, parts: Sequence[bytes | LayerFile]) -> None:
         archive = b"".join(part if isinstance(part, bytes) else b"".join(part.read()) for part in parts)
@@ -108,6 +118,7 @@ async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncItera
     async with contextlib.AsyncExitStack() as stack:
         cluster = Cluster(tmp_path, stack)
         monkeypatch.setattr(sharing, "PAUSE", 0)
+        monkeypatch.setattr(EngineArchive, "folder", lambda self: tmp_path)
         monkeypatch.setattr(EngineArchive, "present", lambda self, diff_ids: 1)
         monkeypatch.setattr(EngineArchive, "load", lambda self, parts: cluster.load(parts))
         yield cluster
@@ -176,3 +187,41 @@ async def test_two_names_of_one_image_can_be_fetched_at_once(cluster: Cluster) -
     target = await cluster.member("target")
     downloads = [target.get(f"{name}@{IMAGE}", cluster.offer(), lambda text: None) for name in ("app:1", "job:1")]
     assert await asyncio.gather(*downloads) == ["app:1", "job:1"]
+
+
+async def test_a_host_refuses_an_image_that_it_cannot_run(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    await cluster.source()
+    monkeypatch.setattr(platform, "machine", lambda: "s390x")
+    target = await cluster.member("target")
+    with pytest.raises(EngineRefusal, match=r"^the cluster's copy is for \w+, and this host is s390x$"):
+        await target.get(REFERENCE, cluster.offer(), lambda text: None)
+    assert not cluster.loaded
+
+
+async def test_a_foreign_image_counts_only_if_a_user_put_it_here(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(platform, "machine", lambda: "s390x")
+    cluster.loaded.append(b"")
+    target = await cluster.member("target")
+    assert await target.present(REFERENCE) == IMAGE
+    target._arrivals.add(IMAGE, Arrival("app:1", REFERENCE, 0))
+    assert await target.present(REFERENCE) == ""
+
+
+async def test_the_copy_of_a_registrys_image_does_not_take_its_tag(cluster: Cluster) -> None:
+    await cluster.source()
+    target = await cluster.member("target")
+    assert await target.get("app:1@sha256:ab", cluster.offer(), lambda text: None) == f"app:1-{IMAGE[7:19]}"
+
+
+def test_each_disk_needs_room_only_for_its_own_copies(monkeypatch: pytest.MonkeyPatch) -> None:
+    cache, other_disk = Path("/"), Path("/proc")
+    free = {cache: 100_000_000, other_disk: 200_000_000}
+    monkeypatch.setattr(shutil, "disk_usage", lambda folder: SimpleNamespace(free=free[folder]))
+    check_space(100_000_000, cache, other_disk)
+    with pytest.raises(EngineRefusal, match=r"it needs 150 MB, and 100 MB are free in /$"):
+        check_space(50_000_000, cache, cache)
+    free[other_disk] = 90_000_000
+    with pytest.raises(EngineRefusal, match=r"it needs 100 MB, and 90 MB are free in /proc$"):
+        check_space(50_000_000, cache, other_disk)

@@ -3,10 +3,13 @@
 import asyncio
 from types import SimpleNamespace
 
+import pytest
+
+from swarm_agent.images.references import ImageInfo
 from swarm_agent.management.server import image_routes
 from swarm_agent.model.images import ImageRequest
-from swarm_agent.model.objects import Cluster, Node, NodeStatus
-from swarm_agent.model.specs import NodeSpec
+from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
+from swarm_agent.model.specs import NodeSpec, Platform
 from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
 from tests.unit.node.two_managers import until
@@ -35,3 +38,56 @@ async def test_requests_share_one_lookup_until_it_expires(monkeypatch):
     await routes.offer("a", request)
     assert asked == ["m", "m"]
     await store.close()
+
+
+PINNED = "app:1@sha256:11"
+NODES = {"m": "x86_64", "intel": "x86_64", "arm": "aarch64", "arm2": "aarch64"}
+
+
+@pytest.fixture
+async def leader(monkeypatch):
+    """`engines`: the architecture of each node's copy. As in the containerd store, all copies have one id."""
+    engines = {"m": "amd64"}
+
+    async def ask_engines(node_ids, connect, ask):
+        return {one: ImageInfo("sha256:11", architecture=engines[one]) if one in engines else None for one in node_ids}
+
+    async def offer(node_id, **more):
+        await until(lambda: not routes._lookups)
+        return await routes.offer(node_id, ImageRequest(reference=PINNED, **more))
+
+    monkeypatch.setattr(image_routes, "ask_engines", ask_engines)
+    monkeypatch.setattr(image_routes, "LOOKUP_TTL", 0)
+    nodes = [
+        Node(
+            id=name,
+            spec=NodeSpec(role="manager" if name == "m" else "worker"),
+            description=NodeDescription(platform=Platform(architecture=machine)),
+            status=NodeStatus(state="ready"),
+        )
+        for name, machine in NODES.items()
+    ]
+    store = memory_store()
+    await store.update(lambda tx: [tx.create(obj) for obj in (Cluster(id="c", row_key=new_key()), *nodes)])
+    manager = SimpleNamespace(store=store, dispatcher=SimpleNamespace(send=lambda node_id, message: True))
+    routes = image_routes.ImageRoutes(manager, SimpleNamespace(open=None))
+    routes.order(PINNED, NODES)
+    yield SimpleNamespace(engines=engines, offer=offer)
+    await store.close()
+
+
+async def test_a_holder_that_lost_the_image_is_forgotten(leader):
+    assert [source.node_id for source in (await leader.offer("intel")).sources] == ["m"]
+    leader.engines.clear()
+    assert (await leader.offer("intel", everywhere=True, failures={"m": "gone"})).ticket is None
+    again = await leader.offer("intel")
+    assert again.ticket is None and not again.exact
+
+
+async def test_a_host_is_offered_only_copies_that_it_can_run(leader):
+    assert (await leader.offer("intel")).exact
+    assert (await leader.offer("arm")).ticket is None
+    refused = await leader.offer("arm", everywhere=True)
+    assert (refused.ticket, refused.reason) == (None, "other hosts have it only for amd64, and this host is arm64")
+    leader.engines["arm2"] = "arm64"
+    assert [source.node_id for source in (await leader.offer("arm", everywhere=True)).sources] == ["arm2"]

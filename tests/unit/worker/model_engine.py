@@ -165,7 +165,7 @@ class ModelEngine:
         await self._turns()
         return msgspec.convert({"Id": "sha256:0"}, kind)
 
-    async def pull(self, reference: str, auth: str, stall: float) -> None:
+    async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
         await self._turns()
 
     async def events(self, labels: list[str], *actions: str) -> AsyncIterator[api.Event | None]:

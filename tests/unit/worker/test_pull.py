@@ -11,7 +11,9 @@ from msgspec.structs import replace
 
 from swarm_agent.engine import EngineGone, EngineRefusal
 from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.model.images import ImageOffer, ImageTicket
+from swarm_agent.model.images import ImageOffer
+from swarm_agent.model.transfers import Ticket
+from swarm_agent.worker import pull, pull_watch
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.pull import FORGET_SECONDS, Puller, unreachable
 
@@ -26,7 +28,7 @@ class Registry:
         self.go = asyncio.Event()
         self.go.set()
 
-    async def pull(self, reference: str, auth: str, stall: float) -> None:
+    async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
         self.pulls.append((reference, auth))
         self.asked.release()
         await self.go.wait()
@@ -131,7 +133,7 @@ async def test_a_lost_engine_raises_engine_gone() -> None:
         await puller(Registry(EngineGone("away"))).fetch("a:1", "", ignore)
 
 
-OFFER = ImageOffer(ticket=ImageTicket("n", "sha256:1", 0))
+OFFER = ImageOffer(ticket=Ticket("n", "sha256:1", 0))
 DENIED = EngineRefusal(404, "pull access denied for a")
 
 
@@ -172,3 +174,52 @@ async def test_an_image_that_nobody_has_is_refused_with_all_reasons() -> None:
 )
 def test_which_errors_mean_an_unreachable_registry(text: str, expected: bool) -> None:
     assert unreachable(EngineRefusal(500, text)) is expected
+
+
+class Lost(Images):
+    """The leader names a host that has removed the image."""
+
+    async def get(self, reference: str, offer: ImageOffer, report: Callable[[str], None]) -> str:
+        raise EngineRefusal(404, "no other host has it")
+
+
+async def test_a_failed_transfer_falls_back_to_the_registry() -> None:
+    images = Lost(offer=replace(OFFER, exact=True))
+    assert await puller(Registry(), images).fetch("a:1@sha256:1", "", ignore) == "a:1@sha256:1"
+    with pytest.raises(EngineRefusal, match=r"\(no other host has it; pull access denied for a\)$"):
+        await puller(Registry(DENIED), images).fetch("a:1@sha256:1", "", ignore)
+
+
+class Slots:
+    """An engine with three download slots. A pull that waits for one reports that once."""
+
+    def __init__(self) -> None:
+        self.slots = asyncio.Semaphore(3)
+
+    async def pull(self, reference: str, auth: str, progress: Callable[[], None]) -> None:
+        if reference.startswith("dead.io/"):
+            await asyncio.Event().wait()
+        progress()
+        async with self.slots:
+            await asyncio.sleep(0.1)
+            progress()
+
+
+async def test_pulls_that_wait_for_a_slot_all_arrive_and_a_dead_registry_fails(monkeypatch) -> None:
+    monkeypatch.setattr(pull, "STALL_ABSENT", 0.02)
+    pulls, names = puller(cast(Any, Slots()), Images()), [f"large{number}:1" for number in range(10)]
+    dead, *got = await asyncio.gather(
+        *(pulls.fetch(name, "", ignore) for name in ("dead.io/a:1", *names)), return_exceptions=True
+    )
+    assert got == names
+    assert "the registry was silent for 0.02 s" in str(dead)
+
+
+async def test_a_download_that_hangs_ends_without_blocking_its_registry(monkeypatch) -> None:
+    monkeypatch.setattr(pull_watch, "STALL_STARTED", 0.01)
+    engine = Slots()
+    engine.slots = asyncio.Semaphore(0)
+    pulls = puller(cast(Any, engine), Images())
+    for name in ("a:1", "b:1"):
+        with pytest.raises(EngineRefusal, match="the download made no progress"):
+            await pulls.fetch(name, "", ignore)

@@ -4,6 +4,9 @@ A node gets a ticket only for images that its tasks need, or that a manager has 
 
 The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
 managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
+
+One reference names an image for each architecture, and in the containerd store these even share an id. So each
+architecture has its own lookups and its own sources.
 """
 
 from __future__ import annotations
@@ -11,28 +14,40 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from aiohttp import web
 
+from swarm_agent.images.platforms import architecture, can_run
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
 from swarm_agent.model.errors import Forbidden
-from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest, ImageSource, ImageTicket
+from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.session import GetImage
-from swarm_agent.pki.row_signatures import sign_ticket
+from swarm_agent.model.transfers import Source
+from swarm_agent.transfers import tickets
 
 from .engine_streams import StreamBroker
 from .peers import ServedManager, answer, body_of, leading, member_of_leader
 
 log = logging.getLogger(__name__)
 
-TICKET_TTL = 3600  # seconds during which a ticket can start a transfer
 LOOKUP_TTL = 10.0  # seconds that the result of a lookup is cached
 OFF = "image sharing is off in this cluster; `swarmctl image sharing on` turns it on"
+
+
+class Wanted(NamedTuple):
+    """An image as one kind of host needs it."""
+
+    reference: str
+    architecture: str
+
+    def line(self, image: str) -> str:
+        """The key of the image with this id in `ImageSources`."""
+        return f"{image} {self.architecture}"
 
 
 class Lookup(NamedTuple):
@@ -47,8 +62,8 @@ class ImageRoutes:
         self._manager = manager
         self._streams = streams
         self._sources = ImageSources()
-        self._image_ids: dict[str, str] = {}  # reference → image id
-        self._lookups: dict[tuple[str, bool], asyncio.Task[Lookup]] = {}
+        self._image_ids: dict[Wanted, str] = {}
+        self._lookups: dict[tuple[Wanted, bool], asyncio.Task[Lookup]] = {}
         self._ordered: dict[tuple[str, str], str] = {}  # (reference, node id) → outcome; "" while pending
 
     async def handle(self, request: web.Request) -> web.Response:
@@ -62,71 +77,74 @@ class ImageRoutes:
         reference = asked.reference
         if (reference, node_id) not in self._ordered and not _is_needed(view.find(Task, node_id=node_id), reference):
             raise Forbidden(f"node {node_id} has no task with image {reference}")
+        node = view.get(Node, node_id)
+        wanted = Wanted(reference, architecture(node.description.platform.architecture) if node else "")
         if asked.done:
-            return self._finished(node_id, asked)
+            return self._finished(node_id, wanted, asked)
         cluster = view.all(Cluster)[0]
         if cluster.spec.labels.get(SHARING) == "off":
             return ImageOffer(reason=OFF)
         if not cluster.row_key:
             return ImageOffer(reason="a node has an older agent that cannot share images")
-        image, reason = await self._find(reference, asked.everywhere)
+        image, reason = await self._find(wanted, asked.everywhere)
         if not image:
             return ImageOffer(reason=reason)
         nodes = self._ready()
-        chosen = self._sources.choose(image, node_id, nodes, asked.failures)
-        ticket = ImageTicket(node_id, image, int(time.time()) + TICKET_TTL)
+        chosen = self._sources.choose(wanted.line(image), node_id, nodes, asked.failures)
+        if not chosen:
+            return ImageOffer()
         return ImageOffer(
-            ticket=sign_ticket(cluster.row_key, ticket) if chosen else None,
+            ticket=tickets.issue(cluster.row_key, node_id, "image", image, time.time()),
             exact=digest_in(reference) == image,
-            sources=[ImageSource(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen],
+            sources=[Source(id_, _name(nodes[id_]), nodes[id_].status.addr) for id_ in chosen],
         )
 
-    def _finished(self, node_id: str, asked: ImageRequest) -> ImageOffer:
-        image = self._image_ids.get(asked.reference)
+    def _finished(self, node_id: str, wanted: Wanted, asked: ImageRequest) -> ImageOffer:
+        image = self._image_ids.get(wanted)
         if image and asked.error:
-            self._sources.lacks(image, node_id)
+            self._sources.lacks(wanted.line(image), node_id)
         elif image:
             log.info("node %s has image %s now", node_id, asked.reference)
-            self._sources.has(image, node_id)
+            self._sources.has(wanted.line(image), node_id)
         if (asked.reference, node_id) in self._ordered:
             self._ordered[asked.reference, node_id] = asked.error or "done"
         return ImageOffer()
 
     # --- lookups -----------------------------------------------------------------------------------------------------
 
-    async def _find(self, reference: str, everywhere: bool) -> Lookup:
+    async def _find(self, wanted: Wanted, everywhere: bool) -> Lookup:
         """Resolve a reference to an image id. Concurrent requests share one lookup."""
-        known = self._image_ids.get(reference)
-        if known and not everywhere and digest_in(reference) and self._sources.known(known, self._ready()):
+        known = self._image_ids.get(wanted) if digest_in(wanted.reference) and not everywhere else None
+        if known and self._sources.known(wanted.line(known), self._ready()):
             return Lookup(known)
-        key, loop = (reference, everywhere), asyncio.get_running_loop()
+        key, loop = (wanted, everywhere), asyncio.get_running_loop()
         if key not in self._lookups:
             expires = loop.time() + LOOKUP_TTL
-            lookup = self._lookups[key] = loop.create_task(self._look_up(*key), name=f"lookup {reference}")
+            lookup = self._lookups[key] = loop.create_task(self._look_up(*key), name=f"lookup {wanted.reference}")
             lookup.add_done_callback(lambda _: loop.call_at(expires, self._lookups.pop, key))
         return await asyncio.shield(self._lookups[key])
 
     def _ready(self) -> dict[str, Node]:
         return {node.id: node for node in self._manager.store.view().all(Node) if node.status.state == "ready"}
 
-    async def _look_up(self, reference: str, everywhere: bool) -> Lookup:
+    async def _look_up(self, wanted: Wanted, everywhere: bool) -> Lookup:
         """Query the managers' engines. If that finds nothing and `everywhere` is set, query all others."""
-        nodes = self._ready()
+        reference, nodes = wanted.reference, self._ready()
         managers = {node.id for node in nodes.values() if node.spec.role == "manager"}
         asked, found = managers, await self._ask(managers, reference)
-        image = agreed(digest_in(reference), found, managers)
+        image = agreed(digest_in(reference), _runnable(wanted, found), managers)
         if not image and everywhere:
             asked = set(nodes)
             found |= await self._ask(asked - managers, reference)
-            image = agreed(digest_in(reference), found, managers)
-        if not image:
-            known = self._manager.store.view().all(Node)
-            return Lookup("", _explain_missing(reference, known, found) if everywhere else "")
-        self._image_ids[reference] = image
-        having = {node_id for node_id, info in found.items() if info.id == image}
-        for node_id in sorted(asked):
-            (self._sources.has if node_id in having else self._sources.lost)(image, node_id)
-        return Lookup(image)
+            image = agreed(digest_in(reference), _runnable(wanted, found), managers)
+        if last := image or self._image_ids.get(wanted):  # if nobody has it any more, forget its holders
+            self._image_ids[wanted] = last
+            having = {node_id for node_id, info in _runnable(wanted, found).items() if info.id == image}
+            for node_id in sorted(asked):
+                (self._sources.has if node_id in having else self._sources.lost)(wanted.line(last), node_id)
+        if image or not everywhere:
+            return Lookup(image)
+        return Lookup("", _explain_missing(wanted, self._manager.store.view().all(Node), found))
 
     async def _ask(self, node_ids: Iterable[str], reference: str) -> dict[str, ImageInfo]:
         """The image that each node's engine has for the reference. Omits engines that do not answer."""
@@ -158,13 +176,21 @@ def _is_needed(tasks: Iterable[Task], reference: str) -> bool:
     )
 
 
-def _explain_missing(reference: str, nodes: Iterable[Node], found: Iterable[str]) -> str:
+def _runnable(wanted: Wanted, found: Mapping[str, ImageInfo]) -> dict[str, ImageInfo]:
+    return {node_id: info for node_id, info in found.items() if can_run(wanted.architecture, info.architecture)}
+
+
+def _explain_missing(wanted: Wanted, nodes: Iterable[Node], found: Mapping[str, ImageInfo]) -> str:
     """Why no host can supply the image, and what to do."""
-    holders = [_name(node) for node in nodes if node.id in found]
+    usable = _runnable(wanted, found)
+    if found and not usable:
+        built_for = ", ".join(sorted({info.architecture for info in found.values()}))
+        return f"other hosts have it only for {built_for}, and this host is {wanted.architecture}"
+    holders = [_name(node) for node in nodes if node.id in usable]
     if holders:
         return (
             f"only workers have it ({', '.join(holders)}); if you trust that copy, "
-            f"run: swarmctl image push {reference} --from {holders[0]}"
+            f"run: swarmctl image push {wanted.reference} --from {holders[0]}"
         )
     down = [_name(node) for node in nodes if node.status.state != "ready"]
     return "no other host has it" + (f", but these are down: {', '.join(down)}" if down else "")

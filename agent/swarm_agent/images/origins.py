@@ -1,0 +1,87 @@
+"""Decides when a host's copy of an image may stand in for the registry's answer. Pure.
+
+The registry decides what its tags mean. A copy stands in only if it was built here, or if the registry is unreachable.
+Pitfall: the containerd store gives every image a registry digest, and only engines with API 1.53 say where it is from.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from .references import ImageInfo, digest_in, image_reference, registry_host, repository
+
+
+class Origin(enum.Enum):
+    BUILT = "built"  # or loaded, or tagged with this name
+    PULLED = "pulled"  # or pushed
+    UNKNOWN = "unknown"
+
+
+class Failure(enum.Enum):
+    """Why a registry did not resolve a name."""
+
+    UNREACHABLE = "unreachable"
+    ABSENT = "absent"
+    DENIED = "denied"
+    OTHER = "other"  # such as a rate limit
+
+
+class Use(enum.Enum):
+    """What happens to the copy."""
+
+    NO = "no"
+    WARN = "warn"
+    SILENT = "silent"
+
+
+# The engine has no codes for these errors. The first match counts.
+_SIGNS = {
+    Failure.UNREACHABLE: (
+        "dial tcp", "no such host", "i/o timeout", "connection refused", "network is unreachable", "no route to host",
+        "request canceled", "tls handshake timeout", "deadline exceeded", "server misbehaving", "temporary failure",
+        "connection reset", "was silent for",
+    ),
+    Failure.DENIED: ("denied", "unauthorized", "no basic auth credentials"),
+    Failure.ABSENT: ("manifest unknown", "name unknown", "unknown tag", "not found", "no manifest found"),
+}  # fmt: skip
+_STATUSES = {401: Failure.DENIED, 403: Failure.DENIED, 404: Failure.ABSENT}
+
+
+def failure_of(status: int, message: str) -> Failure:
+    """Classify an error that the engine reports for a registry."""
+    text = message.lower()
+    named = (failure for failure, signs in _SIGNS.items() if any(sign in text for sign in signs))
+    return Failure.OTHER if status == 429 else next(named, _STATUSES.get(status, Failure.OTHER))
+
+
+def registry_digest(info: ImageInfo, reference: str) -> str:
+    """The image's digest in the reference's repository; "" if it has none."""
+    wanted = repository(reference)
+    return next((digest_in(one) for one in info.repo_digests or () if repository(one) == wanted), "")
+
+
+def origin_of(info: ImageInfo, reference: str) -> Origin:
+    """Where the image that has this name is from."""
+    digest = registry_digest(info, reference)
+    if digest != info.id:
+        return Origin.PULLED if digest else Origin.BUILT
+    if info.identity is None:
+        return Origin.UNKNOWN
+    sources = {repository(image_reference(one.repository)) for one in info.identity.pull or ()}
+    return Origin.PULLED if repository(reference) in sources else Origin.BUILT
+
+
+def is_bare(reference: str) -> bool:
+    """Whether the name is like "app". Users cannot push such a name: on Docker Hub it means an official image."""
+    return "/" not in reference
+
+
+def use_of(origin: Origin, failure: Failure, reference: str) -> Use:
+    """Whether a copy stands in after this failure, and whether the user must be told."""
+    # Docker Hub gives the same answer for a private repository and for one that does not exist.
+    maybe_absent = failure is Failure.ABSENT or (failure is Failure.DENIED and registry_host(reference) == "docker.io")
+    if origin is Origin.BUILT:
+        return Use.SILENT if maybe_absent or is_bare(reference) else Use.WARN
+    if origin is Origin.UNKNOWN and maybe_absent:
+        return Use.SILENT if is_bare(reference) else Use.WARN
+    return Use.WARN if failure is Failure.UNREACHABLE else Use.NO

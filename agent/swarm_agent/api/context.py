@@ -56,11 +56,13 @@ class LocalContext(msgspec.Struct, frozen=True):
         return await self.engine.get(Any, self.request.versioned(path), query)
 
     async def forward(self, path: str = "", *, query: Mapping[str, str] | None = None, body: Any = None) -> Response:
-        """Send the request to the engine, optionally with another path, query or JSON body."""
+        """Send the request to the engine with its registry credentials, optionally with another path, query or JSON
+        body."""
         request = self.request
         data = request.body if body is None else msgspec.json.encode(body)
         path = request.versioned(path or request.path)
-        return await self.engine.call(request.method, path, query or request.query, data)
+        credentials = {name: value for name, value in request.headers.items() if name == "x-registry-auth"}
+        return await self.engine.call(request.method, path, query or request.query, data, credentials)
 
 
 Handler = Callable[[Context], Awaitable[Response]]

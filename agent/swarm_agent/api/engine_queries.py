@@ -18,6 +18,7 @@ from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.cluster_node import ClusterNode
 
 from .message import Response
+from .stand_ins import StandIns
 from .versions import NEWEST, OLDEST, ApiVersion, parse_version, show
 
 INFO_TTL = 1.0
@@ -44,6 +45,7 @@ class EngineClient(EngineHttp):
             "Ostype": "linux",
             "Server": "Docker (linux)",
         }
+        self.stand_ins = StandIns()
         self._infos: dict[ApiVersion, tuple[float, dict[str, Any]]] = {}  # each with the time of its request
         self._changing = 0  # requests in progress that may change /info
 
@@ -57,9 +59,16 @@ class EngineClient(EngineHttp):
                 self.headers["Api-Version"] = show(self.version)
             yield reply
 
-    async def call(self, method: str, path: str, query: Mapping[str, str] | None = None, body: bytes = b"") -> Response:
+    async def call(
+        self,
+        method: str,
+        path: str,
+        query: Mapping[str, str] | None = None,
+        body: bytes = b"",
+        headers: Mapping[str, str] | None = None,
+    ) -> Response:
         """Send a request and return the engine's response, whatever its status."""
-        async with self.open(method, path, query, body) as reply:
+        async with self.open(method, path, query, body, headers=headers) as reply:
             content = await reply.read()
         return Response(
             status=reply.status,

@@ -8,28 +8,35 @@ POST /swarm-agent/v1/images/push    distribute an image to hosts, or report the 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
+from swarm_agent.images.origins import Origin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control.lookup import find as find_object
 from swarm_agent.model.base import Object, always
-from swarm_agent.model.errors import BadRequest, NotFound
+from swarm_agent.model.errors import BadRequest, NotFound, message_of
 from swarm_agent.model.images import SHARING
-from swarm_agent.model.objects import Node
+from swarm_agent.model.objects import Cluster, Node, Service
+from swarm_agent.model.specs import Platform, ServiceSpec
 
 from .context import Context, LocalContext
-from .message import Response, json_response
+from .message import Response, error_response, json_response
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
 PUSH = "/swarm-agent/v1/images/push"
-REGISTRY_TIMEOUT = 2.0  # seconds to wait for the registry when this host has the image too
+REGISTRY_TIMEOUT = 40.0  # seconds; the engine itself gives up after 15 s for HTTPS and 15 s for HTTP
+LOCAL_TIMEOUT = 2.0  # seconds to wait for Docker Hub if an image with a name like "app" was built on this host
 _MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
 
 
@@ -56,32 +63,90 @@ class PushRequest(Object, frozen=True):
 
 
 async def distribution(context: LocalContext) -> Response:
-    """Return the registry's response. Fall back to an image of that name on this host or another manager."""
-    asked = asyncio.ensure_future(context.forward())
+    """Return the registry's response. If it fails, an image of that name on this host or another manager may stand in
+    (images/origins.py)."""
+    if digest_in(context.term) or _sharing_is_off(context):
+        return await context.forward()
+    reference = image_reference(context.term)
+    own = await find(context.engine, reference)
+    is_local = own is not None and is_bare(reference) and origin_of(own, reference) is Origin.BUILT
+    answer = await _ask_registry(context, LOCAL_TIMEOUT if is_local else REGISTRY_TIMEOUT)
+    if answer.status == 200:
+        context.engine.stand_ins.forget(reference)
+        return answer
+    info = own or await _on_managers(context, reference)
+    if info is None:
+        return answer
+    reason = message_of(answer.body)
+    use = use_of(origin_of(info, reference), failure_of(answer.status, reason), reference)
+    if use is Use.NO:
+        return answer
+    return _stand_in(context, reference, info, reason if use is Use.WARN else None)
+
+
+async def _ask_registry(context: LocalContext, seconds: float) -> Response:
     try:
-        reference = image_reference(context.term)
-        own = await find(context.engine, reference)
-        await asyncio.wait([asked], timeout=REGISTRY_TIMEOUT if own is not None else None)
-        if asked.done() and (asked.result().status == 200 or digest_in(context.term)):
-            return asked.result()
-        info = own or await _on_managers(context, reference)
-        if info is None or _sharing_is_off(context):
-            return await asked
-    finally:
-        asked.cancel()
-    descriptor = {"mediaType": _MANIFEST, "digest": info.id, "size": info.size}
-    platform = {"architecture": info.architecture, "os": info.os}
-    return json_response({"Descriptor": descriptor, "Platforms": [platform]})
+        async with asyncio.timeout(seconds):
+            return await context.forward()
+    except TimeoutError:
+        return error_response(504, f"the registry was silent for {seconds:g} s")
+
+
+def _stand_in(context: LocalContext, reference: str, info: ImageInfo, reason: str | None) -> Response:
+    """The answer that pins a name to a copy. With the registry's `reason`, the user is warned."""
+    is_built = origin_of(info, reference) is Origin.BUILT
+    digest = info.id if is_built else registry_digest(info, reference)
+    pinned, warnings = f"{reference}@{digest}", []
+    if reason is not None:
+        warnings = [
+            f"image {reference} could not be checked with its registry ({' '.join(reason.split())}). "
+            f"The service uses the cluster's copy {digest[:19]}, which may be outdated."
+        ]
+        log.warning("%s", warnings[0])
+        context.engine.stand_ins.note(pinned, warnings[0])
+    platforms = [Platform(architecture=info.architecture, os=info.os)]
+    if not is_built:  # a copy has one platform, but its digest may name more
+        platforms = _platforms_of(context, pinned) or platforms
+    return json_response(
+        {
+            "Descriptor": {"mediaType": _MANIFEST, "digest": digest, "size": info.size},
+            "Platforms": [{"architecture": one.architecture, "os": one.os} for one in platforms],
+            "StandIn": "built" if is_built else "cached",
+            "Warnings": warnings,
+        }
+    )
+
+
+def _platforms_of(context: LocalContext, pinned: str) -> list[Platform]:
+    """The platforms of a service that already runs this image."""
+    for service in context.node.manager().store.view().all(Service):
+        placement = service.spec.task_template.placement
+        if placement is not None and placement.platforms and _image_of(service.spec) == pinned:
+            return placement.platforms
+    return []
+
+
+def _image_of(spec: ServiceSpec) -> str:
+    container = spec.task_template.container_spec
+    return image_reference(container.image) if container is not None else ""
 
 
 async def declare(ask_cluster: Callable[[LocalContext], Awaitable[Response]], context: LocalContext) -> Response:
-    """Create or update a service."""
-    return await ask_cluster(context)
+    """Create or update a service. The response repeats the warning that `distribution` gave about its image."""
+    response = await ask_cluster(context)
+    if response.status >= 300 or not context.engine.stand_ins:
+        return response
+    warning = context.engine.stand_ins.take(_image_of(context.request.json(ServiceSpec)))
+    if not warning:
+        return response
+    body = msgspec.json.decode(response.body)
+    return json_response({**body, "Warnings": [*(body.get("Warnings") or ()), warning]}, response.status)
 
 
 def _sharing_is_off(context: LocalContext) -> bool:
-    cluster = context.node.manager().cluster
-    return cluster is None or cluster.spec.labels.get(SHARING) == "off"
+    return all(
+        cluster.spec.labels.get(SHARING) == "off" for cluster in context.node.manager().store.view().all(Cluster)
+    )
 
 
 async def _on_managers(context: LocalContext, reference: str) -> ImageInfo | None:

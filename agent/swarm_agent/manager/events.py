@@ -11,19 +11,13 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from swarm_agent.model import times
-from swarm_agent.model.objects import Config, Network, Node, Secret, Service
+from swarm_agent.model.kinds import KINDS
+from swarm_agent.model.objects import Node, Service
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change
 
 from .predicates import update_state
 
-KINDS: dict[type[Any], str] = {
-    Service: "service",
-    Node: "node",
-    Network: "network",
-    Secret: "secret",
-    Config: "config",
-}
 CATCH_UP = 30 * times.SECOND  # a starting manager has replayed its log by then
 MAX_AGE = 10 * times.SECOND  # a younger change is live, not replayed from the log
 
@@ -34,8 +28,7 @@ Event = dict[str, Any]
 def event_of(change: Change, now_ns: int) -> Event | None:
     """The event for a store change; None for kinds without events (tasks, the cluster itself). The event's time is the
     object's timestamp, or `now_ns` for a removal."""
-    kind = KINDS.get(change.kind)
-    if kind is None:
+    if not KINDS[change.kind].events:
         return None
     action = "create" if change.old is None else "remove" if change.new is None else "update"
     obj = change.new if change.new is not None else change.old
@@ -47,7 +40,7 @@ def event_of(change: Change, now_ns: int) -> Event | None:
     if change.new is not None:
         now_ns = times.parse_rfc3339(change.new.updated_at if action == "update" else change.new.created_at)
     return {
-        "Type": kind,
+        "Type": change.kind.KIND,
         "Action": action,
         "Actor": {"ID": change.id, "Attributes": attributes},
         "scope": "swarm",

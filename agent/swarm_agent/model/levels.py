@@ -22,6 +22,8 @@ V0_3, V0_4, V0_5 = 1, 2, 3
 CURRENT = 3
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
+UPGRADE = "upgrade this host with the playbook swarm.cluster.upgrade"
+
 
 class NodeLevel(msgspec.Struct, frozen=True, rename=api_name):
     """The agent that a node last reported. Releases before 0.5 report no version."""
@@ -50,7 +52,4 @@ def too_old(agent: int, cluster: int) -> str:
     """Why an agent may not take part in a cluster; "" if it may."""
     if agent >= cluster:
         return ""
-    return (
-        f"the agent is too old for this cluster, which has feature level {cluster}: "
-        "upgrade this host with the playbook swarm.cluster.upgrade"
-    )
+    return f"the agent is too old for this cluster, which has feature level {cluster}: {UPGRADE}"

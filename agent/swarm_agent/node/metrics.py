@@ -17,6 +17,7 @@ from pathlib import Path
 from swarm_agent.engine import EngineError, EngineHttp
 from swarm_agent.histogram import Histogram
 from swarm_agent.manager.counts import Counts
+from swarm_agent.model.kinds import KINDS
 from swarm_agent.model.states import TaskState
 from swarm_agent.network.reconciler import NetworkReconciler
 from swarm_agent.raft.settings import Status
@@ -27,7 +28,7 @@ GOSSIP_GAUGES = ("health", "rows", "owners", "repairs", "pulls_running")
 QUEUES = ("membership", "own", "relayed")
 LAG_PERIOD = 2.0  # seconds between measurements; each wakes an idle agent
 LAG_BOUNDS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0)  # seconds
-COUNTED = ("service", "network", "secret", "config")
+COUNTED = tuple(kind.KIND for kind, traits in KINDS.items() if traits.total)
 NODE_STATES = ("unknown", "down", "ready", "disconnected")
 ENGINE_SOCKET = Path("/run/docker/metrics.sock")  # for metrics plugins; exists also without the setting `metrics-addr`
 ENGINE_TIMEOUT = 0.5  # seconds; a busy engine answers in a few milliseconds
@@ -194,6 +195,7 @@ def raft(status: Status) -> list[str]:
     members = {"voter": sum(m.voter for m in status.members), "learner": sum(not m.voter for m in status.members)}
     families = [
         gauge("swarm_raft_term", "Current term.", status.term),
+        gauge("swarm_raft_leads", "1 while this manager leads raft.", status.leads),
         gauge("swarm_raft_has_leader", "1 while a leader is known.", status.leader != 0),
         gauge("swarm_raft_last_index", "Last entry in this manager's log.", status.last),
         gauge("swarm_raft_committed_index", "Last committed entry known here.", status.committed),
@@ -210,6 +212,7 @@ def raft(status: Status) -> list[str]:
 def store(part: Store) -> list[str]:
     """The store's state on this manager, and its latencies."""
     return [
+        gauges("swarm_store_objects", "Objects in the cluster's store, by kind.", "kind", part.counts()),
         gauge("swarm_store_index", "Log index of the store.", part.index),
         gauge("swarm_store_queue", "Writes waiting in the queue.", part.queued),
         histogram("swarm_store_read_tx_latency_seconds", "Time a read waits for current state.", part.read_times),
@@ -230,10 +233,12 @@ def cluster(objects: Mapping[str, int], counts: Counts, leads: bool) -> list[str
     """Cluster-wide metrics. All managers count objects; only the leader counts task starts and failures."""
     nodes = {state: counts.nodes[state] for state in NODE_STATES}
     tasks = {str(state): counts.tasks[state] for state in TaskState}
+    present = {state: count for state, count in tasks.items() if count}
     return [
         gauge("swarm_manager_leader", "1 while this manager leads.", leads),
         gauges("swarm_manager_nodes", "Nodes, by state.", "state", nodes),
         gauges("swarm_manager_tasks_total", "Tasks by observed state, including ended tasks.", "state", tasks),
+        gauges("swarm_tasks", "Tasks by observed state; omits states without tasks.", "state", present),
         *(gauge(f"swarm_manager_{kind}s_total", f"Number of {kind}s.", objects[kind]) for kind in COUNTED),
         histogram("swarm_dispatcher_scheduling_delay_seconds", "Task creation to running state.", counts.start_times),
         counter("swarm_task_failures_total", "Tasks that failed or were rejected.", counts.failures),

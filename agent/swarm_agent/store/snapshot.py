@@ -15,8 +15,9 @@ from typing import Any
 import msgspec
 
 from swarm_agent.model.base import encode_stored
+from swarm_agent.model.kinds import Kind
 
-from .tables import BY_NAME, Kind
+from .tables import TooNew, decode_stored, kind_named
 from .view import Tables
 
 FORMAT = 1
@@ -106,19 +107,24 @@ def load(chunks: Iterable[bytes]) -> Tables:
     tables = Tables(head.index)
     count = 0
     while isinstance(frame := next(frames, None), Objects):
-        kind = BY_NAME.get(frame.kind)
-        if kind is None:
-            raise SnapshotError(f"store snapshot: unknown kind {frame.kind!r}; made by a newer version?")
-        table = tables.tables[kind]
-        for raw in frame.objects:
-            obj = tables.parts.share(msgspec.json.decode(raw, type=kind))
-            table.put(obj.id, obj)
+        try:
+            _add(tables, frame)
+        except TooNew as error:
+            raise SnapshotError(f"store snapshot: {error}") from None
         count += len(frame.objects)
     if frame != End(count):
         raise SnapshotError(f"store snapshot: truncated after {count} objects")
     if next(frames, None) is not None:
         raise SnapshotError("store snapshot: data after the end mark")
     return tables
+
+
+def _add(tables: Tables, frame: Objects) -> None:
+    kind = kind_named(frame.kind)
+    table = tables.tables[kind]
+    for raw in frame.objects:
+        obj = tables.parts.share(decode_stored(kind, raw))
+        table.put(obj.id, obj)
 
 
 def _read_frames(chunks: Iterable[bytes]) -> Iterator[Frame]:

@@ -23,7 +23,8 @@ from swarm_agent.histogram import Histogram
 from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence, UnknownError
-from swarm_agent.model.objects import FeatureLevel, Task
+from swarm_agent.model.kinds import KINDS
+from swarm_agent.model.objects import Task
 
 from . import snapshot
 from .tx import Batch, BatchFull, StoreEntry, TooLarge, Tx, decode_entry, encode_entry
@@ -88,9 +89,7 @@ class Store:
         return self._tables.view()
 
     def counts(self) -> dict[str, int]:
-        return {
-            kind.KIND: len(table.objects) for kind, table in self._tables.tables.items() if kind is not FeatureLevel
-        }
+        return {kind.KIND: len(table.objects) for kind, table in self._tables.tables.items() if KINDS[kind].listed}
 
     @property
     def index(self) -> int:
@@ -248,7 +247,7 @@ class Store:
     # --- calls from raft ---------------------------------------------------------------------------------------------
 
     def apply(self, index: int, data: bytes) -> None:
-        """Apply a committed entry. Called once for each, in order of index."""
+        """Apply a committed entry. Called once for each, in order of index. Raises TooNew."""
         own = self._proposed
         entry, tasks = own[1:] if own is not None and own[0] == data else (decode_entry(data), {})
         if entry.base != self._tables.index:

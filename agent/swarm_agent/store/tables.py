@@ -1,73 +1,43 @@
-"""The kinds of object that the store holds, and the table of one kind with its indexes.
-
-A kind is the objects' struct type. Its `KIND` names it in log entries and snapshots, so that text must never change.
-"""
+"""The table of one kind of object with its indexes. model/kinds.py lists the kinds."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any, TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Stored, Task
+from swarm_agent.model import levels
+from swarm_agent.model.kinds import BY_NAME, KINDS, Kind
+from swarm_agent.model.objects import FeatureLevel, Stored, Task
 
 T = TypeVar("T", bound=Stored)
 
-Kind = type[Any]
 
-Keys = Callable[[Any], tuple[str, ...]]
-"""A function that returns an object's keys in one index. An object without keys is not in the index."""
-
-NAME = "name"
-"""The index that `by_name` reads. Its keys are lower-cased: names are unique without regard to case, as in SwarmKit."""
+class TooNew(Exception):
+    """A newer agent wrote this log entry or snapshot. Going on would drop what this agent does not know."""
 
 
-def _key(text: str) -> tuple[str, ...]:
-    return (text,) if text else ()
+def kind_named(name: str) -> Kind:
+    """The kind of this name. Raises TooNew."""
+    if name not in BY_NAME:
+        raise TooNew(f"unknown kind {name!r}, made by a newer version: {levels.UPGRADE}")
+    return BY_NAME[name]
 
 
-def _name(obj: Any) -> tuple[str, ...]:
-    return _key(obj.spec.name.lower())
-
-
-def _network_ids(service: Service) -> tuple[str, ...]:
-    networks = (*service.spec.task_template.networks, *service.spec.networks)
-    return tuple(dict.fromkeys(network.target for network in networks))
-
-
-INDEXES: dict[Kind, dict[str, Keys]] = {
-    Cluster: {},
-    Node: {
-        NAME: lambda node: _key(node.description.hostname.lower()),
-        "role": lambda node: _key(node.spec.role),
-        "manages": lambda node: ("yes",) if node.manager_status is not None else (),
-    },
-    Service: {NAME: _name, "network_id": _network_ids},
-    Task: {"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)},
-    Network: {NAME: _name},
-    Secret: {NAME: _name},
-    Config: {NAME: _name},
-    FeatureLevel: {},
-}
-"""All kinds in the store, each with its indexes. `by_name` finds nodes by hostname, which need not be unique."""
-
-NAME_CONFLICTS: dict[Kind, str] = {
-    Service: "name conflicts with an existing object: service {} already exists",
-    Network: "network with name {} already exists",
-    Secret: "secret {} already exists",
-    Config: "config {} already exists",
-}
-"""The kinds whose names are unique, each with the error for a name that is taken."""
-
-BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in INDEXES}
+def decode_stored(kind: Kind, data: msgspec.Raw) -> Any:
+    """Decode a stored object. Raises TooNew for a feature level above this agent's."""
+    obj = msgspec.json.decode(data, type=kind)
+    if kind is FeatureLevel and (reason := levels.too_old(levels.CURRENT, obj.level)):
+        raise TooNew(reason)
+    return obj
 
 
 class Table:
     """The live objects of one kind."""
 
     def __init__(self, kind: Kind) -> None:
-        self._keys = INDEXES[kind]
+        self._keys = KINDS[kind].indexes
         self.objects: dict[str, Any] = {}
         # Ordered dicts in place of sets: iteration order must be the same on every member, and string hashes are not.
         self.indexes: dict[str, dict[str, dict[str, None]]] = {name: {} for name in self._keys}

@@ -20,9 +20,10 @@ from msgspec.structs import replace
 
 from swarm_agent.model.base import encode_stored
 from swarm_agent.model.errors import AlreadyExists, NotFound, OutOfSequence, UnknownError
+from swarm_agent.model.kinds import KINDS, Kind
 from swarm_agent.model.objects import Declared, Task, Version
 
-from .tables import BY_NAME, NAME_CONFLICTS, Kind, T
+from .tables import T, decode_stored, kind_named
 from .view import Overlay, Reader, Tables
 
 R = TypeVar("R")
@@ -60,13 +61,13 @@ class StoreEntry(msgspec.Struct, frozen=True, array_like=True):
 
     def objects(self, index: int, tasks: Mapping[str, Any]) -> list[tuple[Kind, str, Any]]:
         """The decoded objects (None: removed), stamped with the log index they are applied at. `tasks`: the entry's
-        tasks by id, if this member encoded them itself. They need no decoding."""
+        tasks by id, if this member encoded them itself. They need no decoding. Raises TooNew."""
         found = []
         for put in self.puts:
-            kind = BY_NAME[put.kind]
+            kind = kind_named(put.kind)
             obj = tasks.get(put.id) if kind is Task else None
             if obj is None and put.object != REMOVED:
-                obj = msgspec.json.decode(put.object, type=kind)
+                obj = decode_stored(kind, put.object)
             if obj is not None and obj.version.index != index:
                 obj = replace(obj, version=Version(index=index))
             found.append((kind, put.id, obj))
@@ -127,10 +128,10 @@ class Tx(Reader):
 
     def _put(self, kind: Kind, given: T, old: Any) -> T:
         obj: Any = given
-        if kind in NAME_CONFLICTS:
+        if conflict := KINDS[kind].name_conflict:
             holder = self.by_name(kind, obj.spec.name)
             if holder is not None and holder.id != obj.id:
-                raise AlreadyExists(NAME_CONFLICTS[kind].format(obj.spec.name))
+                raise AlreadyExists(conflict.format(obj.spec.name))
         version = self._version
         if isinstance(given, Declared):
             same = old is not None and (obj.spec is old.spec or obj.spec == old.spec)

@@ -16,9 +16,10 @@ import weakref
 from collections.abc import Iterable
 from typing import Any, NamedTuple, cast
 
+from swarm_agent.model.kinds import KINDS, NAME, Kind
 from swarm_agent.model.objects import Cluster, Task
 
-from .tables import INDEXES, NAME, Kind, SharedParts, T, Table
+from .tables import SharedParts, T, Table
 
 Overlay = dict[Kind, dict[str, Any]]
 """Objects that differ from the tables, by kind and id; None means that the object does not exist."""
@@ -46,7 +47,7 @@ class Tables:
 
     def __init__(self, index: int = 0) -> None:
         self.index = index
-        self.tables: dict[Kind, Table] = {kind: Table(kind) for kind in INDEXES}
+        self.tables: dict[Kind, Table] = {kind: Table(kind) for kind in KINDS}
         self._views: weakref.WeakValueDictionary[int, View] = weakref.WeakValueDictionary()  # by index
         self.parts = SharedParts()
 
@@ -111,9 +112,9 @@ class Reader:
         return next(iter(self.all(Cluster)), None)
 
     def find(self, kind: type[T], **where: str) -> list[T]:
-        """Objects found under a key of an index (see tables.py), e.g. `view.find(Task, service_id=s)`."""
+        """Objects found under a key of an index (see model/kinds.py), e.g. `view.find(Task, service_id=s)`."""
         ((name, key),) = where.items()
-        indexes = INDEXES[kind]
+        indexes = KINDS[kind].indexes
         if name not in indexes:
             raise TypeError(f"{kind.__name__} has no index {name!r}; it has {', '.join(indexes) or 'none'}")
         table, over = self._tables.tables[kind], self.overlay.get(kind, {})

@@ -54,14 +54,14 @@ def test_every_name_appears_once_and_gossip_has_its_states_as_labels() -> None:
     world.kill("n2")
     world.run(5)
     stats = world.nodes["n0"].core.stats()
-    families = metrics.gossip({**stats, "refused_replayed": 3})
+    families = metrics.gossip({**stats, "refused_replayed": 3, "health": 2})
     names = [family.split()[2] for family in families]
     assert len(names) == len(set(names))
     found = values(families)
     assert found['swarm_gossip_members{state="dead"}'] == 1 and found['swarm_gossip_members{state="alive"}'] == 1
     assert found['swarm_gossip_refused_total{reason="replayed"}'] == 3
     assert found["swarm_gossip_deaths_total"] == 1 and found["swarm_gossip_probes_total"] == stats["probes"] > 0
-    assert 'swarm_gossip_queue{class="own"}' in found and found["swarm_gossip_health"] >= 0
+    assert 'swarm_gossip_queue{class="own"}' in found and found["swarm_gossip_health"] == 2
 
 
 def test_every_gossip_counter_is_exported() -> None:
@@ -88,6 +88,7 @@ def test_raft_metrics_report_term_indexes_and_active_members() -> None:
     members = (MemberStatus(1, "a", True, True, 7), MemberStatus(2, "b", True, False, 3))
     found = values(metrics.raft(Status(1, 4, 1, True, 2, 9, 8, 7, members)))
     assert (found["swarm_raft_term"], found["swarm_raft_last_index"]) == (4, 9)
+    assert found["swarm_raft_leads"] == 1
     assert found["swarm_raft_members_active"] == 1 and found["swarm_raft_log_entries"] == 8
 
 
@@ -113,6 +114,9 @@ async def test_a_manager_has_the_metrics_of_docker_swarm() -> None:
     of_tasks = {name: value for name, value in found.items() if name.startswith("swarm_manager_tasks_total")}
     assert len(of_tasks) == len(TaskState) and sum(of_tasks.values()) == 3
     assert of_tasks['swarm_manager_tasks_total{state="running"}'] == 2
+    assert found['swarm_tasks{state="running"}'] == 2 and 'swarm_tasks{state="new"}' not in found
+    objects = {name.split('"')[1]: value for name, value in found.items() if name.startswith("swarm_store_objects")}
+    assert objects == {"cluster": 0, "node": 1, "service": 1, "task": 3, "network": 0, "secret": 0, "config": 0}
     assert found['swarm_manager_nodes{state="ready"}'] == 1 and found['swarm_manager_nodes{state="down"}'] == 0
     assert found["swarm_manager_services_total"] == found["swarm_manager_leader"] == 1
     assert found["swarm_manager_secrets_total"] == found["swarm_manager_configs_total"] == 0

@@ -1,0 +1,70 @@
+"""The registry of the kinds of stored objects. The store, events and metrics read it.
+
+A kind is the objects' struct type. Its `KIND` names it in log entries and snapshots, so that text must never change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
+
+Kind = type[Any]
+
+Keys = Callable[[Any], tuple[str, ...]]
+"""A function that returns an object's keys in one index. An object without keys is not in the index."""
+
+NAME = "name"
+"""The index that `by_name` reads. Its keys are lower-cased: names are unique without regard to case, as in SwarmKit."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Traits:
+    """What the generic parts do with one kind."""
+
+    indexes: Mapping[str, Keys] = field(default_factory=dict)
+    name_conflict: str = ""  # the error for a name that is taken; "": names need not be unique
+    events: bool = False  # changes appear in `docker events`, with KIND as their type
+    total: bool = False  # has the metric swarm_manager_KINDs_total
+    listed: bool = True  # is counted in swarm_store_objects and in a backup's summary
+
+
+def _key(text: str) -> tuple[str, ...]:
+    return (text,) if text else ()
+
+
+def _named(name_conflict: str, **indexes: Keys) -> Traits:
+    """The traits of a kind that users create under a unique name, `spec.name`."""
+    by_name: dict[str, Keys] = {NAME: lambda obj: _key(obj.spec.name.lower())}
+    return Traits(indexes=by_name | indexes, name_conflict=name_conflict, events=True, total=True)
+
+
+def _network_ids(service: Service) -> tuple[str, ...]:
+    networks = (*service.spec.task_template.networks, *service.spec.networks)
+    return tuple(dict.fromkeys(network.target for network in networks))
+
+
+KINDS: dict[Kind, Traits] = {
+    # First in a snapshot, so that an agent that is too old stops before it misreads anything.
+    FeatureLevel: Traits(listed=False),
+    Cluster: Traits(),
+    Node: Traits(
+        indexes={
+            NAME: lambda node: _key(node.description.hostname.lower()),
+            "role": lambda node: _key(node.spec.role),
+            "manages": lambda node: ("yes",) if node.manager_status is not None else (),
+        },
+        events=True,
+    ),
+    Service: _named("name conflicts with an existing object: service {} already exists", network_id=_network_ids),
+    Task: Traits(
+        indexes={"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)}
+    ),
+    Network: _named("network with name {} already exists"),
+    Secret: _named("secret {} already exists"),
+    Config: _named("config {} already exists"),
+}
+
+BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in KINDS}

@@ -105,7 +105,7 @@ class StateFolder:
         if needs.format > FORMAT:
             raise StateError(
                 f"{self._state} has format {needs.format}, but this agent reads only up to format {FORMAT}: "
-                "upgrade this host with the playbook swarm.cluster.upgrade"
+                f"{levels.UPGRADE}"
             )
         if reason := levels.too_old(levels.CURRENT, needs.level):
             raise StateError(reason)

@@ -7,7 +7,7 @@ its tasks. Each message carries complete new states, so sending it twice is harm
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TypeVar
+from typing import Any, TypeVar, get_args
 
 import msgspec
 
@@ -25,6 +25,11 @@ MAX_MESSAGE = 64 * 1024 * 1024  # bytes; fits the complete assignment of a busy 
 class _SessionMessage(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
     def __repr__(self) -> str:
         return redacted_repr(self)
+
+    @property
+    def needs(self) -> int:
+        """The feature level that the receiver must have."""
+        return levels.V0_3
 
 
 class DataPath(msgspec.Struct, frozen=True, array_like=True):
@@ -126,10 +131,14 @@ class Assignments(_SessionMessage, frozen=True, tag="assignments"):
 
 class OpenStream(_SessionMessage, frozen=True, tag="open-stream"):
     """Open a byte stream from this node's engine to the requesting manager (GET /v1/stream/ID). With `agent`, use the
-    agent's socket instead. Agents before 0.5 ignore that and connect their engine, which lacks our paths."""
+    agent's socket instead."""
 
     id: str
     agent: bool = False
+
+    @property
+    def needs(self) -> int:
+        return levels.V0_4 if self.agent else levels.V0_3
 
 
 class GetImage(_SessionMessage, frozen=True, tag="get-image"):
@@ -137,11 +146,21 @@ class GetImage(_SessionMessage, frozen=True, tag="get-image"):
 
     reference: str
 
+    @property
+    def needs(self) -> int:
+        return levels.V0_4
+
 
 class NotWelcome(_SessionMessage, frozen=True, tag="refused"):
     """The leader's only answer to a Hello that it does not accept. `reason` says what the operator should do."""
 
     reason: str
+
+
+class UnknownMessage(msgspec.Struct, frozen=True):
+    """A message of a newer agent. The receiver skips it and keeps the session."""
+
+    type: str
 
 
 FromNode = Hello | Heartbeat | Describe | Statuses
@@ -155,6 +174,23 @@ def encode_refusal(reason: str, level: int) -> bytes:
     return encode_message(NotWelcome(reason=reason) if level >= levels.V0_5 else {"type": reason})
 
 
-# These raise msgspec.ValidationError when the other side sent something else.
-decode_from_node: Callable[[bytes], FromNode] = msgspec.msgpack.Decoder(FromNode).decode
-decode_to_node: Callable[[bytes], ToNode] = msgspec.msgpack.Decoder(ToNode).decode
+def _decoder(known: Any) -> Callable[[bytes], Any]:
+    """A function that decodes one of the `known` messages, or an UnknownMessage. It raises msgspec.MsgspecError for
+    anything else."""
+    decode = msgspec.msgpack.Decoder(known).decode
+    types = {message.__struct_config__.tag for message in get_args(known)}
+
+    def tolerant(data: bytes) -> Any:
+        try:
+            return decode(data)
+        except msgspec.ValidationError:
+            other = msgspec.msgpack.decode(data, type=UnknownMessage)
+            if other.type in types:
+                raise
+            return other
+
+    return tolerant
+
+
+decode_from_node: Callable[[bytes], FromNode | UnknownMessage] = _decoder(FromNode)
+decode_to_node: Callable[[bytes], ToNode | UnknownMessage] = _decoder(ToNode)

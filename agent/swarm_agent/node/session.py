@@ -35,6 +35,7 @@ from swarm_agent.model.session import (
     NotWelcome,
     Statuses,
     ToNode,
+    UnknownMessage,
     Welcome,
     decode_to_node,
     encode_message,
@@ -173,6 +174,9 @@ class SessionClient:
             if message.type is not aiohttp.WSMsgType.BINARY:
                 break
             match received := decode_to_node(message.data):
+                case UnknownMessage():
+                    log.info("skipped a message of the unknown type %.64r from the leader", received.type)
+                    continue
                 case NotWelcome():
                     raise Forbidden(received.reason)
                 case Welcome():

@@ -350,7 +350,9 @@ class RaftNode:
             try:
                 self.machine.apply(entry.index, entry.data)
             except Exception as error:
-                raise InvariantBroken(f"raft: entry {entry.index} could not be applied: {error!r}") from error
+                raise InvariantBroken(
+                    f"raft: entry {entry.index} could not be applied: {type(error).__name__}: {error}"
+                ) from error
         self._snapshots.log_size += entry_size(entry)
         self._resolve_proposal(entry)
 

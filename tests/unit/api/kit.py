@@ -18,7 +18,8 @@ import msgspec
 from aiohttp import web
 
 from swarm_agent.api.engine_queries import EngineClient
-from swarm_agent.api.frontdoor import FrontDoor, listen
+from swarm_agent.api.frontdoor import FrontDoor
+from swarm_agent.api.listener import listen
 from swarm_agent.api.message import Request, Response
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import msgspec
 import pytest
 
 from swarm_agent.manager.dispatcher.session import WRITERS
@@ -85,7 +86,7 @@ def test_a_session_without_hello_ends_and_does_not_affect_others(first: bytes | 
 def test_an_invalid_message_ends_the_session() -> None:
     async def scenario(world: World) -> None:
         peer = await world.join()
-        peer.say_bytes(b"\x81\xa4type\xa4beep")
+        peer.say_bytes(msgspec.msgpack.encode({"type": "statuses", "updates": 7}))
         assert await peer.closed()
 
     simulate(scenario)

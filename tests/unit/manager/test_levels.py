@@ -10,8 +10,14 @@ from swarm_agent.manager.level_raiser import LevelRaiser
 from swarm_agent.model.errors import FailedPrecondition
 from swarm_agent.model.levels import CURRENT, V0_3, V0_4, V0_5
 from swarm_agent.model.objects import AgentDescription, FeatureLevel, Node, NodeDescription, NodeStatus, PageToken
-from swarm_agent.model.session import DataPath, Hello, NotWelcome, Welcome
-from tests.unit.manager.dispatcher_world import Peer, simulate
+from swarm_agent.model.session import DataPath, GetImage, Hello, NotWelcome, OpenStream, Welcome
+from swarm_agent.model.states import TaskState
+from swarm_agent.store.snapshot import SnapshotError
+from swarm_agent.store.store import Store
+from swarm_agent.store.tables import TooNew
+from swarm_agent.store.tx import Put, StoreEntry, encode_entry
+from tests.memory_store import memory_store
+from tests.unit.manager.dispatcher_world import Peer, simulate, task
 
 
 async def connect(world, name, level):
@@ -114,8 +120,7 @@ def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgrade
     async def scenario(world):
         await connect(world, "a", CURRENT)
         peer = await connect(world, "a", old)
-        with pytest.raises(msgspec.ValidationError, match="too old for this cluster"):  # the old agent logs this
-            await peer.next()
+        assert "too old for this cluster" in (await peer.next()).type  # the old agent logs an unknown type
         assert await peer.closed() and await peer.silent()
         status = world.node("a").status
         assert status.state == "down" and "too old for this cluster, which has feature level 3" in status.message
@@ -129,10 +134,56 @@ def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgrade
     with_raiser(scenario)
 
 
-def test_an_agent_that_knows_levels_gets_the_refusal_as_a_message():
+def test_an_agent_that_knows_levels_gets_the_refusal_as_a_message(monkeypatch):
+    monkeypatch.setattr(levels, "current", lambda view: CURRENT + 1)
+
     async def scenario(world):
-        await world.store.update(lambda tx: levels.raise_to(tx, CURRENT + 1))
         peer = await connect(world, "a", CURRENT)
         assert isinstance(await peer.next(), NotWelcome)
 
     simulate(scenario)
+
+
+def test_a_message_of_a_newer_agent_is_skipped():
+    async def scenario(world):
+        await world.create(task("t"))
+        peer = await world.join()
+        peer.say_bytes(msgspec.msgpack.encode({"type": "volume-moved", "id": 1}))
+        peer.report("t", TaskState.RUNNING)
+        await asyncio.sleep(1)
+        assert world.status("t").state is TaskState.RUNNING and world.dispatcher.is_connected("n")
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize("message", [GetImage(reference="app"), OpenStream(id="1", agent=True)])
+def test_an_old_agent_gets_no_message_that_it_would_misread(message):
+    async def scenario(world):
+        old = await world.join("old")
+        with pytest.raises(FailedPrecondition, match=r"upgrade the agent on old$"):
+            world.dispatcher.send("old", message)
+        assert await old.silent() and world.dispatcher.send("old", OpenStream(id="2"))
+        await connect(world, "new", V0_4)
+        assert world.dispatcher.send("new", message)
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(
+    ("kind", "text"), [("volume", "unknown kind 'volume'"), (FeatureLevel.KIND, f"has feature level {CURRENT + 1}")]
+)
+def test_a_manager_stops_at_an_entry_of_a_newer_agent_and_applies_no_part_of_it(kind, text):
+    store = Store()
+    newer = msgspec.Raw(b'{"ID": "level", "Level": %d}' % (CURRENT + 1))
+    entry = StoreEntry(0, [Put("node", "n", msgspec.Raw(b'{"ID": "n"}')), Put(kind, "level", newer)])
+    with pytest.raises(TooNew, match=f"{text}.*upgrade this host"):
+        store.apply(1, encode_entry(entry))
+    assert not store.view().all(Node)
+
+
+async def test_a_snapshot_above_this_agents_level_is_refused():
+    store = memory_store()
+    await store.update(lambda tx: tx.create(FeatureLevel(id=FeatureLevel.ID, level=CURRENT)))
+    newer = [part.replace(b'"Level":%d' % CURRENT, b'"Level":%d' % (CURRENT + 1)) for part in store.snapshot()]
+    with pytest.raises(SnapshotError, match="too old for this cluster"):
+        store.load(newer)

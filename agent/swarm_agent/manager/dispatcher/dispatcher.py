@@ -21,8 +21,9 @@ from msgspec.structs import replace
 from swarm_agent.manager.control.nodes import REMOVED_TEXT
 from swarm_agent.manager.predicates import node_is_lost, occupies_node
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop, SingleLoop
+from swarm_agent.model import levels
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
-from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.errors import ClusterError, FailedPrecondition
 from swarm_agent.model.objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Task
 from swarm_agent.model.session import ToNode
 from swarm_agent.model.states import TaskState
@@ -115,9 +116,16 @@ class Dispatcher(SingleLoop):
         return session is not None and session.registered.is_set()
 
     def send(self, node_id: str, message: ToNode) -> bool:
-        """Send a message in the node's session; returns False if the node has no session."""
-        if not self.is_connected(node_id):
+        """Send a message in the node's session; returns False if the node has no session. Raises FailedPrecondition
+        if its agent would not understand the message."""
+        node = self._store.view().get(Node, node_id)
+        if node is None or not self.is_connected(node_id):
             return False
+        if (level := levels.of_node(node)) < message.needs:
+            raise FailedPrecondition(
+                f"this needs feature level {message.needs}, but the node has level {level}: "
+                f"upgrade the agent on {node.description.hostname or node_id}"
+            )
         self._sessions[node_id].outbox.enqueue(message)
         return True
 

@@ -4,8 +4,8 @@ The node sends Hello. The leader marks it ready and replies with Welcome and the
 handles incoming messages, and a writer sends the updates from the outbox (assignments.py). Changes that arrive during a
 send are merged, so a slow node gets fewer, larger messages and never a backlog.
 
-An invalid message ends only this session, and the node reconnects. A new session of the same node ends the old one,
-whose connection may have died silently.
+A message of an unknown type is skipped. An invalid one ends only this session, and the node reconnects. A new session
+of the same node ends the old one, whose connection may have died silently.
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from swarm_agent.model.session import (
     Heartbeat,
     Hello,
     Statuses,
+    UnknownMessage,
     decode_from_node,
     encode_message,
     encode_refusal,
@@ -149,11 +150,13 @@ class Session:
             elif isinstance(message, Describe):
                 await self._store_node(message)
                 self._set_data_path(message.data_path)
+            elif isinstance(message, UnknownMessage):
+                log.debug("skipped a message of the unknown type %.64r from node %s", message.type, self.node_id)
             elif not isinstance(message, Heartbeat):
                 raise SessionError(f"unexpected {type(message).__name__} within a session")
         self.closed_by_node = True
 
-    async def _register(self, hello: FromNode) -> None:
+    async def _register(self, hello: FromNode | UnknownMessage) -> None:
         """Mark the node ready, and store its address and description."""
         if not isinstance(hello, Hello):
             raise SessionError(f"expected Hello as the first message, but got {type(hello).__name__}")

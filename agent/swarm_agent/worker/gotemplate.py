@@ -1,24 +1,26 @@
-"""The subset of Go's text/template that service specs use, evaluated over plain dicts, lists and scalars.
+"""Go's text/template, evaluated over plain dicts, lists and scalars.
 
-Swarm allows all of Go's template language. This module omits functions on Go types, `break`, `continue`, and nested
-templates. A missing key is an error, as Swarm sets `missingkey=error` (swarmkit template/getter).
-Pitfall: Go prints maps as map[k:v] sorted by key, and bools in lower case. Users see that in env values.
+It omits `call`, methods and complex numbers. A missing key is an error, as Swarm sets `missingkey=error` (swarmkit
+template/getter).
 """
 
 from __future__ import annotations
 
-import html
 import re
-import urllib.parse
 from collections import ChainMap, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
-Function = Callable[..., Any]
+from .go_format import show
+from .go_functions import BUILTINS, Function
+
+MAX_RANGE = 100_000  # rounds of `range NUMBER`; a template runs in the event loop
+
 Scope = ChainMap[str, Any]
-"""Everything that a template can name, innermost block first: variables ("$x"), the dot (".") and functions."""
+"""Everything that a template can name, innermost block first: variables ("$x"), the dot ("."), functions, and
+nested templates ("template NAME")."""
 
 
 class TemplateError(Exception):
@@ -60,16 +62,36 @@ class ControlBlock:
     otherwise: list[Node] = field(default_factory=list)
 
 
-Node = str | Pipeline | ControlBlock
+@dataclass(frozen=True, slots=True)
+class TemplateCall:
+    """Runs a nested template with the pipeline's value as its dot."""
+
+    name: str
+    pipeline: Pipeline | None
+
+
+@dataclass(frozen=True, slots=True)
+class Jump:
+    kind: str  # "break" or "continue"
+
+
+Node = str | Pipeline | ControlBlock | TemplateCall | Jump
 
 
 # --- parsing ---------------------------------------------------------------------------------------------------------
 
 # The trim markers "{{- " and " -}}" remove the white space next to the action.
-_ACTION = re.compile(r"(?:(?<!\s)\s+(?=\{\{-\s))?\{\{(?:-(?=\s))?(.*?)(?:(?<=\s)-\}\}\s*|\}\})", re.DOTALL)
+# Comments and quoted text may contain "}}".
+_ACTION = re.compile(
+    r"""(?:(?<!\s)\s+(?=\{\{-\s))? \{\{ (?:-(?=\s))?
+        ( (?> /\*.*?\*/ | "(?:\\.|[^"\\\n])*" | `[^`]*` | '(?:\\.|[^'\\\n])+' | . )*? )
+        (?:(?<=\s)-\}\}\s* | \}\})
+    """,
+    re.DOTALL | re.VERBOSE,
+)
 _TOKEN = re.compile(
     r"""( "(?:\\.|[^"\\\n])*" | `[^`]*` | '(?:\\.|[^'\\])+'  # a string or a character
-        | [+-]?(?:0[xX][0-9a-fA-F]+|\d+(?:\.\d+)?)           # a number
+        | [+-]?(?:0[xXoObB]\w+|(?:\d[\d_]*\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)  # a number
         | (?:\$\w*|\.\w+|\))(?:\.\w+)*                       # a variable, a field or ")", each with its fields
         | [A-Za-z_]\w* | := | [.=|(,]
         )
@@ -79,6 +101,7 @@ _TOKEN = re.compile(
 )
 _ASSIGNMENT = re.compile(r"\$\w* (?:, \$\w* )?:?=")  # the tokens of `$x :=`, `$x =` or `$i, $x :=`
 _CONSTANTS = {"true": True, "false": False, "nil": None}
+_ESCAPE = re.compile(r"\\([0-3][0-7]{2}|x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4}|.)")
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "a": "\a", "b": "\b", "f": "\f", "v": "\v"}
 
 
@@ -98,6 +121,12 @@ class _Action:
     def takes(self, *texts: str) -> str:
         """Read the next token if it is one of these; else return ""."""
         return self.tokens.popleft() if self.tokens and self.tokens[0] in texts else ""
+
+    def template_name(self) -> str:
+        """Read the name of a nested template, as a key of the scope."""
+        if not self.tokens or self.tokens[0][0] not in '"`':
+            raise TemplateError(f"missing template name in {self.shown}")
+        return f"template {_literal(self.tokens.popleft())}"
 
     def whole(self) -> Pipeline:
         """Read all remaining tokens."""
@@ -130,7 +159,7 @@ class _Action:
             if not self.tokens:
                 raise TemplateError(f"unclosed left paren in {self.shown}")
             return Path(inner, self.tokens.popleft().split(".")[1:])
-        if token.startswith(("$", ".")):
+        if token.startswith(("$", ".")) and not re.match(r"\.\d", token):
             variable, *fields = token.removesuffix(".").split(".")
             return Path(variable or ".", fields)
         if token in _CONSTANTS:
@@ -141,9 +170,11 @@ class _Action:
 def _unquote(text: str) -> str:
     def one(match: re.Match[str]) -> str:
         code = match[1]
+        if len(code) == 3 and code.isdecimal():
+            return chr(int(code, 8))
         return chr(int(code[1:], 16)) if len(code) > 1 else _ESCAPES.get(code, code)
 
-    return re.sub(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U00(?:0[0-9a-fA-F]|10)[0-9a-fA-F]{4}|.)", one, text[1:-1])
+    return _ESCAPE.sub(one, text[1:-1])
 
 
 def _literal(token: str) -> str | int | float:
@@ -155,27 +186,35 @@ def _literal(token: str) -> str | int | float:
         if len(_unquote(token)) != 1:
             raise TemplateError(f"malformed character constant: {token}")
         return ord(_unquote(token))
-    return float(token) if "." in token else int(token, 0 if "x" in token.lower() else 10)
+    try:
+        if re.fullmatch(r"[+-]?0[0-7]+", token):
+            return int(token, 8)
+        if re.match(r"[+-]?0[xXoObB]", token):
+            return int(token, 0)
+        return float(token) if re.search("[.eE]", token) else int(token)
+    except ValueError:
+        raise TemplateError(f"bad number syntax: {token}") from None
 
 
-def parse(source: str) -> list[Node]:
-    """The template's nodes. Raises `TemplateError`."""
+def parse(source: str) -> tuple[list[Node], dict[str, list[Node]]]:
+    """The template's nodes, and those of its nested templates by name. Raises `TemplateError`."""
     pieces = _ACTION.split(source)  # text and actions in turn
     if "{{" in pieces[-1]:
         raise TemplateError("unclosed action")
     root: list[Node] = [pieces[0]]
     # For each open block: the list that gets the next nodes, and the list that gets them after `else`.
     stack: list[tuple[list[Node], list[Node]]] = [(root, [])]
+    nested: dict[str, list[Node]] = {}
     for body, text in zip(map(str.strip, pieces[1::2]), pieces[2::2], strict=True):
         if not (body.startswith("/*") and body.endswith("*/")):
-            _add(_Action(body), stack)
+            _add(_Action(body), stack, nested)
         stack[-1][0].append(text)
     if len(stack) > 1:
         raise TemplateError("unexpected EOF")
-    return root
+    return root, nested
 
 
-def _add(action: _Action, stack: list[tuple[list[Node], list[Node]]]) -> None:
+def _add(action: _Action, stack: list[tuple[list[Node], list[Node]]], nested: dict[str, list[Node]]) -> None:
     """Add an action to the innermost open block, or open or close a block."""
     nodes, otherwise = stack[-1]
     word = action.takes("if", "with", "range", "else", "end", "define", "template", "block", "break", "continue")
@@ -196,136 +235,66 @@ def _add(action: _Action, stack: list[tuple[list[Node], list[Node]]]) -> None:
         stack.append((otherwise, otherwise))
     elif not word:
         nodes.append(action.whole())
+    elif word in ("break", "continue"):
+        nodes.append(Jump(word))
     elif word != "end":
-        raise TemplateError(f"{{{{{word}}}}} is not supported here")
-
-
-# --- functions -------------------------------------------------------------------------------------------------------
-
-
-def show(value: Any) -> str:
-    """A value as Go prints it."""
-    if value is None:
-        return "<no value>"
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, float):
-        return f"{value:g}"
-    if isinstance(value, Mapping):
-        return "map[" + " ".join(f"{key}:{show(value[key])}" for key in sorted(value)) + "]"
-    if isinstance(value, list | tuple):
-        return "[" + " ".join(show(item) for item in value) + "]"
-    return str(value)
-
-
-def _index(value: Any, *keys: Any) -> Any:
-    for key in keys:
-        if isinstance(value, Mapping):
-            value = value.get(key, "")  # Go: the zero value of a missing key
-        elif isinstance(value, Sequence) and isinstance(key, int) and 0 <= key < len(value):
-            value = value[key]
-        else:
-            raise TemplateError(f"error calling index: cannot index {show(value)} with {show(key)}")
-    return value
-
-
-def _slice(value: Any, *bounds: int) -> Any:
-    if not isinstance(value, Sequence) or any(not 0 <= bound <= len(value) for bound in bounds):
-        raise TemplateError("error calling slice: index out of range")
-    start, end, *_ = *bounds, None, None
-    return value[start:end]
-
-
-def _print(*values: Any) -> str:
-    """Go's fmt.Sprint: a space separates two operands if neither is a string."""
-    text = ""
-    for before, value in zip(("", *values), values, strict=False):
-        text += show(value) if isinstance(before, str) or isinstance(value, str) else " " + show(value)
-    return text
-
-
-# Widths are limited as in Go, so that a template cannot allocate gigabytes.
-_GO_VERB = re.compile(r"%([-+# 0]*)(\d{0,6})(?:\.(\d{1,6}))?([vsdqxXtcfgb%])")
-
-
-def _printf(form: str, *values: Any) -> str:
-    rest = list(values)
-
-    def one(match: re.Match[str]) -> str:
-        flags, width, precision, verb = match.groups()
-        if verb == "%":
-            return "%"
-        if not rest:
-            return f"%!{verb}(MISSING)"
-        value = rest.pop(0)
-        if verb == "q":
-            return '"' + show(value).replace("\\", "\\\\").replace('"', '\\"') + '"'
-        if verb in "dxXcfgb":
-            form_spec = ("0" if "0" in flags else "") + width + (f".{precision}" if precision else "") + verb
-            try:
-                return format(value, form_spec)
-            except (ValueError, TypeError):
-                return f"%!{verb}({show(value)})"
-        text = show(value)[: int(precision)] if precision else show(value)
-        return text.ljust(int(width or 0)) if "-" in flags else text.rjust(int(width or 0))
-
-    return _GO_VERB.sub(one, form)
-
-
-BUILTINS: dict[str, Function] = {
-    "join": lambda separator, *items: separator.join(items),  # SwarmKit's only addition: the separator comes first
-    "and": lambda *values: next((value for value in values if not value), values[-1]),
-    "or": lambda *values: next((value for value in values if value), values[-1]),
-    "not": lambda value: not value,
-    "len": len,
-    "index": _index,
-    "slice": _slice,
-    "print": _print,
-    "println": lambda *values: " ".join(show(value) for value in values) + "\n",
-    "printf": _printf,
-    "html": lambda *values: html.escape(_print(*values)),
-    "urlquery": lambda *values: urllib.parse.quote_plus(_print(*values)),
-    "eq": lambda first, *others: any(first == other for other in others),
-    "ne": lambda first, second: first != second,
-    "lt": lambda first, second: first < second,
-    "le": lambda first, second: first <= second,
-    "gt": lambda first, second: first > second,
-    "ge": lambda first, second: first >= second,
-}
+        name = action.template_name()
+        if word != "define":
+            nodes.append(TemplateCall(name, action.whole() if action.tokens else None))
+        if word != "template":
+            nested[name] = []
+            stack.append((nested[name], []))
 
 
 # --- evaluation ------------------------------------------------------------------------------------------------------
 
 
-def _render(nodes: list[Node], scope: Scope) -> str:
-    parts = []
+class _Jumped(Exception):
+    """A `break` or `continue` on its way to the innermost range."""
+
+
+def _render(nodes: list[Node], scope: Scope, parts: list[str]) -> None:
+    """Append the nodes' text to `parts`."""
     for node in nodes:
         if isinstance(node, str):
             parts.append(node)
         elif isinstance(node, Pipeline):
             value = _evaluate(node, scope)
-            parts.append("" if node.variables else show(value))
+            parts.append("" if node.variables else "<no value>" if value is None else show(value))
+        elif isinstance(node, Jump):
+            raise _Jumped(node.kind)
+        elif isinstance(node, TemplateCall):
+            if node.name not in scope:
+                raise TemplateError(f"{node.name} is not defined")
+            value = _evaluate(node.pipeline, scope) if node.pipeline else None
+            _render(scope[node.name], ChainMap({"$": value, ".": value}, scope.maps[-1]), parts)
         elif node.kind == "range":
-            parts.append(_loop(node, scope.new_child()))
+            _loop(node, scope.new_child(), parts)
         else:
             inner = scope.new_child()
             value = _evaluate(node.pipeline, inner)
             if value and node.kind == "with":
                 inner["."] = value
-            parts.append(_render(node.body if value else node.otherwise, inner))
-    return "".join(parts)
+            _render(node.body if value else node.otherwise, inner, parts)
 
 
-def _loop(node: ControlBlock, scope: Scope) -> str:
+def _loop(node: ControlBlock, scope: Scope, parts: list[str]) -> None:
     value = _pipe(node.pipeline.commands, scope)
-    if not isinstance(value, Mapping | list | tuple):
+    if type(value) is int and value <= MAX_RANGE:
+        value = range(value)
+    if not isinstance(value, Mapping | list | tuple | range):
         raise TemplateError(f"range can't iterate over {show(value)}")
-    text, names = "", node.pipeline.variables
+    names = node.pipeline.variables
     for key, item in sorted(value.items()) if isinstance(value, Mapping) else enumerate(value):
         scope["."] = item
         scope.update(zip(names, (key, item) if len(names) == 2 else (item,), strict=False))
-        text += _render(node.body, scope)
-    return text if value else _render(node.otherwise, scope)
+        try:
+            _render(node.body, scope.new_child(), parts)
+        except _Jumped as jump:
+            if jump.args == ("break",):
+                break
+    if not value:
+        _render(node.otherwise, scope, parts)
 
 
 def _evaluate(pipeline: Pipeline, scope: Scope) -> Any:
@@ -344,13 +313,29 @@ def _pipe(commands: list[list[Operand]], scope: Scope) -> Any:
     """Run the commands. Each gets the result of the one before as its last argument."""
     piped: list[Any] = []
     for first, *others in commands:
-        if isinstance(first, str):
+        if first in ("and", "or"):
+            piped = [_logic(str(first), chain((_value(one, scope) for one in others), piped))]
+        elif first == Literal(None):
+            raise TemplateError("nil is not a command")
+        elif isinstance(first, str):
             piped = [_call(first, [_value(one, scope) for one in others] + piped, scope)]
         elif others or piped:
             raise TemplateError("can't give argument to non-function")
         else:
             piped = [_value(first, scope)]
     return piped[0]
+
+
+def _logic(name: str, values: Iterator[Any]) -> Any:
+    """The first value that decides an `and` or `or`, else the last. Later ones are not evaluated."""
+    seen = []
+    for value in values:
+        seen.append(value)
+        if bool(value) == (name == "or"):
+            break
+    if not seen:
+        raise TemplateError(f"wrong number of args for {name}: want at least 1 got 0")
+    return seen[-1]
 
 
 def _call(name: str, arguments: list[Any], scope: Scope) -> Any:
@@ -384,7 +369,14 @@ def expand(source: str, data: Any, functions: Mapping[str, Function] | None = No
     """Render the template with `data`. Raises `TemplateError` with Go's prefix ("template: expansion: …")."""
     if "{{" not in source:
         return source
+    parts: list[str] = []
     try:
-        return _render(parse(source), ChainMap({"$": data, ".": data, **BUILTINS, **(functions or {})}))
+        nodes, nested = parse(source)
+        _render(nodes, ChainMap({"$": data, ".": data}, {**BUILTINS, **(functions or {}), **nested}), parts)
+    except _Jumped as jump:
+        raise TemplateError(f"template: expansion: {{{{{jump}}}}} outside {{{{range}}}}") from None
+    except RecursionError:
+        raise TemplateError("template: expansion: exceeded maximum template depth") from None
     except TemplateError as error:
         raise TemplateError(f"template: expansion: {error}") from None
+    return "".join(parts)

@@ -14,21 +14,23 @@ from msgspec.structs import replace
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ContainerSpec, Mount
 
-from .gotemplate import Function, TemplateError, expand
+from .go_format import GoStruct
+from .go_functions import Function
+from .gotemplate import TemplateError, expand
 
 
 def context(task: Task, node: Node, hostname: str) -> dict[str, Any]:
     """The root value of a task's templates. `hostname` is used until the node's own description is known."""
     described = node.description
-    return {
-        "Service": {"ID": task.service_id, "Name": task.service_name, "Labels": task.service_labels},
-        "Node": {
-            "ID": task.node_id or node.id,
-            "Hostname": described.hostname or hostname,
-            "Platform": {"Architecture": described.platform.architecture, "OS": described.platform.os},
-        },
-        "Task": {"ID": task.id, "Name": task.name, "Slot": str(task.slot or task.node_id)},
-    }
+    return GoStruct(
+        Service=GoStruct(ID=task.service_id, Name=task.service_name, Labels=task.service_labels),
+        Node=GoStruct(
+            ID=task.node_id or node.id,
+            Hostname=described.hostname or hostname,
+            Platform=GoStruct(Architecture=described.platform.architecture, OS=described.platform.os),
+        ),
+        Task=GoStruct(ID=task.id, Name=task.name, Slot=str(task.slot or task.node_id)),
+    )
 
 
 def expand_spec(spec: ContainerSpec, values: Mapping[str, Any]) -> ContainerSpec:

@@ -1,4 +1,4 @@
-"""The subset of Go's text/template that service specs use. The expected texts are Go's output."""
+"""Go's text/template. The expected texts are Go's output."""
 
 from __future__ import annotations
 
@@ -47,6 +47,7 @@ DATA = {
         ('{{"q\\"uoted\\n"}}', 'q"uoted\n'),
         (r'{{"\x41\u00e9 \xz \UFFFFFFFF"}}', "Aé xz UFFFFFFFF"),
         ("{{$.Service.Name}}", "web"),
+        ("{{range $n := 3}}{{$n}}{{end}}", "012"),
         ('{{slice "abcdef" 1 3}}', "bc"),
         ('{{slice "abcdef" 2}} {{slice "ab"}}', "cdef ab"),
         ('{{print 1 2 "a" 3}}', "1 2a3"),
@@ -70,7 +71,10 @@ def test_expansion(source: str, text: str) -> None:
         ("{{nosuch 1}}", 'function "nosuch" not defined'),
         ("{{a²}}", 'function "a²" not defined'),
         ("{{}}", "missing value for command"),
-        ('{{define "x"}}{{end}}', "is not supported here"),
+        ('{{template "x"}}', "template x is not defined"),
+        ('{{define "x"}}{{template "x"}}{{end}}{{template "x"}}', "exceeded maximum template depth"),
+        ("{{range 100001}}{{end}}", "range can't iterate over"),
+        ('{{printf "%x" 1.5}}', "%x of a floating-point number is not supported"),
         ("{{$x}}", "undefined variable"),
         ("{{index .Nums 9}}", "error calling index"),
         ("{{lt 1 .Empty}}", "error calling lt"),

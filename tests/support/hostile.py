@@ -32,7 +32,7 @@ from swarm_agent.images import exchange
 from swarm_agent.images.cache import SourceError
 from swarm_agent.images.sharing import ROUTE as IMAGE
 from swarm_agent.management.management_client import request_admission
-from swarm_agent.model.images import ImageRequest, ImageTicket
+from swarm_agent.model.images import ImageRequest
 from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import AgentDescription, NodeDescription, TaskStatus
 from swarm_agent.model.rows import ENDPOINTS, PEERS, AddressRow, EndpointRow, PeerRow, PortRow, encode_row
@@ -50,6 +50,7 @@ from swarm_agent.model.session import (
 )
 from swarm_agent.model.specs import Resources
 from swarm_agent.model.states import TaskState
+from swarm_agent.model.transfers import Ticket
 from swarm_agent.pki import tls
 from swarm_agent.pki.files import NodeCertificate
 
@@ -223,7 +224,7 @@ class Member:
 
         def ask() -> None:
             address = self._liar.rng.choice(self._liar.hosts), GOSSIP
-            ticket = self._liar.value(ImageTicket)
+            ticket = self._liar.value(Ticket)
             try:
                 with contextlib.closing(exchange.LayerClient(address, self._context, ticket)) as host:
                     host.contents()

@@ -191,6 +191,10 @@ class Task(Stored, frozen=True):
     wanted_address: str = msgspec.field(default="", name="_WantedAddress")
     # The cluster's default log driver when the task was created, used when the spec names none.
     log_driver: Driver | None = msgspec.field(default=None, name="_LogDriver")
+    # The slot's restarts up to this task, as (time in ns, count); see orchestrator/attempts.py. None: not counted.
+    attempts: list[tuple[int, int]] | None = msgspec.field(default=None, name="_Attempts")
+    # The jobs that the service depends on have completed for this task's spec; see orchestrator/dependencies.py.
+    cleared: bool = msgspec.field(default=False, name="_Cleared")
 
     @property
     def name(self) -> str:

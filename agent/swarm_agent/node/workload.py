@@ -59,6 +59,7 @@ class Workload:
             resolvers=self.data_plane.names.resolvers,
             inspected=configure_task,
             images=self.images,
+            agent_socket=settings.socket,
         )
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
         self.started = False

@@ -18,8 +18,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from msgspec.structs import replace
 
-from swarm_agent.model.images import ImageTicket
 from swarm_agent.model.rows import EndpointRow, PeerRow
+from swarm_agent.model.transfers import Ticket
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -69,18 +69,18 @@ def is_member(key: str, node_id: str, address: str, signature: bytes) -> bool:
     return _verify(key, signature, _encode(("member", node_id, address)))
 
 
-def sign_ticket(key: str, ticket: ImageTicket) -> ImageTicket:
+def sign_ticket(key: str, ticket: Ticket) -> Ticket:
     """The ticket with the leader's signature. `key`: the private one."""
     return replace(ticket, signature=_private(key).sign(_ticket_part(ticket)))
 
 
-def is_ticket(key: str, ticket: ImageTicket) -> bool:
+def is_ticket(key: str, ticket: Ticket) -> bool:
     """Whether the leader signed the ticket. `key`: the public one."""
     return _verify(key, ticket.signature, _ticket_part(ticket))
 
 
-def _ticket_part(ticket: ImageTicket) -> bytes:
-    return _encode(("image", ticket.node_id, ticket.image, ticket.expires))
+def _ticket_part(ticket: Ticket) -> bytes:
+    return _encode((ticket.kind, ticket.node_id, ticket.subject, ticket.expires))
 
 
 def _verify(key: str, signature: bytes, data: bytes) -> bool:

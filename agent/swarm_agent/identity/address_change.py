@@ -32,6 +32,7 @@ from swarm_agent.worker.engine_calls import Engine
 
 from . import addresses
 from .addresses import Resolved, Subnet, is_here, source_address
+from .clones import has_lost_address
 from .state import SavedState, first_manager
 
 log = logging.getLogger(__name__)
@@ -68,7 +69,10 @@ async def readdressed(state: SavedState, request: InitRequest, engine: Engine, d
     where = await resolve(complete, engine, default_port)
     if not is_here(where.listen):
         raise BadRequest(f"could not listen on {where.listen}: it is not an address of this host")
-    return replace(first_manager(where, state.node_id, state.cluster_id), raft_id=state.raft_id)
+    fresh = first_manager(where, state.node_id, state.cluster_id)
+    return replace(
+        fresh, raft_id=state.raft_id, level=state.level, moves=state.moves + (where.advertise != state.advertise)
+    )
 
 
 def moved(state: SavedState, address: str) -> SavedState:
@@ -77,6 +81,7 @@ def moved(state: SavedState, address: str) -> SavedState:
     fresh = replace(
         state,
         advertise=address,
+        moves=state.moves + 1,
         data_path=address if state.data_path == old else state.data_path,
         listen=address if state.listen == old else state.listen,
     )
@@ -89,7 +94,7 @@ def moved(state: SavedState, address: str) -> SavedState:
 
 async def new_address(state: SavedState, engine: Engine) -> str:
     """The replacement for a lost advertise address; "" if it is not lost or there is no replacement."""
-    if not state.advertise_own or is_here(state.advertise):
+    if not has_lost_address(state):
         return ""
     others = [peer.addr for peer in state.managers if peer.node_id != state.node_id and peer.addr]
     for other in others:

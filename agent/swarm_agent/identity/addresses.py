@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import ipaddress
+import re
 import socket
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 import msgspec
 
-from swarm_agent.model.addresses import DEFAULT_MANAGEMENT_PORT
+from swarm_agent.model.addresses import DEFAULT_MANAGEMENT_PORT, is_address
 from swarm_agent.model.errors import BadRequest
 from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.kernel import links
@@ -170,6 +171,15 @@ def with_port(text: str, default_port: int) -> str:
         return join_host_port(*split_host_port(text))
     except ValueError:
         return join_host_port(text.strip("[]"), default_port)
+
+
+def of_manager(text: str, default_port: int) -> str:
+    """Like `with_port`, but raises BadRequest unless the text is an IP address or a host name with a valid port."""
+    with contextlib.suppress(ValueError):
+        host, port = split_host_port(with_port(text, default_port))
+        if is_address(host) or re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}", host):
+            return join_host_port(host, port)
+    raise BadRequest(f"{text!r} is not a manager's address; use HOST or HOST:PORT")
 
 
 def join_host_port(host: str, port: int) -> str:

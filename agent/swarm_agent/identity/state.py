@@ -43,6 +43,8 @@ class SavedState(Resolved, frozen=True, kw_only=True):
     # Whether the advertised address was this host's own when it was chosen. If not (NAT), it never changes.
     advertise_own: bool = False
     level: int = 0  # the cluster's feature level as the leader last sent it; 0: unknown
+    moves: int = 0  # how often the advertised address has changed
+    clone: bool = False  # another host is this node (clones.py), so this one must not act as it
 
     def reach(self, address: str) -> str:
         """host:port at which this host reaches the manager at `address`. A host behind NAT often cannot reach the

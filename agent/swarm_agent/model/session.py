@@ -41,6 +41,14 @@ class DataPath(msgspec.Struct, frozen=True, array_like=True):
     source: str = ""
 
 
+class Origin(msgspec.Struct, frozen=True):
+    """Tells a host from its clone. `process`: a random id of the agent's process. `moves`: how often the node has
+    changed its address."""
+
+    process: str
+    moves: int = 0
+
+
 class Hello(_SessionMessage, frozen=True, tag="hello"):
     """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its build."""
 
@@ -49,6 +57,7 @@ class Hello(_SessionMessage, frozen=True, tag="hello"):
     data_path: DataPath | None = None
     agent: str = ""
     host_uses: list[HostUse] = []
+    origin: Origin | None = None  # releases before 0.5 send none
 
     @property
     def level(self) -> int:
@@ -60,6 +69,12 @@ class Hello(_SessionMessage, frozen=True, tag="hello"):
 
 class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
     pass
+
+
+class Pong(_SessionMessage, frozen=True, tag="pong"):
+    """The answer to `Ping`."""
+
+    nonce: str
 
 
 class Describe(_SessionMessage, frozen=True, tag="describe"):
@@ -151,10 +166,22 @@ class GetImage(_SessionMessage, frozen=True, tag="get-image"):
         return levels.V0_4
 
 
+class Ping(_SessionMessage, frozen=True, tag="ping"):
+    """Prove that this session is alive now. A heartbeat does not, because it may have waited in a buffer."""
+
+    nonce: str
+
+    @property
+    def needs(self) -> int:
+        return levels.V0_5
+
+
 class NotWelcome(_SessionMessage, frozen=True, tag="refused"):
-    """The leader's only answer to a Hello that it does not accept. `reason` says what the operator should do."""
+    """The leader's last message to a node that it does not accept. `reason` says why. With `clone`, another host has
+    this node's identity, and the receiver must stop using it."""
 
     reason: str
+    clone: bool = False
 
 
 class UnknownMessage(msgspec.Struct, frozen=True):
@@ -163,8 +190,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome
+FromNode = Hello | Heartbeat | Describe | Statuses | Pong
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Ping
 
 encode_message = msgspec.msgpack.Encoder().encode
 

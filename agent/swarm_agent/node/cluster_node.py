@@ -8,6 +8,7 @@
 | active | leave | inactive |
 | inactive | start with locked keys (autolock) | locked |
 | locked | unlock | same as a start with saved state |
+| pending, active | another host turns out to be this node | error, until leave |
 | any | permanent failure of a part | error |
 """
 
@@ -25,10 +26,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
 
-from swarm_agent.background import end, spawn
+from swarm_agent.background import end, race, spawn
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.host_use import host_uses
-from swarm_agent.identity import address_change, addresses
+from swarm_agent.identity import address_change, addresses, clones
 from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.keys import load_certificate
 from swarm_agent.identity.settings import Settings
@@ -77,10 +78,11 @@ class ClusterNode:
     def __init__(
         self, settings: Settings, engine: Engine, *, api: ApiHandler, on_fatal: Callable[[BaseException], None]
     ) -> None:
+        self.settings = settings
         self._port = settings.management_port
         self._engine = engine
         self._folder = StateFolder(settings.state_dir)
-        self._host = Host(settings, self._folder, engine, api, on_fatal)
+        self._host = Host(settings, self._folder, engine, api, on_fatal, self._found_clone)
         self._new_membership = partial(Membership, self._host)
         self._membership: Membership | None = None
         self._locked: SavedState | None = None  # set while a manager waits for its unlock key
@@ -170,9 +172,9 @@ class ClusterNode:
     def try_managers(self, remotes: list[str]) -> None:
         """Also look for the leader at these addresses, until a session brings the current ones. This heals a host whose
         managers have all moved. Raises BadRequest, and Unavailable outside a cluster."""
-        if not remotes or not all(remotes) or len(remotes) > MAX_REMOTES:
+        if not remotes or len(remotes) > MAX_REMOTES:
             raise BadRequest(f"RemoteAddrs must have 1 to {MAX_REMOTES} addresses of managers")
-        self._require_membership().session.also_try([addresses.with_port(remote, self._port) for remote in remotes])
+        self._require_membership().session.also_try([addresses.of_manager(remote, self._port) for remote in remotes])
 
     async def mesh_report(self) -> MeshReport:
         """The state of this host's balancer. Raises Unavailable unless the data plane is running."""
@@ -196,6 +198,9 @@ class ClusterNode:
         spawn(self._watching, self.introspection.lag.watch(), "loop-lag")
         state = await asyncio.to_thread(self._folder.load)
         if state is None:
+            return
+        if state.clone:
+            self._fail_as_clone(state)
             return
         try:
             await self._load_membership(state, None)
@@ -238,8 +243,8 @@ class ClusterNode:
         membership = self._membership
         if membership is None or self.error:
             return
-        await membership.welcomed.wait()
-        if membership.manager is not None:
+        await race(membership.welcomed.wait(), membership.cloned.wait())
+        if membership.welcomed.is_set() and membership.manager is not None:
             with contextlib.suppress(ClusterError):  # no quorum; requests will report that error
                 await membership.manager.store.read()
 
@@ -292,11 +297,31 @@ class ClusterNode:
                 log.exception("cannot switch to this host's new address")
 
     async def _move(self, membership: Membership, address: str) -> None:
+        if await membership.finds_original():
+            return
         state = address_change.moved(membership.state, address)
         log.warning("this host's address changed from %s to %s", membership.state.advertise, address)
         await self._end(membership)
         await asyncio.to_thread(self._folder.save, state)
         await self._load_membership(state, membership.certificates.keys.lock)
+
+    # --- clones ------------------------------------------------------------------------------------------------------
+
+    def _found_clone(self) -> None:
+        """Stop the membership, in a task of its own because one of its parts calls this."""
+        if (membership := self._membership) is not None:
+            self._fail_as_clone(membership.state)
+            spawn(self._watching, self._drop(membership), "clone")
+
+    def _fail_as_clone(self, state: SavedState) -> None:
+        self._failure = clones.explanation(state)
+        log.error("%s", self._failure)
+
+    async def _drop(self, membership: Membership) -> None:
+        async with self._changing:
+            if self._membership is membership:
+                await self._end(membership)
+                self._membership = None
 
     # --- creating a cluster ------------------------------------------------------------------------------------------
 
@@ -406,7 +431,7 @@ class ClusterNode:
                 raise Unavailable(errors.LEAVE_LOCKED)
             await end(self._joining)
             membership = self._membership
-            if membership is not None and membership.manager is not None:
+            if membership is not None and membership.manager is not None and not membership.state.clone:
                 if not force:
                     raise Unavailable(errors.leave_warning(*membership.manager.count_managers()))
                 await membership.role.leave_raft()

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -29,17 +30,18 @@ class Host:
     engine: Engine
     api: ApiHandler
     on_fatal: Callable[[BaseException], None]
+    on_clone: Callable[[], None] = lambda: None  # called when this host turns out to be a clone
+    process: str = field(default_factory=lambda: secrets.token_hex(8))  # tells this process from a clone's
 
 
 class LocalNode:
     """This host as a node of one cluster. `manager` is None on workers; only `RoleSwitch` sets it."""
 
-    def __init__(
-        self, folder: StateFolder, state: SavedState, certificate: NodeCertificate, lock: bytes | None
-    ) -> None:
-        self.folder = folder
+    def __init__(self, host: Host, state: SavedState, certificate: NodeCertificate, lock: bytes | None) -> None:
+        self.folder = host.folder
+        self.process = host.process
         self.state = state
-        self.certificates = CertificateHolder(certificate, NodeKeys(folder, lock))
+        self.certificates = CertificateHolder(certificate, NodeKeys(host.folder, lock))
         self.manager: ManagerRole | None = None
         self.leader = LeaderClient(self.certificates.client_context, self._likely_leaders, state.reach)
 

@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING
 
 from swarm_agent.background import end, spawn
 from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity import clones
 from swarm_agent.identity.certificates import CertificateHolder
 from swarm_agent.identity.renewal import Renewal
 from swarm_agent.identity.state import SavedState
 from swarm_agent.management.engine_streams import EngineStreams
-from swarm_agent.model.session import Assignments, GetImage, OpenStream, ToNode, Welcome
+from swarm_agent.model.session import Assignments, GetImage, NotWelcome, OpenStream, ToNode, Welcome
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.samples import Samples
 
@@ -42,15 +43,17 @@ class Membership:
 
     def __init__(self, host: Host, state: SavedState, certificate: NodeCertificate, lock: bytes | None = None) -> None:
         settings, news = host.settings, NodeNews()
-        node = self.node = LocalNode(host.folder, state, certificate, lock)
+        node = self.node = LocalNode(host, state, certificate, lock)
         self.workload = Workload(host, state, news, node.leader.post, lambda: node.certificates.current)
         plane = self.workload.data_plane
         self.streams = EngineStreams(settings.engine_socket, settings.socket, node.certificates.client_context)
-        self.samples = Samples(self.workload.worker.statuses)
+        self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)
         self.renewal = Renewal(node.certificates, node.leader.renew, news.description_changed)
         self.role = RoleSwitch(node, self.renewal, partial(_new_manager_role, host, node, plane, self.renewal))
         self._describer = Describer(node, self.workload, news.description_changed)
         self.welcomed = asyncio.Event()
+        self.cloned = asyncio.Event()  # set when another host turns out to be this node
+        self._on_clone = host.on_clone
         self._leaving = False
         self._parts = AsyncExitStack()
         self._parts.push_async_callback(self.role.stop)  # a promotion may start the manager role at any time
@@ -73,6 +76,8 @@ class Membership:
 
     async def resume(self) -> None:
         """Resume the membership of an earlier agent process."""
+        if await self.finds_original():
+            return
         if self.state.role == "manager":
             await self.role.resume_manager()
         await self.start()
@@ -121,6 +126,19 @@ class Membership:
         self._leaving = leave
         await self._parts.aclose()
 
+    # --- clones ------------------------------------------------------------------------------------------------------
+
+    async def finds_original(self) -> bool:
+        """Whether this manager is a clone of the host at its lost address. If so, it gives up its identity."""
+        if await clones.original_answers(self.state, self.certificates.client_context()):
+            self._give_up_identity()
+        return self.state.clone
+
+    def _give_up_identity(self) -> None:
+        self.node.save_state(clone=True)
+        self.cloned.set()
+        self._on_clone()
+
     # --- messages from the leader ------------------------------------------------------------------------------------
 
     def _receive(self, message: ToNode, sender: str) -> None:
@@ -134,6 +152,8 @@ class Membership:
                 self.streams.serve(message, sender)
             case GetImage():
                 self.workload.images.order(message.reference)
+            case NotWelcome(clone=True):
+                self._give_up_identity()
 
     def _welcome(self, message: Welcome) -> None:
         self.workload.welcome(message)

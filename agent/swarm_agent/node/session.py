@@ -22,6 +22,7 @@ import msgspec
 
 from swarm_agent.background import is_set_within, race
 from swarm_agent.dataplane.data_plane import DataPlane
+from swarm_agent.identity import clones
 from swarm_agent.identity.addresses import join_host_port, split_host_port
 from swarm_agent.management.management_client import REDIRECT, WEBSOCKET_ERRORS, RemoteError, call, open_websocket
 from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
@@ -33,6 +34,9 @@ from swarm_agent.model.session import (
     Heartbeat,
     Hello,
     NotWelcome,
+    Origin,
+    Ping,
+    Pong,
     Statuses,
     ToNode,
     UnknownMessage,
@@ -93,10 +97,12 @@ class SessionClient:
         self._hints = addresses
 
     async def run(self) -> None:
-        """Keep a session open until cancelled."""
+        """Keep a session open until cancelled, or until this host turns out to be a clone."""
         backoff = FIRST_BACKOFF
         while True:
             for address in self._candidates():
+                if self._node.state.clone:
+                    return
                 try:
                     await self._attempt(address)
                     backoff = FIRST_BACKOFF
@@ -158,6 +164,7 @@ class SessionClient:
             advertise=self._node.state.advertise,
             data_path=self._plane.data_path,
             agent=build(),
+            origin=Origin(self._node.process, clones.moves(self._node.state)),
             host_uses=self._describer.host_uses,
         )
         await self._post(socket, hello)
@@ -178,7 +185,10 @@ class SessionClient:
                     log.info("skipped a message of the unknown type %.64r from the leader", received.type)
                     continue
                 case NotWelcome():
+                    self._receive(received, address)
                     raise Forbidden(received.reason)
+                case Ping():
+                    await self._post(socket, Pong(nonce=received.nonce))
                 case Welcome():
                     self._welcome(received)
                 case Assignments():

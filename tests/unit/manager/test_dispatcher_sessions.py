@@ -7,6 +7,7 @@ import asyncio
 import msgspec
 import pytest
 
+from swarm_agent.manager.dispatcher import rivals
 from swarm_agent.manager.dispatcher.session import WRITERS
 from swarm_agent.model.objects import (
     Cluster,
@@ -22,7 +23,7 @@ from swarm_agent.model.objects import (
     Task,
     TaskStatus,
 )
-from swarm_agent.model.session import Assignments, Describe, Heartbeat, ManagerPeer, encode_message
+from swarm_agent.model.session import Assignments, Describe, Heartbeat, Hello, ManagerPeer, Origin, encode_message
 from swarm_agent.model.specs import ConfigSpec, Driver, NetworkSpec, SecretSpec
 from swarm_agent.model.states import TaskState
 from tests.unit.manager.dispatcher_world import Peer, World, replace, simulate, task, using
@@ -282,5 +283,18 @@ def test_changes_that_wait_for_a_turn_arrive_in_one_message(gets_turn: bool) -> 
             world.dispatcher._context.turns.release()
             assert not await peer.silent(0.001)
         assert [each.id for each in (await peer.assignments()).tasks] == ["a", "b"]
+
+    simulate(scenario)
+
+
+def test_a_rebooted_host_replaces_its_dead_session_although_old_heartbeats_still_arrive() -> None:
+    async def scenario(world: World) -> None:
+        await world.create(Node(id="n"))
+        before, after = Peer(world.dispatcher, "n"), Peer(world.dispatcher, "n")
+        before.say(Hello(description=NodeDescription(), advertise="10.9.0.1", origin=Origin("first boot")))
+        await before.welcome()
+        after.say(Hello(description=NodeDescription(), advertise="10.9.0.1", origin=Origin("second boot")))
+        await world.beat(before, rivals.PATIENCE - 1)
+        assert await after.welcome() and await before.closed()
 
     simulate(scenario)

@@ -22,6 +22,7 @@ class Knowledge:
 
     description = NodeDescription(hostname="h2")
     host_uses = ()
+    process = "p"
 
     def __init__(self, managers, caplog):
         self._caplog = caplog

@@ -32,9 +32,10 @@ from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
+from . import rivals
 from .assignments import Outbox, heartbeat_period, nodes_to_notify
 from .liveness import Gossip
-from .session import Channel, Session, SessionContext
+from .session import Channel, RefusedError, Session, SessionContext
 from .task_reports import Reports
 
 log = logging.getLogger(__name__)
@@ -66,9 +67,10 @@ class Dispatcher(SingleLoop):
         self._gossip = liveness
         self._gossip_port = gossip_port
         self._sessions: dict[str, Session] = {}
+        self._open: set[Session] = set()  # also those that wait for their Hello or for a rival
         self._reports = Reports(store)
         self._orphans = Orphans(store, clock)
-        self._context = SessionContext(store, clock, self._reports)
+        self._context = SessionContext(store, clock, self._reports, self._seat)
         self._nodes = self._context.liveness
         self._leads = False
 
@@ -86,7 +88,7 @@ class Dispatcher(SingleLoop):
     async def stop(self) -> None:
         """End all sessions; nodes look for the next leader."""
         self._leads = False
-        for session in self._sessions.values():
+        for session in self._open:
             session.end("this manager is no longer the leader")
         await super().stop()
         await self._orphans.stop()
@@ -98,17 +100,37 @@ class Dispatcher(SingleLoop):
         if not self._leads:
             return
         session = Session(node_id, channel, Outbox(node_id, self._gossip_port), self._context)
-        before = self._sessions.get(node_id)
-        self._sessions[node_id] = session
-        if before is not None:
-            before.end("the node opened a newer session")
+        self._open.add(session)
         try:
             await session.run()
         finally:
+            self._open.discard(session)
             if self._sessions.get(node_id) is session:
                 del self._sessions[node_id]
                 if session.closed_by_node:
                     self._nodes.closed(node_id, self._now())
+
+    async def _seat(self, session: Session) -> None:
+        """Make a session its node's only one. Raises RefusedError if it comes from a clone (rivals.py)."""
+        node_id = session.node_id
+        while (holder := self._sessions.get(node_id)) is not None:
+            patience = rivals.patience(holder.origin, session.origin)
+            if patience and await holder.answers_within(patience):
+                await self._dismiss_clone(holder, session)
+            holder.end("the node opened a newer session")
+            if self._sessions.get(node_id) is holder:  # else a third connection came meanwhile
+                break
+        self._sessions[node_id] = session
+
+    async def _dismiss_clone(self, holder: Session, newcomer: Session) -> None:
+        clone = newcomer if rivals.newcomer_is_clone(holder.origin, newcomer.origin) else holder
+        log.warning(
+            "two hosts are node %s, advertising %s and %s; the %s one is a clone and is refused",
+            holder.node_id, holder.address, newcomer.address, "second" if clone is newcomer else "first",
+        )  # fmt: skip
+        await clone.dismiss_as_clone()
+        if clone is newcomer:
+            raise RefusedError
 
     def is_connected(self, node_id: str) -> bool:
         """Whether the node has a session and its Hello is stored."""

@@ -5,7 +5,7 @@ handles incoming messages, and a writer sends the updates from the outbox (assig
 send are merged, so a slow node gets fewer, larger messages and never a backlog.
 
 A message of an unknown type is skipped. An invalid one ends only this session, and the node reconnects. A new session
-of the same node ends the old one, whose connection may have died silently.
+of the same node ends the old one, whose connection may have died silently. rivals.py has the exception.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+import secrets
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -32,6 +33,10 @@ from swarm_agent.model.session import (
     FromNode,
     Heartbeat,
     Hello,
+    NotWelcome,
+    Origin,
+    Ping,
+    Pong,
     Statuses,
     UnknownMessage,
     decode_from_node,
@@ -84,6 +89,7 @@ class SessionContext:
     store: Store
     clock: Callable[[], int]
     reports: Reports
+    seat: Callable[[Session], Awaitable[None]]  # makes a session its node's only one; raises SessionError
     liveness: Liveness = field(default_factory=Liveness)
     descriptions: reported.RateLimit = field(default_factory=reported.RateLimit)
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(WRITERS))
@@ -97,6 +103,9 @@ class Session:
         self.outbox = outbox
         self.registered = asyncio.Event()
         self.closed_by_node = False
+        self.origin: Origin | None = None  # from Hello
+        self.address = ""  # from Hello
+        self._pings: dict[str, asyncio.Future[None]] = {}  # by nonce
         self._agent: AgentDescription | None = None  # from Hello
         self._channel = channel
         self._context = context
@@ -107,6 +116,25 @@ class Session:
         if not self._ended.done():
             log.info("session of node %s ended: %s", self.node_id, reason)
             self._ended.set_result(reason)
+
+    async def answers_within(self, seconds: float) -> bool:
+        """Whether the node proves in time that this session is alive."""
+        ping, answered = Ping(nonce=secrets.token_hex(8)), self._loop.create_future()
+        self._pings[ping.nonce] = answered
+        self.outbox.enqueue(ping)
+        waits: list[asyncio.Future[Any]] = [answered, self._ended]
+        try:
+            await asyncio.wait(waits, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            del self._pings[ping.nonce]
+        return answered.done() and not self._ended.done()
+
+    async def dismiss_as_clone(self) -> None:
+        """Tell the host that another one is this node, and end the session."""
+        reason = "another host has this node's identity"
+        with contextlib.suppress(ConnectionError):
+            await self._channel.send(encode_message(NotWelcome(reason=reason, clone=True)))
+        self.end(reason)
 
     async def run(self) -> None:
         """Serve the session until the node, the dispatcher (`end`) or an error ends it. Raises only CancelledError."""
@@ -150,6 +178,9 @@ class Session:
             elif isinstance(message, Describe):
                 await self._store_node(message)
                 self._set_data_path(message.data_path)
+            elif isinstance(message, Pong):
+                if (answered := self._pings.get(message.nonce)) is not None and not answered.done():
+                    answered.set_result(None)
             elif isinstance(message, UnknownMessage):
                 log.debug("skipped a message of the unknown type %.64r from node %s", message.type, self.node_id)
             elif not isinstance(message, Heartbeat):
@@ -161,7 +192,8 @@ class Session:
         if not isinstance(hello, Hello):
             raise SessionError(f"expected Hello as the first message, but got {type(hello).__name__}")
         status = NodeStatus(state="ready", addr=reported.address(hello.advertise))
-        self._agent = reported.agent(hello)
+        self._agent, self.origin, self.address = reported.agent(hello), hello.origin, status.addr
+        await self._context.seat(self)
         before = await self._store_node(hello, status=status, agent=hello.agent[:64])
         if (before.status.state, before.status.addr) != ("ready", status.addr):
             log.info("node %s is ready at %s", self.node_id, status.addr)

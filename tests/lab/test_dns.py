@@ -7,7 +7,7 @@ import json
 import pytest
 from dnslib import DNSRecord
 
-from swarm_agent.dns.forward import nameservers
+from swarm_agent.resolvers import nameservers
 from tests.support.clusterkit import BRIEFLY, cluster, outside, running, task_containers, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually

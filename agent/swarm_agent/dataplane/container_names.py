@@ -18,12 +18,12 @@ from functools import partial
 from ipaddress import IPv4Address, IPv4Interface
 from pathlib import Path
 
-from swarm_agent.dns.forward import nameservers
 from swarm_agent.dns.service import ENGINE_RESOLVER, CustomResolvers
 from swarm_agent.model.addresses import ip_of, is_address, is_ipv4
 from swarm_agent.model.objects import Task
 from swarm_agent.model.rows import EndpointRow, PeerRow
 from swarm_agent.model.session import Assignments
+from swarm_agent.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.sockets import socket_inside
 
@@ -48,11 +48,14 @@ class ContainerNames:
         self.peers: Sequence[tuple[str, PeerRow]] = ()  # each host's address on each network
         self._inside: dict[str, int] = {}  # see forward_to_engine
         self._own_dns: dict[str, tuple[str, ...]] = {}  # task id → the DNS servers in its service spec
+        self._local_tasks: dict[str, bool] = {}  # task id → whether it has a network that is not the cluster's
+        self._with_gateway: set[str] = set()  # containers that were connected to a local network with a gateway
 
     def assigned(self, message: Assignments) -> None:
-        """Remember the tasks' own DNS servers."""
+        """Remember the tasks' own DNS servers, and which tasks have a local network."""
         servers = {task.id: _own_dns(task) for task in message.tasks}
         message.apply_to(self._own_dns, servers)
+        message.apply_to(self._local_tasks, {task.id: _has_local_network(task) for task in message.tasks})
 
     def resolvers(self, task: Task) -> list[str]:
         """The DNS servers of a task: this host's addresses on the task's networks, in order. Other hosts on the first
@@ -86,14 +89,28 @@ class ContainerNames:
                 del self._inside[address]
             self._changed()
 
+    def set_way_out(self, container_id: str, way_out: bool) -> None:
+        """Record whether one of the engine's own networks gives the container a gateway."""
+        if way_out != (container_id in self._with_gateway):
+            self._with_gateway &= {row.container_id for row in self._rows.values()} - {container_id}
+            self._with_gateway |= {container_id} if way_out else set()
+            self._changed()
+
     def upstreams_of(self, address: str) -> CustomResolvers | None:
         """The upstream DNS servers of the local container at `address`; None for the host's resolvers."""
         pid = self._inside.get(address)
         if pid:
-            return CustomResolvers((ENGINE_RESOLVER,), partial(socket_inside, pid))
+            return CustomResolvers((ENGINE_RESOLVER,), partial(socket_inside, pid), way_out=True)
         rows = (row for row in self._rows.values() if any(one.ip == address for one in row.addresses))
-        servers = next((self._own_dns.get(row.task_id) for row in rows), None)
-        return CustomResolvers(servers) if servers else None
+        if (row := next(rows, None)) is None:
+            return None
+        servers = self._own_dns.get(row.task_id, ())
+        way_out = self._local_tasks.get(row.task_id, False) or row.container_id in self._with_gateway
+        return CustomResolvers(servers, way_out=way_out) if servers or way_out else None
+
+
+def _has_local_network(task: Task) -> bool:
+    return any(not one.network.is_overlay for one in task.networks_attachments)
 
 
 def _own_dns(task: Task) -> tuple[str, ...]:
@@ -128,6 +145,8 @@ async def configure_container(container: Container, names: ContainerNames) -> No
     servers = {address: server for address in sorted(addresses) if (server := names.dns_server(address))}
     was_given = not set(container.host_config.dns or ()).isdisjoint(servers.values())
     inside = container.state.pid if container.state.running and not was_given else 0
+    local = [endpoint for endpoint in container.endpoints if servers.keys().isdisjoint(endpoint.addresses)]
+    names.set_way_out(container.id, bool(servers) and any(endpoint.gateway for endpoint in local))
     for address in servers:
         names.forward_to_engine(address, inside)
     if container.state.running and container.resolv_conf_path:

@@ -10,12 +10,10 @@ Answers are cached for their TTL, up to a minute. Identical concurrent queries a
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import secrets
 import socket
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -23,6 +21,7 @@ from dnslib import RCODE
 
 from swarm_agent.background import end
 from swarm_agent.netlink import family_of
+from swarm_agent.resolvers import of_file
 
 from .messages import HEADER, STREAM_SIZE, Question, aged, lifetime, make_answer
 
@@ -42,25 +41,9 @@ Key = tuple[bool, bytes]  # whether the query came over TCP, and its bytes after
 OpenSocket = Callable[[socket.AddressFamily, socket.SocketKind], socket.socket]
 
 
-def nameservers(text: str) -> list[str]:
-    """The valid IP addresses on "nameserver" lines, without duplicates."""
-    found = []
-    for line in text.splitlines():
-        words = line.split()
-        if len(words) >= 2 and words[0] == "nameserver":
-            with suppress(ValueError):
-                ipaddress.ip_address(words[1])
-                found.append(words[1])
-    return list(dict.fromkeys(found))
-
-
-def host_resolvers(path: Path, own: Collection[str]) -> list[str]:
-    """The resolvers in a resolv.conf, which DHCP and VPNs rewrite at any time. `own` addresses would cause a loop."""
-    try:
-        text = path.read_text(errors="replace")
-    except OSError:
-        return []
-    return [server for server in nameservers(text) if server not in own][:MAX_RESOLVERS]
+def host_resolvers(path: Path, own: Collection[str], of_engine: Sequence[str] = ()) -> list[str]:
+    """The engine's resolvers if it has any, else those in a resolv.conf. `own` addresses would cause a loop."""
+    return [server for server in of_engine or of_file(path) if server not in own][:MAX_RESOLVERS]
 
 
 @dataclass(slots=True)

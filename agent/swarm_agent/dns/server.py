@@ -1,7 +1,8 @@
 """DNS sockets on one address. UDP is read in batches, and TCP has limits. A `Responder` answers each client.
 
-IP_FREEBIND keeps the sockets usable when their bridge is deleted and recreated. A responder caches answers by the
-query's bytes, so a typical query costs one lookup and one send.
+IP_FREEBIND keeps the sockets usable when their bridge is deleted and recreated. systemd keeps them open while the agent
+restarts, so queries wait for the next process. A responder caches answers by the query's bytes, so a typical query
+costs one lookup and one send.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from functools import lru_cache
 
 from dnslib import RCODE
 
+from swarm_agent import activation
 from swarm_agent.background import end, spawn
 from swarm_agent.netlink import family_of
 
@@ -30,6 +32,7 @@ MAX_CLIENTS = 4096  # clients cached per listener
 MAX_FORWARDED = 512  # queries per listener that wait for upstream resolvers
 MAX_STREAMS = 128
 IDLE_STREAM = 5.0  # seconds
+KEPT = "dns/"  # the names of our sockets in systemd's store start with this
 
 
 class Responder:
@@ -56,9 +59,13 @@ class Responder:
 
 
 class Listener:
-    """Serves DNS on one address and port. `responder_for(source address)` is cached until `forget` is called."""
+    """Serves DNS on one address and port. `responder_for(source address)` is cached until `forget` is called.
+    With `lasting`, the sockets outlive the process until `give_up` is called."""
 
-    def __init__(self, address: str, port: int, responder_for: Callable[[str], Responder]) -> None:
+    def __init__(
+        self, address: str, port: int, responder_for: Callable[[str], Responder], *, lasting: bool = False
+    ) -> None:
+        self._lasting = lasting
         self.address = address
         self.port = port
         self._responder = lru_cache(MAX_CLIENTS)(responder_for)
@@ -70,10 +77,10 @@ class Listener:
     async def start(self) -> None:
         """Bind the UDP and TCP sockets. Raises an OSError that names the address."""
         try:
-            self._packets = _bound(self.address, self.port, socket.SOCK_DGRAM)
-            streams = _bound(self.address, self.port, socket.SOCK_STREAM)
+            self._packets = self._socket(socket.SOCK_DGRAM)
+            streams = self._socket(socket.SOCK_STREAM)
         except OSError as error:
-            await self.stop()
+            await self.give_up()
             raise OSError(error.errno, f"{self.address} port {self.port}: {error.strerror}") from None
         asyncio.get_running_loop().add_reader(self._packets, self._readable, self._packets)
         # Start serving in a separate step, so that `stop` can close the server if that step is cancelled.
@@ -90,6 +97,25 @@ class Listener:
         if self._server is not None:
             self._server.close()
         await end(*self._forwarding, *self._streams)
+
+    async def give_up(self) -> None:
+        """Stop, and free the address."""
+        await self.stop()
+        for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM) if self._lasting else ():
+            activation.drop(self._name(kind))
+
+    def _socket(self, kind: socket.SocketKind) -> socket.socket:
+        """The socket of the previous process, or a new one."""
+        if not self._lasting:
+            return _bound(self.address, self.port, kind)
+        if (sock := activation.take(self._name(kind))) is None:
+            # systemd may still hold a socket that this process closed, for example when the host's address changed.
+            sock = _bound(self.address, self.port, kind, shared=True)
+            activation.keep(self._name(kind), sock)
+        return sock
+
+    def _name(self, kind: socket.SocketKind) -> str:
+        return f"{KEPT}{'tcp' if kind is socket.SOCK_STREAM else 'udp'}/{self.address}/{self.port}"
 
     def forget(self) -> None:
         """Discard the cached responder of each client. Call this when the zones change."""
@@ -149,10 +175,11 @@ class Listener:
         return await forwarder.ask(question)
 
 
-def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
+def _bound(address: str, port: int, kind: socket.SocketKind, *, shared: bool = False) -> socket.socket:
     bound = socket.socket(family_of(address), kind | socket.SOCK_NONBLOCK)
     try:
         bound.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, shared)
         if kind is socket.SOCK_STREAM:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         else:

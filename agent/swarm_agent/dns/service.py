@@ -2,6 +2,9 @@
 
 A network's listener refuses clients outside the network's subnet. Nothing listens before `open`, so an agent that
 starts with empty tables never returns NXDOMAIN for an existing name. If an address is in use, the bind is retried.
+
+Queries are forwarded from the host's namespace. So a client that is on internal networks only gets no outside names:
+it could send data out in them.
 """
 
 from __future__ import annotations
@@ -11,11 +14,12 @@ import ipaddress
 import logging
 import socket
 import weakref
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from swarm_agent import activation, resolvers
 from swarm_agent.background import end, is_set_within
 from swarm_agent.model.addresses import ip_of
 from swarm_agent.model.objects import Network
@@ -23,7 +27,7 @@ from swarm_agent.model.rows import EndpointRow
 
 from .answers import ZoneView
 from .forward import PORT, Forwarder, OpenSocket, host_resolvers
-from .server import Listener, Responder
+from .server import KEPT, Listener, Responder
 from .zones import Directory, Zone, build
 
 log = logging.getLogger("swarm.dns")
@@ -36,10 +40,12 @@ RETRY = 2.0  # seconds between attempts to bind an address that is in use
 
 @dataclass(frozen=True, slots=True)
 class CustomResolvers:
-    """The DNS servers of one client, and a function that opens sockets to them."""
+    """The DNS servers of one client (none: the host's), and a function that opens sockets to them. `way_out`: the
+    client also has a network that does not belong to the cluster."""
 
     servers: tuple[str, ...]
     open_socket: OpenSocket = socket.socket
+    way_out: bool = False
 
 
 class DnsService:
@@ -55,16 +61,19 @@ class DnsService:
         loopback_port: int = LOOPBACK_PORT,
         port: int = PORT,
         listen_port: int = 0,
-        resolv_conf: Path = Path("/etc/resolv.conf"),
+        resolv_conf: Path = resolvers.RESOLV_CONF,
+        engine_resolvers: Callable[[], Sequence[str]] = resolvers.of_engine,
         others: Callable[[str], CustomResolvers | None] = lambda address: None,
     ) -> None:
         self._port = port
         self._listen_port = listen_port or port
         self._loopback_port = loopback_port
-        self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values()), port)
+        self._forwarder = Forwarder(lambda: host_resolvers(resolv_conf, self._own.values(), engine_resolvers()), port)
         self._others = others
         self._own_forwarders: weakref.WeakSet[Forwarder] = weakref.WeakSet()  # for clients with custom resolvers
         self._directory = Directory()
+        self._internal: dict[str, bool] = {}  # by network id
+        self._internal_rows: dict[tuple[str, str], EndpointRow] = {}  # by internal network and address there
         self._own: dict[str, str] = {}  # network id → this host's address there
         self._responders: dict[tuple[Zone, ...], Responder] = {}
         self._refusing = Responder(ZoneView(()))
@@ -83,6 +92,14 @@ class DnsService:
     ) -> None:
         """Set new tables. `own`: network id → this host's address on it, "10.0.1.2/24". `vips6`: whether this host
         balances IPv6 VIPs; must not change between calls."""
+        networks, endpoints = list(networks), list(endpoints)
+        self._internal = {network.id: network.spec.internal for network in networks}
+        self._internal_rows = {
+            (address.network_id, address.ip): row
+            for _, row in (endpoints if any(self._internal.values()) else ())
+            for address in row.addresses
+            if self._internal.get(address.network_id)
+        }
         self._directory = build(networks, endpoints, self._directory, vips6=vips6)
         zones = self._directory.zones
         self._responders = {
@@ -101,13 +118,15 @@ class DnsService:
         """Start the listeners, and keep them in sync with this host's addresses."""
         if self._task is None:
             await self._reconcile()
+            activation.drop_untaken(KEPT)
             self._task = asyncio.create_task(self._run(), name="dns")
 
-    async def close(self) -> None:
+    async def close(self, *, leave: bool = False) -> None:
+        """Stop answering. Without `leave`, queries wait for the agent's next process."""
         await end(self._task)
         self._task = None
         for listener in self._listeners.values():
-            await listener.stop()
+            await (listener.give_up() if leave else listener.stop())
         self._listeners.clear()
         await asyncio.gather(*(forwarder.close() for forwarder in (self._forwarder, *self._own_forwarders)))
 
@@ -124,12 +143,13 @@ class DnsService:
         if self._loopback_port:
             wanted.add(("", LOOPBACK))
         for key in self._listeners.keys() - wanted:
-            await self._listeners.pop(key).stop()
+            await self._listeners.pop(key).give_up()
         self._bind_errors = {key: text for key, text in self._bind_errors.items() if key in wanted}
         for key in sorted(wanted - self._listeners.keys()):
             network_id, address = key
             port = self._listen_port if network_id else self._loopback_port
-            self._listeners[key] = Listener(address, port, partial(self._responder, network_id))
+            responder_for = partial(self._responder, network_id)
+            self._listeners[key] = Listener(address, port, responder_for, lasting=bool(network_id))
             try:
                 await self._listeners[key].start()
                 self._bind_errors.pop(key, None)
@@ -147,12 +167,35 @@ class DnsService:
         if zone is None or not zone.contains(ipaddress.ip_address(source).packed):
             return self._refusing
         visible = self._directory.visible(network_id, source)
-        others = self._others(source)
-        if others is not None:
-            # No cache, because the engine's names change with each container.
-            forwarder = Forwarder(lambda: others.servers, self._port, open_socket=others.open_socket, caching=False)
-            self._own_forwarders.add(forwarder)
-            return Responder(ZoneView(visible), forwarder)
+        others = self._others(source) or CustomResolvers(())
+        if not others.way_out and self._is_shut_in(source, visible):
+            if any(one not in self._internal for one in self._network_ids(source, visible)):
+                return Responder(ZoneView(visible))  # only the client's own host can tell; it must ask there
+            return self._custom(visible, lambda: _within(others.servers or self._forwarder.resolvers(), visible))
+        if others.servers:
+            return self._custom(visible, lambda: others.servers, others.open_socket)
         if visible not in self._responders:
             self._responders[visible] = Responder(ZoneView(visible), self._forwarder)
         return self._responders[visible]
+
+    def _custom(
+        self, visible: tuple[Zone, ...], servers: Callable[[], Sequence[str]], open_socket: OpenSocket = socket.socket
+    ) -> Responder:
+        """A responder with a forwarder of its own. That has no cache: the engine's names change with each container."""
+        forwarder = Forwarder(servers, self._port, open_socket=open_socket, caching=False)
+        self._own_forwarders.add(forwarder)
+        return Responder(ZoneView(visible), forwarder)
+
+    def _is_shut_in(self, source: str, visible: tuple[Zone, ...]) -> bool:
+        """Whether none of the client's networks is known to lead outside."""
+        return all(self._internal.get(one, True) for one in self._network_ids(source, visible))
+
+    def _network_ids(self, source: str, visible: tuple[Zone, ...]) -> list[str]:
+        """A client's networks. Its row adds those without a zone here, such as ingress."""
+        row = self._internal_rows.get((visible[0].network_id, source))
+        return [zone.network_id for zone in visible] + [one.network_id for one in (row.addresses if row else ())]
+
+
+def _within(servers: Sequence[str], zones: Sequence[Zone]) -> list[str]:
+    """The DNS servers that are on one of these networks."""
+    return [server for server in servers if any(zone.contains(ipaddress.ip_address(server).packed) for zone in zones)]

@@ -5,13 +5,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import subprocess
 
 import pytest
 from dnslib import RCODE, DNSRecord
 
 from swarm_agent.dns import forward
-from swarm_agent.dns.forward import Forwarder, host_resolvers, nameservers
+from swarm_agent.dns.forward import Forwarder, host_resolvers
 from swarm_agent.dns.messages import read_question
+from swarm_agent.resolvers import nameservers, of_engine
 from tests.unit.dns.sockets import Resolver, saying, silent
 
 FIRST, SECOND, NOBODY = "127.0.54.1", "127.0.54.2", "127.0.54.3"
@@ -206,3 +208,24 @@ def test_resolv_conf_is_reread_and_our_own_addresses_are_skipped(tmp_path):
     path.unlink()
     assert host_resolvers(path, own) == []
     assert nameservers("nameserver\n; nameserver 1.1.1.1\n") == []
+
+
+@pytest.mark.parametrize(
+    ("flags", "options", "expected"),
+    [
+        ([], '{"dns": ["192.0.2.8", "oops", "192.0.2.9"], "debug": true}', ["192.0.2.8", "192.0.2.9"]),
+        ([], '{"dns": null}', []),
+        ([], "{", []),
+        (["--dns", "192.0.2.3", "--dns=192.0.2.4"], "{}", ["192.0.2.3", "192.0.2.4"]),
+        (["--config-file", "other.json"], '{"dns": ["192.0.2.8"]}', ["192.0.2.5"]),
+    ],
+)
+def test_the_engines_resolvers_come_from_its_flags_or_its_file(tmp_path, monkeypatch, flags, options, expected):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "daemon.json").write_text(options)
+    (tmp_path / "other.json").write_text('{"dns": ["192.0.2.5"]}')
+    command = ["sh", "-c", "echo; read line", *flags]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as engine:
+        engine.stdout.readline()
+        (tmp_path / "pid").write_text(str(engine.pid))
+        assert of_engine(tmp_path / "daemon.json", tmp_path / "pid") == expected

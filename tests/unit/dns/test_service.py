@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import select
+import socket
 from collections.abc import Callable
 
 import pytest
+from dnslib import RCODE
 
+from swarm_agent import activation
 from swarm_agent.dns.service import CustomResolvers, DnsService
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
@@ -17,9 +21,11 @@ from tests.unit.ports import free_port
 OWN = {"n1": "127.71.1.2/24", "n2": "127.71.2.2/24"}
 
 
-def network(number: int) -> Network:
+def network(number: int, **spec: bool) -> Network:
     configs = [IPAMConfig(subnet=f"127.71.{number}.0/24")]
-    return Network(id=f"n{number}", spec=NetworkSpec(name=f"net{number}"), ipam_options=IPAMOptions(configs=configs))
+    return Network(
+        id=f"n{number}", spec=NetworkSpec(name=f"net{number}", **spec), ipam_options=IPAMOptions(configs=configs)
+    )
 
 
 def task(service: str, *ips: str) -> EndpointRow:
@@ -51,11 +57,21 @@ def others():
 
 
 @pytest.fixture
-async def dns(outside, tmp_path, others):
+def of_engine():
+    """The engine's option `dns`."""
+    return []
+
+
+@pytest.fixture
+async def dns(outside, tmp_path, others, of_engine):
     (tmp_path / "resolv.conf").write_text("nameserver 127.71.1.2\nnameserver 127.71.9.9\n")
     loopback_port = free_port()
     service = DnsService(
-        port=outside.port, loopback_port=loopback_port, resolv_conf=tmp_path / "resolv.conf", others=others.get
+        port=outside.port,
+        loopback_port=loopback_port,
+        resolv_conf=tmp_path / "resolv.conf",
+        others=others.get,
+        engine_resolvers=of_engine.copy,
     )
     service.update(NETWORKS, OWN, ROWS)
     await service.open()
@@ -153,3 +169,94 @@ async def test_an_address_in_use_is_logged_once_and_bound_later(dns, outside, ca
     other.stop()
     await listening(dns, {"127.0.0.1", "127.71.1.4"})
     assert caplog.text.count("cannot serve DNS") == 1
+
+
+# --- outside names ---------------------------------------------------------------------------------------------------
+
+
+async def test_the_engines_resolvers_replace_those_of_the_host(dns, outside, of_engine):
+    company = Resolver(saying("192.0.2.44"))
+    await company.start("127.71.9.8", outside.port)
+    of_engine.append("127.71.9.8")
+    assert addresses(await ask(("127.71.1.2", outside.port), "wiki.corp", source="127.71.1.10")) == ["192.0.2.44"]
+    assert not outside.heard
+    company.stop()
+
+
+INTERNAL = [network(1, internal=True), network(2), network(3, ingress=True)]
+
+
+@pytest.mark.parametrize("custom", [None, CustomResolvers(("127.71.9.9",))], ids=["the host's", "its own"])
+async def test_an_internal_network_sends_nothing_to_outside_resolvers(dns, outside, others, custom):
+    others["127.71.1.10"] = custom
+    dns.update(INTERNAL, OWN, ROWS)
+    server = ("127.71.1.2", outside.port)
+    assert addresses(await ask(server, "web", source="127.71.1.10")) == ["127.71.1.10"]
+    assert addresses(await ask(server, "data.example.com", source="127.71.1.10")) == RCODE.NXDOMAIN
+    assert addresses(*await ask_stream(server, "data.example.com", source="127.71.1.10")) == RCODE.NXDOMAIN
+    assert not outside.heard
+
+
+async def test_an_internal_network_may_have_a_resolver_of_its_own(dns, outside, others):
+    inside = Resolver(saying("192.0.2.55"))
+    await inside.start("127.71.1.53", outside.port)
+    others["127.71.1.10"] = CustomResolvers(("127.71.1.53",))
+    dns.update(INTERNAL, OWN, ROWS)
+    assert addresses(await ask(("127.71.1.2", outside.port), "wiki.corp", source="127.71.1.10")) == ["192.0.2.55"]
+    inside.stop()
+
+
+async def test_a_client_on_an_internal_network_and_another_one_resolves_outside_names(dns, outside, others):
+    others["127.71.1.40"] = CustomResolvers((), way_out=True)
+    dns.update(INTERNAL, OWN, [*ROWS, ("node1", task("published", "127.71.1.30", "127.71.3.30"))])
+    for source in ("127.71.1.20", "127.71.1.30", "127.71.1.40"):
+        assert addresses(await ask(("127.71.1.2", outside.port), "example.com", source=source)) == ["192.0.2.1"]
+
+
+async def test_a_host_that_does_not_know_all_networks_of_a_client_refuses_outside_names(dns, outside):
+    dns.update(INTERNAL, OWN, [("node2", task("far", "127.71.1.30", "127.71.7.30"))])
+    assert addresses(await ask(("127.71.1.2", outside.port), "example.com", source="127.71.1.30")) == RCODE.REFUSED
+
+
+# --- restarts --------------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def store(monkeypatch):
+    """Stands in for systemd's file descriptor store: name → socket."""
+    kept: dict[str, socket.socket] = {}
+
+    def notify(message: str, *sockets: socket.socket) -> None:
+        name = dict(line.split("=") for line in message.splitlines())["FDNAME"]
+        if sockets:
+            kept[name] = sockets[0].dup()
+        elif name in kept:
+            kept.pop(name).close()
+
+    monkeypatch.setattr(activation, "notify", notify)
+    yield kept
+    for sock in kept.values():
+        sock.close()
+
+
+async def test_a_query_during_a_restart_is_answered_by_the_next_process(store, dns, outside, monkeypatch):
+    await dns.close()
+    waiting = asyncio.create_task(ask(("127.71.1.2", outside.port), "web", source="127.71.1.10"))
+    await until(lambda: waiting.done() or bool(select.select(store.values(), [], [], 0)[0]))
+    passed = {name: sock.dup() for name, sock in store.items()}
+    monkeypatch.setattr(activation, "_passed", lambda: passed)
+    following = DnsService(port=outside.port, loopback_port=0)
+    following.update(NETWORKS[:1], OWN, ROWS)
+    await following.open()
+    assert addresses(await waiting) == ["127.71.1.10"]
+    assert sorted(store) == [f"dns/{kind}/127.71.1.2/{outside.port}" for kind in ("tcp", "udp")]
+    await following.close(leave=True)
+    assert not store
+
+
+async def test_the_same_process_listens_again_while_systemd_holds_its_old_sockets(store, dns, outside):
+    await dns.close()
+    await dns.open()
+    assert addresses(await ask(("127.71.1.2", outside.port), "web", source="127.71.1.10")) == ["127.71.1.10"]
+    dns.update(NETWORKS, {}, ROWS)
+    await until(lambda: not store)

@@ -133,6 +133,9 @@ class Plane:
     def dns_server(self, address: str) -> str:
         return "10.0.1.2" if address == "10.0.1.7" else ""
 
+    def set_way_out(self, container_id: str, way_out: bool) -> None:
+        pass
+
     def forward_to_engine(self, address: str, pid: int) -> None:
         self.inside = {address: pid} if pid else {}
 

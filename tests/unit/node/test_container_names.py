@@ -16,10 +16,11 @@ import pytest
 from dnslib import DNSRecord
 
 from swarm_agent.dataplane.container_names import MARK, configure_container, configure_task, with_servers
-from swarm_agent.dns.forward import Forwarder, nameservers
+from swarm_agent.dns.forward import Forwarder
 from swarm_agent.dns.messages import read_question
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
+from swarm_agent.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
 from swarm_agent.worker.sockets import socket_inside
 
@@ -38,6 +39,9 @@ class Plane:
 
     def forward_to_engine(self, address: str, pid: int) -> None:
         self.inside[address] = pid
+
+    def set_way_out(self, container_id: str, way_out: bool) -> None:
+        pass
 
 
 def container(file: Path, *addresses: str, dns: tuple[str, ...] = (), running: bool = True) -> Container:

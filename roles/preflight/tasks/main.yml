@@ -17,21 +17,23 @@
   run_once: true
   any_errors_fatal: true
   vars:
-    preflight_findings: "{{ preflight_facts | swarm.cluster.all_findings(swarm_preflight_accept) }}"
+    preflight_findings: "{{ preflight_subnets.facts | swarm.cluster.all_findings(swarm_preflight_accept) }}"
 
-- name: Check that your own root certificate has its key
+- name: Check that the agent is not too old for the cluster
   ansible.builtin.assert:
-    that:
-      - (swarm_certificates_root_cert | length > 0) == (swarm_certificates_root_key | length > 0)
-      - swarm_certificates_root_cert == '' or 'BEGIN CERTIFICATE' in lookup('ansible.builtin.file', swarm_certificates_root_cert)
-      - swarm_certificates_root_key == '' or 'PRIVATE KEY' in lookup('ansible.builtin.file', swarm_certificates_root_key)
-    fail_msg: >-
-      Set swarm_certificates_root_cert and swarm_certificates_root_key to two PEM files on the controller, the root
-      certificate and its key, or leave both empty.
+    that: preflight_level | length == 0
+    fail_msg: "{{ preflight_level }}"
     quiet: true
   run_once: true
-  no_log: true
-  when: swarm_certificates_root_cert ~ swarm_certificates_root_key != ''
+  any_errors_fatal: true
+  vars:
+    preflight_level: "{{ preflight_facts | swarm.cluster.level_refusal(swarm_agent_archive or role_path ~ '/../../agent') }}"
+
+- name: Check your own root certificate
+  ansible.builtin.import_role:
+    name: certificates
+    tasks_from: root
+  tags: [certificates]
 
 - name: Show that only this machine becomes a cluster
   ansible.builtin.debug:
@@ -54,6 +56,12 @@
     msg: "{{ preflight_facts | swarm.cluster.public_text }}"
   run_once: true
   when: preflight_facts | swarm.cluster.public_text | length > 0
+
+- name: Warn about cluster networks that overlap the hosts' own
+  ansible.builtin.debug:
+    msg: "{{ preflight_subnets.warnings }}"
+  run_once: true
+  when: preflight_subnets.warnings | length > 0
 
 - name: Warn about the number of managers
   ansible.builtin.debug:

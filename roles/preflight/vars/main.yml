@@ -2,3 +2,9 @@
 # The facts of all hosts, by name.
 preflight_facts: >-
   {{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, ['ansible_facts', 'swarm_host']))) }}
+
+# The same facts with findings about subnets, and the warnings about them.
+preflight_subnets: >-
+  {{ preflight_facts | swarm.cluster.subnet_report(
+       swarm_cluster_settings.default_addr_pool | default(swarm_cluster_address_pools),
+       swarm_cluster_settings.subnet_size | default(swarm_cluster_subnet_size)) }}

@@ -20,11 +20,16 @@ import subprocess
 import sys
 import time
 
+from ansible_collections.swarm.cluster.plugins.module_utils import feature_level, overlaps
+
 COMMANDS = ("dockerd", "ip", "iptables", "modprobe")
 APPARMOR = ("/sys/kernel/security/apparmor", "/sys/module/apparmor/parameters/enabled")
 ENGINE_SOCKET = "/run/docker.sock"
 AGENT = "/opt/swarm-agent/current"
 VIRTUAL = re.compile(r"^(lo|docker|br-|veth|virbr|vxlan|cni|flannel|sw)")
+RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
+OVERLAY_LABEL = "com.docker.swarm.network.id"  # on the engine's bridge network of each overlay
+MAX_ROUTES = 4096
 LISTENING = {"tcp": "0A", "udp": "07"}
 
 
@@ -46,15 +51,28 @@ def contents(path):
         return ""
 
 
+def ip_list(*words):
+    """The IPv4 entries that an `ip` command lists; none if it fails."""
+    code, output = run(["ip", "-j", "-4", *words])
+    try:
+        return json.loads(output) if code == 0 else []
+    except ValueError:
+        return []
+
+
+def uses(engine_dns):
+    """The addresses, gateways, routes and DNS servers that the host uses outside the cluster."""
+    resolvers = {path: re.findall(r"^nameserver\s+(\S+)", contents(path), re.MULTILINE) for path in RESOLVER_FILES}
+    resolvers["the engine's option dns"] = (
+        [str(server) for server in engine_dns] if isinstance(engine_dns, list) else []
+    )
+    return overlaps.uses(ip_list("address"), ip_list("route", "show", "table", "all")[:MAX_ROUTES], resolvers)
+
+
 def addresses():
     """The host's IPv4 addresses by interface, except loopback and the interfaces of container engines."""
     found = {}
-    code, output = run(["ip", "-j", "-4", "address", "show", "up"])
-    try:
-        interfaces = json.loads(output) if code == 0 else []
-    except ValueError:
-        interfaces = []
-    for interface in interfaces:
+    for interface in ip_list("address", "show", "up"):
         name = interface.get("ifname", "")
         for entry in interface.get("addr_info", []):
             if entry.get("scope") == "global" and not VIRTUAL.match(name):
@@ -139,10 +157,17 @@ def engine_facts(client_class):
     """Query the engine for its facts. Returns defaults if it is missing or does not answer."""
     client = client_class(ENGINE_SOCKET, 10)
     try:
-        info, containers = client.get("/info"), client.get("/containers/json")
+        info, containers, networks = client.get("/info"), client.get("/containers/json"), client.get("/networks")
     except Exception:
-        info, containers = {}, []
+        info, containers, networks = {}, [], []
     return {
+        "overlays": {
+            config["Subnet"]: network["Name"]
+            for network in networks
+            if OVERLAY_LABEL in (network.get("Labels") or {})
+            for config in (network.get("IPAM") or {}).get("Config") or []
+            if "." in config.get("Subnet", "")
+        },
         "engine_version": info.get("ServerVersion") or "",
         "engine_root": info.get("DockerRootDir") or "/var/lib/docker",
         "engine_in_swarm": (info.get("Swarm") or {}).get("LocalNodeState", "inactive") not in ("", "inactive"),
@@ -196,5 +221,6 @@ def gather(ports, controller_time, client_class):
         "engine_path": shutil.which("dockerd", path=paths) or "",
         **engine_facts(client_class),
         "agent": os.path.exists(AGENT),
+        "feature_level": feature_level.of_cluster(),
         "package_manager": package_manager(),
     }

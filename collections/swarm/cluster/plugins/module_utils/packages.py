@@ -11,6 +11,7 @@ starts with the given version is chosen.
 from __future__ import annotations
 
 import re
+import time
 
 # Packages to install on a host without an engine. The first one contains dockerd.
 ENGINE_PACKAGES = {"apt": ["docker.io"], "dnf": ["docker-ce", "docker-ce-cli", "containerd.io"]}
@@ -21,6 +22,9 @@ PROGRAMS = {
     "apt": {"ip": "iproute2", "iptables": "iptables", "modprobe": "kmod", "apparmor_parser": "apparmor"},
     "dnf": {"ip": "iproute", "iptables": "iptables", "modprobe": "kmod"},
 }
+LOCK_SECONDS = 300  # cloud-init and apt-daily hold apt's locks for minutes on a first boot
+LOCK_PAUSE = 2
+_LOCKED = "Could not get lock"
 _ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
 
 
@@ -50,11 +54,16 @@ def choose(available, wanted):
     return next((version for version in available if matches(version, wanted)), "")
 
 
+def _last_lines(text):
+    return "\n".join(text.strip().splitlines()[-8:])
+
+
 class Packages:
     """The host's packages. `module` is the AnsibleModule that runs commands."""
 
     def __init__(self, module):
         self.module = module
+        self.refresh_error = ""  # why the last refresh failed
         self.manager = next((name for name in ("apt", "dnf") if module.get_bin_path(self._program(name))), "")
 
     def installed(self, name):
@@ -92,8 +101,12 @@ class Packages:
         return dnf_versions(self._run(["dnf", "--quiet", "list", "--showduplicates", name])[1], name)
 
     def refresh(self):
-        """Update the package index. Errors are ignored: an unreachable mirror shows up later as a missing package."""
-        self._run(["apt-get", "update"] if self.manager == "apt" else ["dnf", "--quiet", "makecache"])
+        """Update the package index. The module fails if the index stays locked. Other errors are kept in
+        `refresh_error`, because one unreachable mirror matters only if a package is missing."""
+        command = ["apt-get", "update"] if self.manager == "apt" else ["dnf", "--quiet", "makecache"]
+        code, _output, errors = self._run_unlocked(command)
+        failed = code or "Failed to fetch" in errors  # apt only warns about a mirror that it cannot reach
+        self.refresh_error = f"{' '.join(command)} failed:\n{_last_lines(errors)}" if failed else ""
 
     def install(self, versions, replace=False):
         """Install {name: version}, where "" means the default version. Without `replace`, apt removes or downgrades no
@@ -106,10 +119,24 @@ class Packages:
             command = ["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"]
         between = "=" if self.manager == "apt" else "-"
         command += [f"{name}{between}{version}" if version else name for name, version in versions.items()]
-        code, output, errors = self._run(command)
+        code, output, errors = self._run_unlocked(command)
         if code:
-            said = "\n".join((errors or output).strip().splitlines()[-8:])
+            said = "\n".join(filter(None, (_last_lines(errors or output), self.refresh_error)))
             self.module.fail_json(msg=f"{' '.join(command)} failed with code {code}:\n{said}")
+
+    def _run_unlocked(self, command):
+        """Run a command again while another program holds one of apt's locks. apt itself waits only for dpkg's."""
+        deadline = time.monotonic() + LOCK_SECONDS
+        while True:
+            code, output, errors = self._run(command)
+            if not code or _LOCKED not in errors:
+                return code, output, errors
+            if time.monotonic() >= deadline:
+                self.module.fail_json(
+                    msg=f"Another program has held a lock of apt for {LOCK_SECONDS} s. On a new host this is usually "
+                    f"cloud-init or apt-daily. Run the playbook again when it has ended.\n{_last_lines(errors)}"
+                )
+            time.sleep(LOCK_PAUSE)
 
     def _run(self, command):
         return self.module.run_command(command, environ_update=_ENVIRONMENT)

@@ -136,7 +136,7 @@ def lacking(module, packages, dockerd):
     try:
         return {**engine_plan(packages, *options), **plan}
     except LookupError as error:
-        module.fail_json(msg=str(error))
+        module.fail_json(msg=f"{error}\n{packages.refresh_error}".strip())
 
 
 def reload_options(module, unit, live_restore):

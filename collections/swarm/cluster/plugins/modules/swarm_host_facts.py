@@ -87,6 +87,11 @@ ansible_facts:
           type: str
           returned: always
           sample: 10.77.0.11
+        feature_level:
+          description: Feature level of the host's cluster; 0 outside a cluster.
+          type: int
+          returned: always
+          version_added: 0.5.0
         findings:
           description: Problems found on the host. Each has the keys RV(ignore:check), found, wanted and fix.
           type: list
@@ -137,8 +142,11 @@ def main():
         )
     try:
         facts["engine_change"] = engineconfig.change(ENGINE_CONFIG, module.params["engine_options"])
+        options = engineconfig.overlay(engineconfig.read(ENGINE_CONFIG), module.params["engine_options"])
     except ValueError as error:
         facts["engine_change"] = {"error": f"{ENGINE_CONFIG}: {error}"}
+        options = {}
+    facts["manager"], facts["uses"] = module.params["manager"], hostfacts.uses(options.get("dns"))
     facts["findings"] = preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})
 

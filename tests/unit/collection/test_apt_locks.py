@@ -1,0 +1,86 @@
+"""The installation waits for apt's list lock, and names a failed update. Real apt, with folders of the test's own."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import packages
+from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
+
+STANZA = "Package: engine-for-tests\nVersion: 1.2\nArchitecture: all\nFilename: ./engine.deb\nSize: 1\n"
+
+
+class Failed(Exception):
+    pass
+
+
+class Module:
+    """What `Packages` needs of an AnsibleModule."""
+
+    check_mode = False
+
+    def __init__(self, config):
+        self.params = {"version": None, "packages": ["engine-for-tests"]}
+        self.config = config
+        self.after_command = lambda: None
+
+    def get_bin_path(self, name):
+        return shutil.which(name) if name == "apt-get" else name
+
+    def run_command(self, command, environ_update):
+        environment = {**os.environ, **environ_update, "APT_CONFIG": str(self.config)}
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+        self.after_command()
+        return done.returncode, done.stdout, done.stderr
+
+    def fail_json(self, msg):
+        raise Failed(msg)
+
+
+@pytest.fixture
+def module(tmp_path, monkeypatch):
+    for folder in ("state/lists/partial", "cache", "etc/apt.conf.d", "repository"):
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "status").touch()
+    (tmp_path / "repository/Packages").write_text(STANZA)
+    (tmp_path / "etc/sources.list").write_text(f"deb [trusted=yes] copy:{tmp_path}/repository ./\n")
+    folders = {"State": "state", "State::status": "status", "Cache": "cache", "Etc": "etc"}
+    lines = [f'Dir::{key} "{tmp_path / name}";' for key, name in folders.items()]
+    (tmp_path / "apt.conf").write_text("\n".join([*lines, 'APT::Sandbox::User "root";', ""]))
+    monkeypatch.setattr(packages, "LOCK_PAUSE", 0)
+    return Module(tmp_path / "apt.conf")
+
+
+@pytest.fixture
+def lock(module, tmp_path):
+    with (tmp_path / "state/lists/lock").open("w") as file:
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        yield file
+
+
+def plan(module):
+    return swarm_engine.lacking(module, packages.Packages(module), None)
+
+
+def test_the_update_waits_for_the_lock(module, lock):
+    remaining = [None] * 5
+    module.after_command = lambda: remaining.pop() if remaining else lock.close()
+    assert plan(module) == {"engine-for-tests": "1.2"}
+
+
+def test_a_lock_that_stays_is_named(module, lock, monkeypatch):
+    monkeypatch.setattr(packages, "LOCK_SECONDS", 0)
+    with pytest.raises(Failed, match=r"(?s)held a lock of apt.*cloud-init.*lists/lock"):
+        plan(module)
+
+
+def test_a_missing_package_comes_with_the_error_of_the_update(module, tmp_path):
+    shutil.rmtree(tmp_path / "repository")
+    with pytest.raises(
+        Failed, match=r"(?s)cannot find the package engine-for-tests.*apt-get update failed.*repository"
+    ):
+        plan(module)

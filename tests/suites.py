@@ -30,6 +30,7 @@ ROWS = (
     ("tests/unit/playbooks/*", "test"),
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_package.py", "test"),
+    ("tests/unit/collection/test_wheel.py", "test"),
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
     # The main journeys.

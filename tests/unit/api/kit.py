@@ -21,6 +21,7 @@ from swarm_agent.api.engine_queries import EngineClient
 from swarm_agent.api.frontdoor import FrontDoor
 from swarm_agent.api.listener import listen
 from swarm_agent.api.message import Request, Response
+from swarm_agent.identity.settings import Settings
 from swarm_agent.manager.control.cluster import complete_spec
 from swarm_agent.manager.events import History
 from swarm_agent.model import errors
@@ -86,6 +87,7 @@ class SmallNode:
     refusals: list[Exception] = field(default_factory=list)  # errors that the next joins raise
     engines: dict[str, Path] = field(default_factory=dict)  # engine sockets of other nodes, by node id
 
+    settings: Settings = field(default_factory=Settings)
     attachments: Any = None
     asked: list[Request] = field(default_factory=list)  # requests sent to the leader
 

@@ -62,7 +62,7 @@ def test_a_waiting_task_is_explained_node_by_node(first):
     create(first, "lost", "--detach", "--constraint", "node.labels.disk==ssd", "--constraint", "node.role==worker")
     eventually(lambda: "no suitable node" in first.docker("service ps --format {{.Error}} --no-trunc lost").out)
     said = first.exec(CTL, "explain", "lost").out
-    assert "0 of 1 replicas are running" in said
+    assert "0 of 1 replica is running" in said
     assert "no suitable node (scheduling constraints not satisfied on 3 nodes)" in said
     task = tasks(first, "lost")[0]["id"]
     for name in ("lost.1", f"lost.1.{task}", task, task[:9]):

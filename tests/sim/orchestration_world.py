@@ -113,12 +113,15 @@ class World:
     async def lead(self) -> None:
         """A manager becomes leader."""
         assert not self.leader
-        self.leader.append(Orchestrator(self.store, clock=clock, rng=self.rng))
+        self.leader.append(Orchestrator(self.store, clock=clock, rng=self.rng, is_connected=self.is_connected))
         self.leader.append(Rebalancer(self.store, clock=clock, rng=self.rng))
         if self.placing:
             self.leader += [Allocator(self.store, clock=clock), Scheduler(self.store, clock=clock)]
         for part in self.leader:
             await part.start()
+
+    def is_connected(self, node_id: str) -> bool:
+        return self.hosts[node_id].connected
 
     async def depose(self) -> None:
         """Stop the leader and discard its in-memory state."""
@@ -141,7 +144,7 @@ class World:
         service_id = new_id(self.rng)
         template = TaskSpec(container_spec=ContainerSpec(image=image), **fields.pop("template", {}))
         mode = fields.pop("mode", ServiceMode(replicated=Replicated(replicas=replicas)))
-        spec = ServiceSpec(name=f"s{service_id[:6]}", task_template=template, mode=mode, **fields)
+        spec = ServiceSpec(name=fields.pop("name", f"s{service_id[:6]}"), task_template=template, mode=mode, **fields)
 
         def run(tx: Tx) -> None:
             job = spec.mode.replicated_job is not None or spec.mode.global_job is not None

@@ -10,16 +10,27 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from swarm_agent.model.explanation import Explanation, HistoryStep, NodeVerdict
-from swarm_agent.model.extensions import CRON, schedule
+from swarm_agent.model.extensions import CRON, dependencies, schedule
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
+from .orchestrator.attempts import should_restart
 from .orchestrator.defaults import restart_policy
-from .orchestrator.restart import should_restart
 from .orchestrator.tasks import Cause, SlotKey, age_order, histories, is_waiting, iteration_of, predecessors, restart_ns
-from .predicates import has_ended, is_drained, is_live, is_paused, is_running, mode_of, node_is_lost, was_assigned
+from .predicates import (
+    has_ended,
+    is_drained,
+    is_held,
+    is_live,
+    is_paused,
+    is_running,
+    mode_of,
+    node_is_lost,
+    was_assigned,
+)
 from .scheduler.filters import Demand, objections
 from .scheduler.node_set import NodeSet
 
@@ -63,7 +74,7 @@ def _explain_task(facts: ClusterFacts, task: Task, now: int) -> Explanation:
     if _waits_for_node(task):
         nodes = _verdicts(facts, task)
         fit = sum(1 for node in nodes if not node.objections)
-        sentences.append(f"{fit} of {len(nodes)} nodes can run the task now")
+        sentences.append(f"{fit} of {counted(len(nodes), 'node')} can run the task now")
     if has_ended(task) and task is history[-1] and _is_given_up(service, task, history):
         policy = restart_policy(task.spec)
         attempts = f" (max attempts: {policy.max_attempts})" if policy.max_attempts else ""
@@ -115,7 +126,9 @@ def state_of(facts: ClusterFacts, task: Task, now: int) -> str:
         return f"waiting for addresses and ports{error or ': none are free, or the allocator is still assigning them'}"
     if state is TaskState.PENDING:
         return f"waiting to be scheduled{where}{error or ': the scheduler has not processed the task yet'}"
-    if is_waiting(task):
+    if is_held(task):
+        return f"ready{where}, and {task.status.err}"
+    if is_waiting(task) and (state is TaskState.READY or not dependencies(task.service_labels)):
         due = restart_ns(task)
         if due > now:
             return f"waiting{where} for the restart delay, which ends in {(due - now) / SECOND:.0f} s"
@@ -187,19 +200,23 @@ def _explain_service(facts: ClusterFacts, service: Service, now: int) -> Explana
     if status is not None and status.state:
         sentences.append(f"update {status.state}: {status.message}")
     sentences += _schedule_facts(service, now)
+    if needs := dependencies(service.spec.labels):
+        sentences.append(f"depends on {', '.join(f'{need.name} ({need.condition})' for need in needs)}")
     if service.rebalance:
         sentences.append(f"rebalancing is in progress (requested at {service.rebalance})")
     dead = [key for key, history in slots.items() if _is_given_up(service, history[-1], history)]
     if dead and not mode_of(service.spec).is_job:
         shown = ", ".join(str(key) for key in dead[:5])
         sentences.append(
-            f"{len(dead)} slots stay empty ({shown}) because the restart policy allows no more attempts; "
+            f"{counted(len(dead), 'slot stays', 'slots stay')} empty ({shown}) "
+            "because the restart policy allows no more attempts; "
             "update the service (with --force if nothing changed)"
         )
     waiting = [task for task in live if _waits_for_node(task) or task.status.state is TaskState.NEW]
     reasons = Counter(state_of(facts, task, now) for task in waiting)
+    reasons.update(task.status.err for task in live if is_held(task))
     for reason, count in reasons.most_common(WAITING_SHOWN):
-        sentences.append(f"{count} {'tasks' if count > 1 else 'task'}: {reason}")
+        sentences.append(f"{counted(count, 'task')}: {reason}")
     sample = next((task for task in waiting if _waits_for_node(task)), None)
     replaced = [task for task in tasks if task.cause not in ("", Cause.SCALE)]
     return Explanation(
@@ -216,12 +233,13 @@ def _counts(service: Service, live: Sequence[Task]) -> str:
     running = sum(1 for task in live if is_running(task) and not is_waiting(task))
     mode = service.spec.mode
     if mode.replicated is not None:
-        return f"{running} of {mode.replicated.replicas or 0} replicas are running"
+        return f"{running} of {counted(mode.replicated.replicas or 0, 'replica is', 'replicas are')} running"
     if mode_of(service.spec).is_job:
         present = [task for task in live if task.job_iteration and task.job_iteration.index == iteration_of(service)]
         done = sum(1 for task in present if task.status.state is TaskState.COMPLETE)
-        return f"run {iteration_of(service)} of the job: {done} tasks completed, {len(present) - done} in progress"
-    return f"{running} of {len(live)} tasks are running"
+        progress = f"{counted(done, 'task')} completed, {len(present) - done} in progress"
+        return f"run {iteration_of(service)} of the job: {progress}"
+    return f"{running} of {counted(len(live), 'task is', 'tasks are')} running"
 
 
 def _schedule_facts(service: Service, now: int) -> list[str]:
@@ -258,10 +276,13 @@ def _explain_node(facts: ClusterFacts, node: Node, now: int) -> Explanation:
     else:
         sentences.append("the node accepts new tasks")
     counts = Counter(task.node_id for task in facts.tasks if is_live(task) and not has_ended(task))
-    sentences.append(f"{counts[node.id]} tasks should run on the node, and {leaving} are stopping")
+    sentences.append(
+        f"{counted(counts[node.id], 'task')} should run on the node, and {counted(leaving, 'is', 'are')} stopping"
+    )
     loads = sorted(counts[node_id] for node_id in facts.nodes)
     if len(loads) > 1:
-        sentences.append(f"the cluster's nodes have {loads[0]} to {loads[-1]} tasks (median: {loads[len(loads) // 2]})")
+        span = f"{loads[0]} to {counted(loads[-1], 'task')}"
+        sentences.append(f"the cluster's nodes have {span} (median: {loads[len(loads) // 2]})")
     services = {task.service_id for task in here}
     before = predecessors(history for id_ in services for history in facts.of_service(id_).values())
     moved = []

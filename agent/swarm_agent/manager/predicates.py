@@ -82,6 +82,15 @@ def is_running(task: Task) -> bool:
     return task.status.state is TaskState.RUNNING
 
 
+WAITING = "waiting for "
+"""How the error of a task begins while it waits for a dependency (orchestrator/dependencies.py)."""
+
+
+def is_held(task: Task) -> bool:
+    """Whether the task is ready to start and says which dependency it waits for."""
+    return task.status.state is TaskState.READY and task.status.err.startswith(WAITING)
+
+
 def has_ended(task: Task) -> bool:
     """The task's observed state is terminal."""
     return task.status.state.is_terminal

@@ -1,6 +1,7 @@
 """Options of a service for which Swarm's API has no field: labels under our own prefixes.
 
-    swarm.task.*    how its containers are created (devices, privileged, shm_size, runtime, gpus)
+    swarm.task.*    how its containers are created (devices, privileged, shm_size, runtime, gpus, socket) and
+                    when they start (depends_on)
     swarm.job.*     when a job runs (cron, missed, overlap)
     swarm.update.*  how it is updated (place_within)
     swarm.publish.* where its published ports are open (addresses, nodes)
@@ -18,6 +19,7 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, TypeVar
 
+from . import depends_on, limits
 from .base import Object, always
 from .cron import Schedule
 from .times import SECOND
@@ -29,6 +31,8 @@ PRIVILEGED = "swarm.task.privileged"
 SHM_SIZE = "swarm.task.shm_size"
 RUNTIME = "swarm.task.runtime"
 GPUS = "swarm.task.gpus"
+SOCKET = "swarm.task.socket"
+DEPENDS_ON = "swarm.task.depends_on"
 CRON = "swarm.job.cron"
 MISSED = "swarm.job.missed"
 OVERLAP = "swarm.job.overlap"
@@ -96,7 +100,7 @@ def read_size(text: str) -> int:
     found = _SIZE.fullmatch(text.strip())
     if found is None:
         raise ValueError(f"{text!r} is not a size; write bytes or e.g. 64m, 1g")
-    size = int(float(found[1]) * 1024 ** ("", "k", "m", "g", "t").index(found[2].lower()))
+    size = _bounded(float(found[1]) * 1024 ** ("", "k", "m", "g", "t").index(found[2].lower()))
     if size <= 0:
         raise ValueError(f"{text!r} is not a size above 0")
     return size
@@ -110,7 +114,13 @@ def read_duration(text: str) -> int:
     parts = list(_DURATION.finditer(word))
     if not parts or "".join(part[0] for part in parts) != word:
         raise ValueError(f"{text!r} is not a duration; write e.g. 90s, 10m, 1h30m, or off")
-    return sum(int(float(part[1]) * _UNITS[part[2]]) for part in parts)
+    return _bounded(sum(_bounded(float(part[1]) * _UNITS[part[2]]) for part in parts))
+
+
+def _bounded(number: float) -> int:
+    if number > limits.NUMBER.most:
+        raise ValueError(f"the value is too large; the limit is {limits.NUMBER.most:,} bytes, nanoseconds or pieces")
+    return int(number)
 
 
 def read_devices(text: str) -> list[Device]:
@@ -136,7 +146,7 @@ def read_gpus(text: str) -> list[Gpus]:
     if word == "all":
         return [Gpus(count=-1)]
     if word.isdecimal() and int(word) > 0:
-        return [Gpus(count=int(word))]
+        return [Gpus(count=_bounded(int(word)))]
     ids = [part.strip() for part in word.removeprefix("device=").split(",") if part.strip()]
     if word.startswith("device=") and ids:
         return [Gpus(device_ids=ids)]
@@ -188,6 +198,8 @@ _READERS: dict[str, Callable[[str], Any]] = {
     SHM_SIZE: read_size,
     RUNTIME: read_runtime,
     GPUS: read_gpus,
+    SOCKET: _one_of("agent", "engine"),
+    DEPENDS_ON: depends_on.parse,
     CRON: lru_cache(maxsize=1024)(Schedule.parse),
     MISSED: _one_of("run", "skip"),
     OVERLAP: _one_of("skip", "replace"),
@@ -244,6 +256,21 @@ def task_options(labels: Mapping[str, str]) -> TaskOptions:
         runtime=_read(labels, RUNTIME, ""),
         device_requests=_read(labels, GPUS, []),
     )
+
+
+def wants_plain_engine(labels: Mapping[str, str]) -> bool:
+    """Whether a mount of the engine's socket gives the plain engine, and not the agent."""
+    return labels.get(SOCKET) == "engine"
+
+
+def dependencies(labels: Mapping[str, str]) -> tuple[depends_on.Dependency, ...]:
+    """The services that must be up or done before a task starts, by their full names."""
+    if DEPENDS_ON not in labels:
+        return ()
+    try:
+        return depends_on.parse(labels[DEPENDS_ON], labels.get(depends_on.STACK, ""))
+    except ValueError:
+        return ()
 
 
 def place_within(labels: Mapping[str, str]) -> int:

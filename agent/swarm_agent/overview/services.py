@@ -8,25 +8,36 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from swarm_agent.manager.orchestrator.tasks import Cause, age_order, ended_by_itself, iteration_of, replicas_of
+from swarm_agent.manager.orchestrator.attempts import should_restart
+from swarm_agent.manager.orchestrator.tasks import (
+    Cause,
+    age_order,
+    by_slot,
+    ended_by_itself,
+    is_waiting,
+    iteration_of,
+    replicas_of,
+)
 from swarm_agent.manager.predicates import (
     ACTIVE,
     PAUSED_STATES,
     Mode,
     has_ended,
+    is_held,
     is_live,
     is_running,
     mode_of,
     occupies_node,
 )
+from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
+from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
 from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
-STACK = "com.docker.stack.namespace"
 STABLE_PERIOD = 30 * SECOND
 """A task that replaced a failed one must run for this long before the service counts as healthy again."""
 
@@ -111,7 +122,8 @@ def ports_of(service: Service) -> list[Port]:
 def _counts(service: Service, mode: Mode, live: Sequence[Task]) -> tuple[int, int]:
     """How many tasks run as desired, and how many should."""
     desired = [task for task in live if task.desired_state is TaskState.RUNNING]
-    return sum(map(is_running, desired)), replicas_of(service) if mode is Mode.REPLICATED else len(desired)
+    nodes = {task.node_id for task in live if task.desired_state is TaskState.RUNNING or is_waiting(task)}
+    return sum(map(is_running, desired)), replicas_of(service) if mode is Mode.REPLICATED else len(nodes)
 
 
 def _job_counts(service: Service, live: Sequence[Task]) -> tuple[int, int]:
@@ -143,7 +155,9 @@ def _problem(
         return "its tasks keep failing", error
     if missing <= 0:
         return "", ""
-    count = f"{missing} {'tasks do' if missing > 1 else 'task does'} not run"
+    count = f"{counted(missing, 'task does', 'tasks do')} not run"
+    if held := next(filter(is_held, live), None):
+        return count, held.status.err
     if mode_of(service.spec).is_job:
         return (count, error) if any(task.cause == Cause.RESTART for task in live) and error else ("", "")
     coming = [task for task in live if not is_running(task) and not has_ended(task)]
@@ -154,9 +168,15 @@ def _problem(
         return count, _lost(view, service, coming)
     if any(task.cause == Cause.RESTART for task in coming) and error:
         return count, error
-    if any(map(ended_by_itself, live)) or (len(live) < replicas_of(service) and failed is not None):
+    if failed is not None and _has_given_up(view, service):
         return count, f"{error}; the restart policy allows no further attempt" if error else ""
-    return "", ""
+    return (count, error) if any(map(ended_by_itself, live)) else ("", "")
+
+
+def _has_given_up(view: Reader, service: Service) -> bool:
+    """Whether a slot's newest task has ended and may not be replaced."""
+    slots = by_slot(view.find(Task, service_id=service.id), mode_of(service.spec)).values()
+    return any(has_ended(tasks[-1]) and not should_restart(tasks[-1], tasks) for tasks in slots)
 
 
 def _lost(view: Reader, service: Service, coming: Sequence[Task]) -> str:

@@ -160,13 +160,13 @@ async def test_explain_lists_why_each_node_rejects_a_pending_task() -> None:
     assert answer["Facts"][1] == "0 of 3 nodes can run the task now"
     a = objections(answer)["a"]
     for text in (
-        "the task reserves 3 CPUs, but only 1 are free",
+        "the task reserves 3 CPUs, but only 1 is free",
         "the task reserves 6 GiB of memory, but only 2 GiB are free",
         "the task reserves 1 of resource gpu, but only 0 are free",
         "constraint node.labels.disk == ssd is not satisfied: the node's value is 'hdd'",
         "constraint node.floor == 1 is not satisfied: the node's value is undefined (unknown key)",
         "host port 8080/tcp is already in use by task web.2.other",
-        "the service allows 1 replicas per node, and the node already has 1",
+        "the service allows 1 replica per node, and the node already has 1",
     ):
         assert text in a
     assert "the node is drained" in objections(answer)["b"]
@@ -255,7 +255,7 @@ async def test_explain_reports_a_services_update_and_pending_tasks() -> None:
 async def test_explain_reports_slots_that_stay_empty() -> None:
     web = a_service(restart_policy=RestartPolicy(condition="none"))
     s = await swarm(a_node("a"), web, a_task(web, "t", node="a", state=S.FAILED, desired=S.SHUTDOWN, err="exit 1"))
-    assert any("slots stay empty" in fact for fact in (await s.explain("web"))["Facts"])
+    assert any("1 slot stays empty" in fact for fact in (await s.explain("web"))["Facts"])
     assert "the task will not be replaced: its restart policy is none" in (await s.explain("t"))["Facts"]
 
 

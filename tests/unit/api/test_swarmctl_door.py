@@ -120,10 +120,10 @@ async def set_node(door: Door, hostname: str, **changes: Any) -> None:
 async def test_explain_follows_a_task_from_pending_to_running_to_evicted(led: Door) -> None:
     await create(led, "picky", 1, template={"Placement": {"Constraints": ["node.labels.disk==ssd"]}})
     printed = await shows(led, "no suitable node (scheduling constraints not satisfied on 2 nodes)", "explain", "picky")
-    assert "0 of 1 replicas are running" in printed
+    assert "0 of 1 replica is running" in printed
     assert "second: constraint node.labels.disk==ssd is not satisfied: the node's value is not set" in printed
     await set_node(led, "second", labels={"disk": "ssd"})
-    await shows(led, "1 of 1 replicas are running", "explain", "picky")
+    await shows(led, "1 of 1 replica is running", "explain", "picky")
     task = led.store.view().all(Task)[0]
     assert "running on node second since" in await ctl(led, "explain", task.id[:8])
     await set_node(led, "second", labels={"disk": "hdd"})

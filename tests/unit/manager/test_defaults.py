@@ -33,9 +33,9 @@ def test_updates_and_rollbacks_go_one_by_one_stop_first_and_pause_at_the_first_f
 
 
 @pytest.mark.parametrize(
-    ("limit", "attempts", "kept"), [(None, 0, 5), (2, 0, 2), (-1, 0, -1), (5, 1, 2), (5, 9, 10), (-1, 3, 4)]
+    ("limit", "attempts", "kept"), [(None, 0, 5), (2, 0, 2), (-1, 0, -1), (5, 1, 2), (5, 9, 5), (-1, 3, 4)]
 )
-def test_history_is_the_clusters_limit_or_one_more_than_the_attempts(
+def test_history_is_the_clusters_limit_and_at_most_one_more_than_the_attempts(
     limit: int | None, attempts: int, kept: int
 ) -> None:
     cluster = Cluster(spec=SwarmSpec(orchestration=OrchestrationConfig(task_history_retention_limit=limit)))

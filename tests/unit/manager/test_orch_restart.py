@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.manager.orchestrator.restart import should_restart
+from swarm_agent.manager.orchestrator.attempts import should_restart
 from swarm_agent.model.objects import Task, TaskStatus, Version
 from swarm_agent.model.specs import Global, RestartPolicy, ServiceMode, TaskSpec
 from swarm_agent.model.states import TaskState as S
@@ -135,7 +135,8 @@ def test_the_attempt_count_survives_a_leader_change() -> None:
                 await w.depose()
                 await w.lead()
             await asyncio.sleep(30)
-            assert len(w.tasks(service)) == 6
+            assert [count for _, count in w.tasks(service)[-1].attempts] == [5]
+            assert not any(task.desired_state is S.RUNNING for task in w.tasks(service))
 
     run(main())
 

@@ -23,6 +23,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import capacity, service_spec
+from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
 
@@ -40,6 +41,7 @@ def create_service(
     _check_ports(tx, spec, gossip_port)
     _check_ingress(tx, spec)
     _check_references(tx, spec)
+    check_dependencies(tx, spec)
     capacity.check_room(tx, Service)
     capacity.check_tasks(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
@@ -103,6 +105,7 @@ def update_service(
             update_status=None,
         )
     _check_ingress(tx, changed.spec)
+    check_dependencies(tx, changed.spec, service.spec)
     capacity.check_tasks(tx, changed.spec, service.spec)
     changed = next_run(service, changed, tx.now)
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))

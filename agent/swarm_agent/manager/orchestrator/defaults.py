@@ -40,12 +40,11 @@ def _update_defaults(config: UpdateConfig | None) -> UpdateConfig:
 
 def history_limit(cluster: Cluster | None, spec: TaskSpec) -> int:
     """How many tasks a slot keeps, the live one included; negative: all. A service that limits its restart attempts
-    keeps enough tasks to count them."""
-    attempts = restart_policy(spec).max_attempts
-    if attempts:
-        return attempts + 1
+    keeps no more than one task for each, as in Swarm."""
     limit = None if cluster is None else cluster.spec.orchestration.task_history_retention_limit
-    return specs.TASK_HISTORY_LIMIT if limit is None else limit
+    limit = specs.TASK_HISTORY_LIMIT if limit is None else limit
+    attempts = restart_policy(spec).max_attempts
+    return attempts + 1 if attempts and not 0 <= limit <= attempts else limit
 
 
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:

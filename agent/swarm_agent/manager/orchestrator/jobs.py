@@ -29,8 +29,9 @@ from swarm_agent.model.specs import ReplicatedJob
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 
+from .attempts import should_restart
 from .reaper import reap_history
-from .restart import heal, should_restart
+from .restart import heal
 from .service_plan import ServicePlan
 from .tasks import Cause, iteration_of
 

@@ -12,8 +12,11 @@ from collections.abc import Callable, Sequence
 
 from swarm_agent.manager.predicates import Mode, evicts_tasks, has_ended, is_active, is_running, mode_of
 from swarm_agent.manager.reconcile.key_loop import Clock, KeyLoop
+from swarm_agent.model.extensions import DEPENDS_ON
 from swarm_agent.model.objects import Cluster, Node, Service, Task
+from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.model.words import counted
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import TooLarge, Tx
 from swarm_agent.store.view import Change
@@ -21,9 +24,11 @@ from swarm_agent.store.view import Change
 from .constraint_enforcer import affects_placement, plan_enforcement
 from .jobs import plan_job
 from .reaper import reap_removed
+from .reporting import Reporting
 from .service_plan import MAX_PLAN_CHANGES, ServicePlan
 from .services import plan_global, plan_replicated
-from .tasks import Cause
+from .stop_first import is_unplaceable
+from .tasks import Cause, is_waiting
 from .update import UpdateMemory
 
 log = logging.getLogger(__name__)
@@ -58,7 +63,9 @@ class Orchestrator:
         self, store: Store, *, clock: Clock, rng: random.Random, is_connected: Callable[[str], bool] = lambda _: True
     ) -> None:
         self._store = store
-        self._is_connected = is_connected
+        self._reporting = Reporting(is_connected, clock)
+        self._waiters: dict[str, set[str]] = {}
+        """The ids of the services that wait for a dependency, by its name in lower case."""
         self._clock = clock
         self._rng = rng
         self._memory: dict[str, UpdateMemory] = {}
@@ -90,6 +97,8 @@ class Orchestrator:
     def _changed(self, changes: list[Change]) -> None:
         for change in changes:
             old, new = change.old, change.new
+            if self._waiters:
+                self._wake_waiters(change)
             if change.kind is Task:
                 service_id = (new or old).service_id
                 if service_id and (old is None or new is None or self._matters(old, new)):
@@ -103,6 +112,16 @@ class Orchestrator:
             elif change.kind is Cluster and (not old or not new or old.spec.orchestration != new.spec.orchestration):
                 self._services.mark_all(service.id for service in self._store.view().all(Service))
 
+    def _wake_waiters(self, change: Change) -> None:
+        """Plan the services whose dependencies this change may meet. Those that still wait register again."""
+        obj = change.new or change.old
+        if change.kind is Task or change.kind is Service:
+            name = obj.service_name if change.kind is Task else obj.spec.name
+            self._services.mark_all(self._waiters.pop(name.lower(), ()))
+        elif change.kind is Node:  # a global job may now be complete
+            self._services.mark_all(set().union(*self._waiters.values()))
+            self._waiters.clear()
+
     def _matters(self, old: Task, new: Task) -> bool:
         """Whether a task change can affect the plan. Progress from ASSIGNED to RUNNING matters only for replacement
         tasks."""
@@ -110,6 +129,11 @@ class Orchestrator:
             return True
         if old.node_id != new.node_id and evicts_tasks(self._store.view().get(Node, new.node_id)):
             return True
+        if new.update and is_unplaceable(new):
+            return True
+        if new.status.state is TaskState.READY and is_waiting(new):
+            service = self._store.view().get(Service, new.service_id)
+            return service is not None and DEPENDS_ON in service.spec.labels
         if old.status.state is new.status.state:
             return False
         return has_ended(new) or (is_running(new) and (bool(new.update) or new.cause not in _FILLING))
@@ -138,13 +162,22 @@ class Orchestrator:
         def run(tx: Tx) -> tuple[ServicePlan, bool]:
             nonlocal used
             service = tx.get(Service, service_id)
-            plan = ServicePlan(tx, service or Service(id=service_id), now=self._clock(), rng=self._rng, room=room)
+            plan = ServicePlan(
+                tx,
+                service or Service(id=service_id),
+                now=self._clock(),
+                rng=self._rng,
+                room=room,
+                is_current=self._reporting.is_current,
+            )
             if service is None:
                 plan.remove(list(plan.tasks.values()))
                 reap_removed(plan)
             else:
                 plan_service(plan, self._memory.setdefault(service_id, UpdateMemory(since=self._started)))
             used = plan.room
+            for need in plan.gate.needs if plan.waits else ():  # now, so that no change after this read is missed
+                self._waiters.setdefault(need.name.lower(), set()).add(service_id)
             return plan, service is None
 
         try:
@@ -184,7 +217,7 @@ class Orchestrator:
         rejected = [task.id for task in plan_enforcement(self._store.view(), node_id, now)]
         await self._store.update_in_parts(rejected, write)
         if rejected:
-            log.info("node %s no longer meets the constraints of %d tasks; replacing them", node_id, len(rejected))
+            log.info("node %s no longer meets the constraints of %s", node_id, counted(len(rejected), "task"))
         if node_id in self._held_back:
             self._held_back.discard(node_id)
             self._mark_services_of(node_id)

@@ -3,8 +3,8 @@
 * Tasks with desired state REMOVE (scaled down, service removed, old job runs) are deleted as soon as no node can still
   be running them.
 * Each slot keeps a limited number of tasks (5 by default), including the live one. Beyond that, the oldest ended tasks
-  are deleted. Two kinds are kept: the newest task of a slot without a live task (it shows that the slot must
-  stay empty), and the tasks of an update in progress.
+  are deleted. Three kinds are kept: the newest task of a slot without a live task (it shows that the slot must
+  stay empty), the tasks of an update in progress, and attempts that no task has counted yet (attempts.py).
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from swarm_agent.manager.predicates import has_ended, is_live, was_assigned
 from swarm_agent.model.objects import Task
 from swarm_agent.model.states import TaskState
 
+from .attempts import needs_history
 from .defaults import history_limit
 from .service_plan import ServicePlan
 
@@ -33,7 +34,7 @@ def reap_history(plan: ServicePlan) -> None:
     status = service.update_status
     updating = status.started_at if status is not None and status.completed_at is None else None
     for tasks in plan.slots().values():
-        if len(tasks) <= limit:
+        if len(tasks) <= limit or needs_history(tasks[-1]):
             continue
         others = tasks if any(is_live(task) for task in tasks) else tasks[:-1]
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]

@@ -30,6 +30,7 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, View
 
 from .defaults import update_config
+from .dependencies import Gate
 from .rebalance import Move, find_move, not_moved_since, why_not
 from .service_plan import ServicePlan
 from .tasks import Cause
@@ -97,7 +98,7 @@ class Rebalancer(SingleLoop):
             tasks = view.find(Task, service_id=service.id)
             if mode_of(service.spec) is not Mode.REPLICATED:
                 balanced.append(service.id)
-            elif not why_not(service, tasks, explicit=True):
+            elif not why_not(service, tasks, explicit=True) and not self._would_wait(view, service, tasks):
                 ready.append((service, tasks))
             else:  # its next change triggers another pass
                 moving |= any(it.cause == Cause.REBALANCE and is_live(it) and not is_running(it) for it in tasks)
@@ -128,7 +129,7 @@ class Rebalancer(SingleLoop):
         nodes = await self._load_node_set(view)
         for service in view.all(Service):
             tasks = view.find(Task, service_id=service.id)
-            if why_not(service, tasks, explicit=False):
+            if why_not(service, tasks, explicit=False) or self._would_wait(view, service, tasks):
                 continue
             move = find_move(nodes, service, not_moved_since(tasks, now - COOLDOWN), now=now)
             if move is not None:
@@ -136,6 +137,10 @@ class Rebalancer(SingleLoop):
                 break
             await asyncio.sleep(0)
         self._next_scan = max(self._next_scan, now + 10 * (self._clock() - now))
+
+    def _would_wait(self, view: View, service: Service, tasks: list[Task]) -> bool:
+        """Whether a moved task would have to wait for a dependency."""
+        return Gate(view, service, tasks, self._clock()).wait() is not None
 
     async def _move(self, move: Move) -> str:
         """Start the move and return the new task's id; empty if the move is no longer valid."""

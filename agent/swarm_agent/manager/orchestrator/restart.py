@@ -4,16 +4,17 @@ When a task ends, or its node is lost or drained, the task gets desired state SH
 once with desired state READY, so the node can pull the image. It advances to RUNNING when the restart delay is over and
 its predecessors have stopped (waiting at most a minute for them). Drain and node loss skip the delay.
 
-All state is in the store: the delay is in `Task.restart_after`, and attempts are counted from the slot's history. So a
-new leader continues where the old one stopped.
+All state is in the store: the delay is in `Task.restart_after`, and the count in `Task.attempts`. So a new leader
+continues where the old one stopped. Tasks that wait for other services start here too (dependencies.py).
 
 Unlike in Swarm, a drain is start-first if the service's update order is start-first (moby #34139).
 """
 
 from __future__ import annotations
 
-import itertools
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
+
+from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import (
     PAUSED_STATES,
@@ -22,6 +23,7 @@ from swarm_agent.manager.predicates import (
     evicts_tasks,
     has_ended,
     is_drained,
+    is_held,
     is_live,
     is_paused,
     is_running,
@@ -33,33 +35,14 @@ from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 
+from .attempts import should_restart
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .service_plan import ServicePlan
-from .tasks import Cause, age_order, changed_ns, created_ns, is_waiting, restart_ns
+from .tasks import Cause, age_order, created_ns, is_waiting, restart_ns
 
 
 def is_rolling_back(service: Service) -> bool:
     return update_state(service) == UpdatePhase.ROLLBACK_STARTED
-
-
-def should_restart(task: Task, history: Iterable[Task]) -> bool:
-    """Whether the restart policy allows a replacement. `history`: all known tasks of the slot, oldest first. Only
-    restarts with this spec version count as attempts; with a window, only those within it before the task ended. For
-    jobs, *any* means *on-failure*."""
-    policy = restart_policy(task.spec)
-    if policy.condition == "none":
-        return False
-    if task.status.state is TaskState.COMPLETE and (policy.condition == "on-failure" or task.job_iteration is not None):
-        return False
-    if not policy.max_attempts:
-        return True
-    until_now = [other for other in history if other.created_at <= task.created_at]
-    of_version = itertools.takewhile(lambda other: other.spec_version == task.spec_version, reversed(until_now))
-    attempts = [other for other in of_version if other.restart_after]
-    if policy.window:
-        since = changed_ns(task) - policy.window
-        attempts = [other for other in attempts if created_ns(other) > since]
-    return len(attempts) < policy.max_attempts
 
 
 def updatable(tasks: list[Task], *, rolling_back: bool) -> list[Task]:
@@ -112,14 +95,28 @@ def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
 
 
 def _start_when_due(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
-    """Start a waiting replacement if its delay is over and its predecessors have stopped."""
-    if not plan.is_due(restart_ns(task)):
+    """Start a waiting replacement if its delay is over, its predecessors have stopped and its dependencies are met."""
+    if _awaits_dependencies(plan, task) or not plan.is_due(restart_ns(task)):
         return
     if any(_still_stops(plan, other) for other in plan.current(tasks)) and not plan.is_due(
         created_ns(task) + STOP_TIMEOUT
     ):
         return
+    if plan.gate.needs:
+        plan.change(task, cleared=True)
     plan.desire(task, TaskState.COMPLETE if plan.mode.is_job else TaskState.RUNNING)
+
+
+def _awaits_dependencies(plan: ServicePlan, task: Task) -> bool:
+    """Whether the task must wait for another service; its error then says which. The answer counts only when the
+    container exists, because much can change during a pull."""
+    if task.status.state is not TaskState.READY:
+        return bool(plan.gate.needs)
+    wait = plan.wait(task)
+    reason = str(wait) if wait is not None else ""
+    if task.status.err != reason and (reason or is_held(task)):
+        plan.change(task, status=replace(task.status, err=reason))
+    return wait is not None
 
 
 def _still_stops(plan: ServicePlan, task: Task) -> bool:

@@ -12,18 +12,22 @@ from __future__ import annotations
 import random
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import accepts_tasks, mode_of
+from swarm_agent.manager.predicates import accepts_tasks, is_live, mode_of
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
 
-from .tasks import Cause, SlotKey, by_slot, is_dirty, may_run_on, new_task, slot_of
+from .attempts import count_attempts
+from .defaults import restart_policy
+from .dependencies import Gate, IsCurrent, Wait
+from .tasks import Cause, SlotKey, by_slot, is_dirty, may_run_on, new_task, slot_of, with_version_of
 
 BATCH_SIZE = 200
 """Default number of changes per plan: SwarmKit's batch limit."""
@@ -38,9 +42,19 @@ T = TypeVar("T")
 
 
 class ServicePlan:
-    """A service with its tasks. `now` is in ns; `room` limits the number of changes."""
+    """A service with its tasks. `now` is in ns; `room` limits the number of changes. `waits`: the plan found a
+    dependency unmet."""
 
-    def __init__(self, tx: Tx, service: Service, *, now: int, rng: random.Random, room: int = MAX_PLAN_CHANGES) -> None:
+    def __init__(
+        self,
+        tx: Tx,
+        service: Service,
+        *,
+        now: int,
+        rng: random.Random,
+        room: int = MAX_PLAN_CHANGES,
+        is_current: IsCurrent = lambda _: True,
+    ) -> None:
         self.tx = tx
         self.service = service
         self.mode = mode_of(service.spec)
@@ -51,7 +65,10 @@ class ServicePlan:
         self.wake: int | None = None
         self.tasks: dict[str, Task] = {task.id: task for task in tx.find(Task, service_id=service.id)}
         self.room = min(room, max(BATCH_SIZE, len(self.tasks) // MAX_BATCHES))
+        self.waits = False
         self._rng = rng
+        self._is_current = is_current
+        self.gate = Gate(tx, service, self.tasks.values(), now, is_current)
         self._first_status = service.update_status
         self._touched: set[str] = set()
         self._created: defaultdict[SlotKey, list[Task]] = defaultdict(list)
@@ -97,10 +114,48 @@ class ServicePlan:
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = self.tasks[task.id] = self.tx.create(replace(task, cause=cause.value, **fields))
+        task = replace(task, cause=cause.value, **fields)
+        if self.gate.needs:
+            task = self._gated(task)
+        if restart_policy(task.spec).max_attempts:
+            task = replace(task, attempts=count_attempts(task, self._history(task)))
+        task = self.tasks[task.id] = self.tx.create(task)
         self._created[slot_of(task, self.mode)].append(task)
         self._touch(task.id)
         return task
+
+    def _gated(self, task: Task) -> Task:
+        """The new task of a service with dependencies. While a job holds back the current spec, an empty slot gets the
+        version that ran before."""
+        task = replace(task, desired_state=TaskState.READY, cleared=self.gate.is_cleared)
+        old = self.gate.old_version
+        if old is None or task.cause in (Cause.UPDATE, Cause.REBALANCE):
+            return task
+        if any(is_live(other) or not self.is_outdated(other) for other in self._history(task)):
+            return task
+        return replace(with_version_of(task, old), cleared=True)
+
+    def _history(self, task: Task) -> list[Task]:
+        """The other tasks in the slot of a task that is not stored yet, oldest first."""
+        key = slot_of(task, self.mode)
+        ids = dict.fromkeys(other.id for other in (*self._first_slots.get(key, ()), *self._created[key]))
+        found = (self.tasks[id_] for id_ in ids if id_ in self.tasks)
+        return [other for other in found if other.desired_state is not TaskState.REMOVE]
+
+    @cached_property
+    def _first_slots(self) -> dict[SlotKey, list[Task]]:
+        """`slots` as of the first call. Grouping again after each change would take quadratic time."""
+        return self.slots()
+
+    def wait(self, task: Task | None = None) -> Wait | None:
+        """The dependency that this task, or else a new one, must wait for. The service is planned again when it may be
+        met."""
+        wait = self.gate.wait(task)
+        if wait is not None:
+            self.waits = True
+            if wait.until is not None:
+                self.wake_at(wait.until)
+        return wait
 
     def create_after(self, task: Task, cause: Cause, **fields: Any) -> Task:
         """Add a task in the slot of this one."""
@@ -129,6 +184,7 @@ class ServicePlan:
 
     def change_service(self, **fields: Any) -> None:
         self.service = self.tx.update(replace(self.service, **fields))
+        self.gate = Gate(self.tx, self.service, self.tasks.values(), self.now, self._is_current)
 
     def is_due(self, when: int) -> bool:
         """Whether this time (ns) has come. If not, schedule another plan for that time."""

@@ -16,7 +16,7 @@ import msgspec
 from swarm_agent.manager.allocator.ports import complete
 from swarm_agent.manager.predicates import Mode, is_live, mode_of
 from swarm_agent.model import constraints
-from swarm_agent.model.extensions import publish_addresses, publish_nodes, task_options
+from swarm_agent.model.extensions import publish_addresses, publish_nodes, task_options, wants_plain_engine
 from swarm_agent.model.objects import ZERO_TIME, Cluster, Endpoint, Node, Service, Task, TaskStatus, Version
 from swarm_agent.model.specs import EndpointSpec, PortConfig, TaskSpec
 from swarm_agent.model.states import TaskState
@@ -70,6 +70,18 @@ def new_task(service: Service, task_id: str, now: str, cluster: Cluster | None =
         created_at=now,
         updated_at=now,
         log_driver=defaults.log_driver if defaults is not None and spec.log_driver is None else None,
+    )
+
+
+def with_version_of(task: Task, old: Task) -> Task:
+    """A new task with the spec of an earlier one."""
+    return msgspec.structs.replace(
+        task,
+        spec=old.spec,
+        spec_version=old.spec_version,
+        service_labels=old.service_labels,
+        endpoint=Endpoint(spec=old.endpoint.spec) if old.endpoint is not None else None,
+        log_driver=old.log_driver,
     )
 
 
@@ -137,7 +149,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         wanted = msgspec.structs.replace(wanted, placement=task.spec.placement)
     if wanted != task.spec or (service.registry_auth != task.registry_auth and not _has_image(task)):
         return True
-    for read in (task_options, publish_addresses, publish_nodes):
+    for read in (task_options, wants_plain_engine, publish_addresses, publish_nodes):
         if read(task.service_labels) != read(service.spec.labels):
             return True
     there = task.endpoint.spec if task.endpoint is not None else None

@@ -18,7 +18,10 @@ A new update has a new id, so all slots wait again. Slots without a running task
 a cancelled update left unfinished.
 
 Unlike in Swarm, a new task also counts as a failure if it finds no node in time (label `swarm.update.place_within`, 15
-minutes by default). Swarm's update waits forever.
+minutes by default). Swarm's update waits forever. A start-first task that only its own predecessor keeps from a node
+replaces it stop-first (stop_first.py).
+
+No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import (
     ACTIVE,
     PAUSED_STATES,
+    WAITING,
     UpdatePhase,
     has_ended,
     is_live,
@@ -45,10 +49,13 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
 from .defaults import update_config
+from .dependencies import Wait
 from .service_plan import ServicePlan
+from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
+STOP_FIRST = "; replacing tasks stop-first, because "
 Slots = Mapping[SlotKey, list[Task]]
 
 
@@ -72,6 +79,10 @@ def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory:
         return
     config = update_config(service, rollback=status.state in ROLLING_BACK)
     if config.failure_action == "continue":
+        return
+    job = plan.gate.for_jobs
+    if job is not None and job.failed and any(plan.is_outdated(task) for task in plan.tasks.values()):
+        _pause_or_roll_back(plan, status, config, f"while {job}")
         return
     _remember(plan, status.started_at, memory)
     for task in plan.tasks.values():
@@ -113,9 +124,13 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     others = slots.keys() - made.keys() - set(dirty)
     busy += sum(any(_is_starting(task) for task in slots[key]) for key in others)
     parallelism = config.parallelism or max(len(made) + len(waiting), 1)
-    for key in plan.while_room(waiting[: max(0, parallelism - busy)]):
-        _start(plan, slots[key], update_id, config.order)
-    if waiting or busy or status.state not in ACTIVE:
+    stuck = any(map(is_unplaceable, made.values()))
+    wait = plan.wait() if waiting or stuck or plan.gate.old_version else None
+    if wait is None:
+        for key in plan.while_room(waiting[: max(0, parallelism - busy)]):
+            _start(plan, slots[key], update_id, config.order)
+    status = _annotate(plan, status, wait, _make_way(plan, slots, made) if stuck and wait is None else "")
+    if waiting or busy or wait or status.state not in ACTIVE:
         return
 
     # The update continues for the monitor period after its last slot. That period must exceed the delay.
@@ -128,7 +143,37 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     if plan.is_due(done):
         state = UpdatePhase.ROLLBACK_COMPLETED if rollback else UpdatePhase.COMPLETED
         message = "rollback completed" if rollback else "update completed"
+        if why := status.message.partition(STOP_FIRST)[2]:
+            message += f"; tasks were replaced stop-first, because {why}"
         plan.change_service(update_status=replace(status, state=state, completed_at=plan.now_text, message=message))
+
+
+def _make_way(plan: ServicePlan, slots: Slots, made: Mapping[SlotKey, Task]) -> str:
+    """Stop the old tasks that keep their own replacements from a node, and return the reason. `made`: the update's task
+    in each slot."""
+    pairs = [(old, new) for key, new in made.items() for old in slots.get(key, ()) if old is not new and is_live(old)]
+    leaving = {old.id for old, new in pairs if is_live(new) and was_assigned(new)}
+    stuck = [(old, new) for old, new in pairs if is_unplaceable(new) and plan.is_outdated(old)]
+    blocked = [(old, new, why) for old, new in stuck if (why := obstacle(plan.tx, old, new))]
+    # Tasks without a node of their own all have the same choice of nodes, so one search answers for all.
+    if blocked and not plan.mode.is_per_node and finds_room_soon(plan.tx, blocked[0][1], leaving):
+        return ""
+    for old, _, _ in plan.while_room(blocked):
+        plan.desire(old, TaskState.SHUTDOWN)
+    return blocked[0][2] if blocked else ""
+
+
+def _annotate(plan: ServicePlan, status: UpdateStatus, wait: Wait | None, stop_first: str) -> UpdateStatus:
+    """Add to the update's message why it went stop-first, and what it waits for now."""
+    message = status.message.partition(f"; {WAITING}")[0]
+    if stop_first and STOP_FIRST not in message:
+        message += STOP_FIRST + stop_first
+    if wait is not None:
+        message += f"; {wait}"
+    if message != status.message and status.state in ACTIVE:
+        status = replace(status, message=message)
+        plan.change_service(update_status=status)
+    return status
 
 
 def _progress(plan: ServicePlan, made: Mapping[SlotKey, Task], delay: int, memory: UpdateMemory) -> tuple[int, int]:

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, ClassVar, Protocol
 
 from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.words import counted
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change, creations
@@ -155,7 +156,7 @@ class CoreLoop(SingleLoop):
         try:
             await self._store.update_in_parts(decisions, write)
         except ClusterError as error:
-            log.warning("%s: cannot store %d decisions; retrying: %s", self.NAME, len(decisions), error)
+            log.warning("%s: cannot store %s; retrying: %s", self.NAME, counted(len(decisions), "decision"), error)
             await asyncio.sleep(RETRY)
             await self._barrier()
             refused = {obj.id: obj for obj in decisions}

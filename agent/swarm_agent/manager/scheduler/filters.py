@@ -20,6 +20,7 @@ from swarm_agent.model import constraints
 from swarm_agent.model.encryption import can_encrypt, is_encrypted
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.specs import Mount, Placement, Platform, Resources
+from swarm_agent.model.words import counted
 
 from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports
@@ -175,7 +176,8 @@ def _not_available(node: Node) -> Iterator[str]:
 
 def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
     if demand.cpus and demand.cpus > info.cpus:
-        yield f"the task reserves {demand.cpus / 1e9:g} CPUs, but only {max(info.cpus, 0) / 1e9:g} are free"
+        spare = counted(max(info.cpus, 0) / 1e9, "is", "are")
+        yield f"the task reserves {counted(demand.cpus / 1e9, 'CPU')}, but only {spare} free"
     if demand.memory and demand.memory > info.memory:
         yield f"the task reserves {_size(demand.memory)} of memory, but only {_size(max(info.memory, 0))} are free"
     if demand.generic is None:
@@ -185,7 +187,7 @@ def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
     for kind, count in demand.generic.items():
         left = generic_resources.count(free.get(kind, 0))
         if count > left or kind not in free:
-            yield f"the task reserves {count} of resource {kind}, but only {left} are free"
+            yield f"the task reserves {count} of resource {kind}, but only {counted(left, 'is', 'are')} free"
 
 
 def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
@@ -202,7 +204,7 @@ def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
             yield f"host port {port}/{protocol} is already in use by task {holders[0]}"
     count, most = info.by_service[demand.service_id], demand.placement.max_replicas
     if most and count >= most:
-        yield f"the service allows {most} replicas per node, and the node already has {count}"
+        yield f"the service allows {counted(most, 'replica')} per node, and the node already has {count}"
 
 
 def _size(count: int) -> str:

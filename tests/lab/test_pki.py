@@ -353,7 +353,7 @@ def test_a_cluster_is_saved_lost_and_restored_elsewhere(managers, agents):
     ca, token = first.docker("swarm ca").out, first.docker("swarm join-token -q worker").out
     second.exec("head -c 32 /dev/urandom | base64 > /root/key")
     saved = second.exec(f"{CTL} snapshot save --key-file /root/key /root/cluster.snapshot").out
-    assert "1 services" in saved and second.exec("stat -c %a /root/cluster.snapshot").out == "600"
+    assert "1 service" in saved and second.exec("stat -c %a /root/cluster.snapshot").out == "600"
     refused = second.exec(f"SWARMCTL_PASSPHRASE=another-one {CTL} snapshot check /root/cluster.snapshot", check=False)
     assert refused.code == 1 and "wrong passphrase or key" in refused.err
     assert second.exec("grep -c very-hidden-word /root/cluster.snapshot || true").out == "0"

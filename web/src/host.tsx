@@ -3,7 +3,7 @@
 import { availability } from "./actions";
 import { Chart, Spark } from "./chart";
 import { type HostDetail, type Samples, useDetail } from "./detail";
-import { ago, bytes, duration, percent, rate } from "./format";
+import { ago, bytes, counted, duration, percent, rate } from "./format";
 import { type Host, type Task, compare, isWanted, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
 import { TaskState } from "./service";
@@ -81,9 +81,10 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
               of={[
                 ["Address", host.address],
                 ["System", host.os],
-                ["Size", `${host.cpus} CPUs, ${bytes(host.memory)}`],
+                ["Size", `${counted(host.cpus, "CPU")}, ${bytes(host.memory)}`],
                 ["Docker", host.engine],
-                ["Agent", host.agent],
+                ["Agent", host.version ? `${host.version} (build ${host.agent})` : host.agent],
+                ["Feature level", host.level ? String(host.level) : ""],
                 ["Certificate", detail?.certificate_expires ? `${duration(Date.parse(detail.certificate_expires) - now)} left` : ""],
                 ["Labels", labels.length ? labels.map((label) => <div key={label}>{label}</div>) : ""],
               ]}

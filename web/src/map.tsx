@@ -4,7 +4,7 @@
 // reaches the same tasks through their hosts and services.
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { count, duration, hue } from "./format";
+import { count, counted, duration, hue } from "./format";
 import { type Cluster, type Host, type Task, byName, isWanted, look, taskName } from "./model";
 import { Dot, Section, hostLink, serviceLink, still } from "./parts";
 
@@ -140,7 +140,7 @@ function Squares({ tasks, style }: { tasks: Task[]; style: (task: Task) => strin
   });
   return (
     <>
-      <span class="hidden">{tasks.length} tasks</span>
+      <span class="hidden">{counted(tasks.length, "task")}</span>
       <div class="tasks" aria-hidden="true" ref={box} style={{ height: Math.ceil(tasks.length / PER_LINE) * SIZE }} />
     </>
   );

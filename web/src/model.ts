@@ -15,6 +15,7 @@ export interface Summary {
   state: Level;
   text: string;
   problems: Problem[];
+  level?: number;
 }
 
 export interface Host {
@@ -28,6 +29,8 @@ export interface Host {
   memory: number;
   engine: string;
   agent: string;
+  version: string;
+  level: number;
   os: string;
   since: string;
 }

@@ -1,7 +1,7 @@
 // The first page: is all well, what is not and why, what runs where, and the services.
 
 import { useEffect, useRef, useState } from "preact/hooks";
-import { ago, count, shortImage } from "./format";
+import { ago, count, counted, shortImage } from "./format";
 import { HostMap } from "./map";
 import { type Cluster, type Port, type Problem, type Service, byName } from "./model";
 import { Dot, type PageProps, Section, Swatch, hostLink, serviceLink, still } from "./parts";
@@ -41,10 +41,8 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
 function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cluster }) {
   const [all, setAll] = useState(false);
   const shown = all ? summary.problems : summary.problems.slice(0, FIRST_PROBLEMS);
-  const size = (table: object, one: string) => {
-    const number = Object.keys(table).length;
-    return `${count(number)} ${one}${number === 1 ? "" : "s"}`;
-  };
+  const size = (table: object, one: string) => counted(Object.keys(table).length, one);
+  const versions = [...new Set(Object.values(nodes).map((host) => host.version || "without a version"))].sort();
   return (
     <div class="summary">
       <h1 class="state" aria-live="polite">
@@ -53,6 +51,7 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
       </h1>
       <p class="hint">
         {size(nodes, "host")}, {size(services, "service")}, {size(tasks, "task")}
+        {!!summary.level && ` · agent ${versions.join(" and ")}, feature level ${summary.level}`}
       </p>
       {shown.length > 0 && (
         <ul class="problems">

@@ -3,7 +3,7 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { deployment, restart, rollBack, runJob, scale, updateImage } from "./actions";
 import { type ServiceDetail, useDetail } from "./detail";
-import { ago, duration, local, shortImage } from "./format";
+import { ago, counted, duration, local, shortImage } from "./format";
 import { type Line, followLogs, merged } from "./logs";
 import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
@@ -19,7 +19,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
   const [shell, setShell] = useState<Task>();
   const problem = cluster.summary.problems.find((one) => one.id === service.id);
   const job = service.mode.endsWith("job");
-  const state = job ? `${service.running} of ${service.wanted} runs done or running` : `${service.running} of ${service.wanted} tasks run`;
+  const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
   return (
     <>
       <header class="title">
@@ -114,7 +114,7 @@ function Deployment({ detail, service, act, now }: Omit<Props, "cluster"> & { de
         <h2>
           {state.startsWith("rollback") ? "Rollback" : "Update"} {paused ? "paused" : "in progress"}
         </h2>
-        <div class="note">{update && `${update.done} of ${update.total} tasks, started ${ago(update.started, now)}`}</div>
+        <div class="note">{update && `${update.done} of ${counted(update.total, "task")}, started ${ago(update.started, now)}`}</div>
       </header>
       <progress max={update?.total || 1} value={update?.done ?? 0} aria-label="Updated tasks" />
       <p>{(!paused && update?.waits_for) || message}</p>
@@ -160,7 +160,7 @@ function Slots(props: Omit<Props, "act"> & { detail: ServiceDetail | undefined; 
             {earlier.length > 0 && (
               <details>
                 <summary>
-                  {earlier.length} earlier {earlier.length === 1 ? "task" : "tasks"}
+                  {counted(earlier.length, "earlier task")}
                 </summary>
                 <ol>
                   {earlier.map((old) => (

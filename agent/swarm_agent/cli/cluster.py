@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 from urllib.parse import quote
 
@@ -9,8 +10,10 @@ from rich.console import Console
 from rich.table import Column, Table
 
 from swarm_agent.model.extensions import REBALANCE
+from swarm_agent.model.words import counted
 
-from .client import Agent, CommandError, Commands, add_command, plain_table
+from .client import Agent, CommandError, Commands, NoAnswer, add_command, plain_table
+from .overlaps import show_overlaps
 
 NODES = 20  # maximum number of nodes that `explain` shows
 
@@ -42,22 +45,47 @@ def status(agent: Agent, console: Console) -> None:
     if not swarm.get("NodeID"):
         return
     console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
+    if levels := _optional(agent, "/swarm-agent/v1/level"):
+        console.print(
+            f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
+        )
     if not swarm.get("ControlAvailable"):
         managers = ", ".join(peer["Addr"] for peer in swarm.get("RemoteManagers") or [])
         console.print(f"role: worker; managers: {managers}")
-        return
-    console.print(nodes_table(agent))
-    console.print(services_table(agent))
+    else:
+        console.print(nodes_table(agent))
+        console.print(services_table(agent))
+    show_overlaps(agent, console)
+
+
+def _optional(agent: Agent, path: str) -> Any:
+    """The answer of a route that older agents lack; None if it is refused."""
+    try:
+        return agent.json(path)
+    except NoAnswer:
+        raise
+    except CommandError:
+        return None
 
 
 def nodes_table(agent: Agent) -> Table:
     """All nodes, managers first."""
-    table = Table("node", "address", "state", "availability", "manager", title="nodes", title_justify="left")
+    columns = ("node", "address", "state", "availability", "manager", "agent", "level")
+    table = Table(*columns, title="nodes", title_justify="left")
     for node in sorted(agent.json("/nodes"), key=lambda node: ("ManagerStatus" not in node, _hostname(node))):
         manager = node.get("ManagerStatus", {})
         role = "leader" if manager.get("Leader") else manager.get("Reachability", "")
         status, spec = node["Status"], node["Spec"]
-        table.add_row(_hostname(node), status.get("Addr", ""), status["State"], spec.get("Availability", ""), role)
+        about = node["Description"].get("Agent") or {}
+        table.add_row(
+            _hostname(node),
+            status.get("Addr", ""),
+            status["State"],
+            spec.get("Availability", ""),
+            role,
+            about.get("Version", ""),
+            str(about.get("FeatureLevel", "")),
+        )
     return table
 
 
@@ -68,11 +96,19 @@ def services_table(agent: Agent) -> Table:
         spec, status = service["Spec"], service.get("ServiceStatus", {})
         mode = next(iter(spec["Mode"]), "")
         counts = f"{status.get('RunningTasks', 0)}/{status.get('DesiredTasks', 0)}"
-        image = spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", "")
+        image = short_image(spec["TaskTemplate"].get("ContainerSpec", {}).get("Image", ""))
         update = service.get("UpdateStatus", {})
         progress = ": ".join(part for part in (update.get("State", ""), update.get("Message", "")) if part)
         table.add_row(spec["Name"], mode, counts, image, progress)
     return table
+
+
+def short_image(image: str) -> str:
+    """An image without its digest. If no tag says which build it is, the first 12 digits stay."""
+    name, _, digest = image.partition("@")
+    if digest and ":" in name.rpartition("/")[2]:
+        return name
+    return re.sub(r"(?<=:)([0-9a-f]{12})[0-9a-f]{52,}$", r"\1", image)
 
 
 def _hostname(node: dict[str, dict[str, str]]) -> str:
@@ -143,7 +179,7 @@ def rebalance(agent: Agent, console: Console, service: str, dry_run: bool, auto:
     one = len(moves) == 1
     word = "would be moved" if dry_run else "is being moved" if one else "are being moved, one at a time per service"
     nothing = "nothing to move now" if answer["LeftAlone"] else "all services are balanced"
-    console.print(f"{len(moves)} {'task' if one else 'tasks'} {word}" if moves else nothing)
+    console.print(f"{counted(len(moves), 'task')} {word}" if moves else nothing)
     for left in answer["LeftAlone"]:
         console.print(f"left alone: {left['Service']}: {left['Reason']}", soft_wrap=True)
 

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.table import Table
 
 from swarm_agent.identity.settings import SettingsError, load
+from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, plain_table
 
@@ -146,7 +147,7 @@ def notes(member: Mapping[str, Any]) -> str:
     if member["Flaps"] >= 0.1:
         parts.append(f"wrongly accused lately ({member['Flaps']:.1f})")
     if member["Version"] < member["Newest"]:
-        parts.append(f"{member['Newest'] - member['Version']} changes missing here")
+        parts.append(f"{counted(member['Newest'] - member['Version'], 'change')} missing here")
     return "; ".join(parts)
 
 
@@ -239,9 +240,11 @@ def matches(frontend: dict[str, Any], what: str) -> bool:
 
 def heading(report: dict[str, Any]) -> str:
     """Two lines: the balancer with its rule counts, then this host and the other hosts."""
-    counts = f"{report['rules']} iptables rules"
+    counts = counted(report["rules"], "iptables rule")
     if report["services"]:
-        counts += f", {report['services']} IPVS services with {report['destinations']} destinations"
+        counts += (
+            f", {counted(report['services'], 'IPVS service')} with {counted(report['destinations'], 'destination')}"
+        )
     others = sorted(address for node, address in report["hosts"].items() if node != report["node_id"])
     return (
         f"balancer: {report['balancer']} ({report['reason']}); {counts}\n"

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from rich.console import Console
 
+from swarm_agent.model.words import counted
 from swarm_agent.store.archive import ArchiveError, ArchiveHead, read
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
@@ -108,7 +109,7 @@ def show(path: Path, head: ArchiveHead, counts: dict[str, int], console: Console
     table.add_row("cluster", head.cluster_id)
     table.add_row("saved", f"{head.created} by {head.hostname}")
     table.add_row("log index", str(head.index))
-    table.add_row("holds", ", ".join(f"{count} {kind}s" for kind, count in counts.items() if count))
+    table.add_row("holds", ", ".join(counted(count, kind) for kind, count in counts.items() if count))
     console.print(table)
 
 

@@ -12,6 +12,7 @@ from swarm_agent.manager.events import Event
 from swarm_agent.manager.orchestrator.tasks import Cause, age_order, histories, predecessors
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
 from .schema import EventRow
@@ -62,7 +63,10 @@ def _of_service(name: str, action: str, about: dict[str, str]) -> Iterator[tuple
     if "image.new" in about:
         yield "deploy", f"{name} now uses the image {about['image.new'].partition('@')[0]}"
     if "replicas.new" in about and "replicas.old" in about:
-        yield "scale", f"{name} was scaled from {about['replicas.old']} to {about['replicas.new']} tasks"
+        yield (
+            "scale",
+            f"{name} was scaled from {about['replicas.old']} to {counted(int(about['replicas.new']), 'task')}",
+        )
     text = _UPDATES.get(about.get("updatestate.new", ""))
     if text:
         yield "deploy", text.format(name)

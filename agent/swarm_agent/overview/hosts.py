@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Node
+from swarm_agent.model.words import counted
 
 from .schema import HostRow, Problem
 
@@ -25,6 +27,8 @@ def host_of(node: Node) -> HostRow:
         memory=about.resources.memory_bytes,
         engine=about.engine.engine_version,
         agent=node.agent,
+        version=about.agent.version if about.agent is not None else "",
+        level=of_node(node),
         os="/".join(part for part in (about.platform.os, about.platform.architecture) if part),
         since=node.created_at if state == "ready" else node.updated_at,
     )
@@ -45,10 +49,11 @@ def quorum_problem(hosts: Iterable[HostRow], *, has_leader: bool) -> Problem | N
     needed = len(managers) // 2 + 1
     if not has_leader:
         text = "the managers have no leader: nothing can be changed, and this page may show an old state"
-        reason = f"{needed} of {len(managers)} managers must reach each other"
+        reason = f"{needed} of {counted(len(managers), 'manager')} must {'reach each other' if needed > 1 else 'be up'}"
         return Problem(kind="cluster", id="", name="cluster", text=text, reason=reason, severity="bad")
     if up < len(managers) and up <= needed:
         text = "if one more manager fails, nothing can be changed"
-        reason = f"{up} of {len(managers)} managers are up, and {needed} are needed"
+        reason = f"{up} of {counted(len(managers), 'manager')} {'is' if up == 1 else 'are'} up"
+        reason += f", and {counted(needed, 'is', 'are')} needed"
         return Problem(kind="cluster", id="", name="cluster", text=text, reason=reason)
     return None

@@ -24,15 +24,18 @@ class Problem(Shape, frozen=True):
 
 
 class Summary(Shape, frozen=True):
-    """The cluster in one sentence. `state`: ok, busy, warning or bad. `problems`: the worst first."""
+    """The cluster in one sentence. `state`: ok, busy, warning or bad. `problems`: the worst first.
+    `level`: its feature level."""
 
     state: str
     text: str
     problems: list[Problem] = []
+    level: int = 0
 
 
 class HostRow(Shape, frozen=True):
-    """A node. `role`: leader, manager or worker. `since`: when it joined, or was last changed if it is not ready."""
+    """A node. `role`: leader, manager or worker. `since`: when it joined, or was last changed if it is not ready.
+    `agent`, `version`, `level`: its agent's build, version and feature level."""
 
     id: str
     name: str
@@ -44,6 +47,8 @@ class HostRow(Shape, frozen=True):
     memory: int
     engine: str
     agent: str
+    version: str
+    level: int
     os: str
     since: str
 

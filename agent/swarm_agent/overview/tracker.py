@@ -9,9 +9,11 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
 from .events import rows_of_event, rows_of_node, rows_of_tasks
@@ -51,7 +53,7 @@ class OverviewTracker:
         for start in range(0, len(ids), BATCH_SIZE):
             self._refresh_services(view, ids[start : start + BATCH_SIZE], now)
             yield
-        self._summary = self._summarize(has_leader)
+        self._summary = self._summarize(view, has_leader)
 
     def state(self, now: int) -> Overview:
         """The full state."""
@@ -76,7 +78,7 @@ class OverviewTracker:
         nodes = self._refresh_nodes(view, node_ids)
         services, tasks = self._refresh_services(view, service_ids, now)
         events = self._record_events(view, changes, now)
-        summary = self._summarize(has_leader)
+        summary = self._summarize(view, has_leader)
         changed = summary != self._summary
         self._summary = summary
         if not (changed or nodes or services or tasks or events):
@@ -132,7 +134,7 @@ class OverviewTracker:
         self._events.extend(rows)
         return rows[::-1]
 
-    def _summarize(self, has_leader: bool) -> Summary:
+    def _summarize(self, view: Reader, has_leader: bool) -> Summary:
         managers = quorum_problem(self._nodes.values(), has_leader=has_leader)
         services = self._services.values()
         problems = [managers] if managers is not None else []
@@ -141,7 +143,9 @@ class OverviewTracker:
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"
-        return Summary(state=state, text=_sentence(len(services), busy, problems), problems=problems)
+        return Summary(
+            state=state, text=_sentence(len(services), busy, problems), problems=problems, level=levels.current(view)
+        )
 
 
 def _put(table: dict[str, T], id_: str, new: T | None) -> T | None:
@@ -156,7 +160,7 @@ def _sentence(services: int, busy: int, problems: Sequence[Problem]) -> str:
     """The cluster in one sentence."""
     if not problems:
         if busy:
-            return f"{_count(busy, 'service is', 'services are')} starting or being updated"
+            return f"{counted(busy, 'service is', 'services are')} starting or being updated"
         if services < 2:
             return "The service is running" if services else "The cluster is ready, and no services are declared"
         return f"All {services} services are running"
@@ -164,9 +168,5 @@ def _sentence(services: int, busy: int, problems: Sequence[Problem]) -> str:
     for kind, one, many in (("node", "host is down", "hosts are down"), ("service", "service needs", "services need")):
         count = sum(problem.kind == kind for problem in problems)
         if count:
-            parts.append(_count(count, one, many) + (" attention" if kind == "service" else ""))
+            parts.append(counted(count, one, many) + (" attention" if kind == "service" else ""))
     return " and ".join(parts) or problems[0].text[0].upper() + problems[0].text[1:]
-
-
-def _count(number: int, one: str, many: str) -> str:
-    return f"{number} {one if number == 1 else many}"

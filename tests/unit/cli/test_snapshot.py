@@ -71,7 +71,7 @@ def test_a_valid_snapshot_is_saved_with_mode_0600(serve, content, tmp_path, caps
     target = tmp_path / "saved"
     main(["--socket", serve(content), "snapshot", "save", str(target)])
     assert target.read_bytes() == content and target.stat().st_mode & 0o777 == 0o600
-    assert "1 clusters" in capsys.readouterr().out
+    assert "1 cluster" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("kind", ["cut", "short", "refused", "garbage"])

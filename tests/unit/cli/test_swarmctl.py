@@ -8,7 +8,9 @@ import threading
 
 import pytest
 
+from swarm_agent import __version__
 from swarm_agent.cli import cluster, image, network, snapshot, top, ui
+from swarm_agent.cli.cluster import short_image
 from swarm_agent.cli.main import main
 
 NODE = {
@@ -25,6 +27,7 @@ SERVICE = {
 ANSWERS = {
     "/info": {"Swarm": {"LocalNodeState": "active", "NodeID": "n1", "NodeAddr": "10.0.0.1", "ControlAvailable": True}},
     "/nodes": [NODE],
+    "/swarm-agent/v1/overlaps": [{"Vital": False, "Problem": "subnet A overlaps B", "Remedy": "remove network A"}],
     "/v1.41/services?status=true": [SERVICE],
     "/swarm-agent/v1/explain/web": {
         "Kind": "service",
@@ -87,7 +90,7 @@ def agent(tmp_path):
 def test_status_shows_nodes_and_services(agent, capsys):
     main(["--socket", str(agent), "status"])
     printed = capsys.readouterr().out
-    for word in ("host1", "drain", "leader", "web", "2/3", "whoami:1", "paused"):
+    for word in ("host1", "drain", "leader", "web", "2/3", "whoami:1", "paused", "warning: subnet A overlaps B"):
         assert word in printed
 
 
@@ -173,3 +176,25 @@ def test_help_keeps_the_layout_of_examples(verb, capsys):
 def test_a_command_gets_its_arguments_and_asks_the_agent(words: str) -> None:
     with pytest.raises(SystemExit, match="no agent at /nowhere"):
         main(["--socket", "/nowhere", *words.split()])
+
+
+def test_status_shows_versions_and_levels_but_no_digests(agent, capsys, monkeypatch):
+    described = {"Hostname": "host1", "Agent": {"Version": "7.8.9", "FeatureLevel": 4}}
+    monkeypatch.setitem(NODE, "Description", described)
+    monkeypatch.setitem(SERVICE["Spec"]["TaskTemplate"]["ContainerSpec"], "Image", "whoami:1@sha256:" + "a" * 64)
+    monkeypatch.setitem(ANSWERS, "/swarm-agent/v1/level", {"Agent": 4, "Cluster": 3})
+    main(["--socket", str(agent), "status"])
+    printed = capsys.readouterr().out
+    assert "feature level: cluster 3, this host's agent 4" in printed and "7.8.9" in printed
+    assert "whoami:1 " in printed and "sha256" not in printed
+
+
+@pytest.mark.parametrize("name", ["", "app@", "registry:5000/app@"])
+def test_an_image_without_a_tag_keeps_the_start_of_its_digest(name):
+    assert short_image(f"{name}sha256:{'a' * 64}") == f"{name}sha256:{'a' * 12}"
+
+
+def test_version(capsys):
+    with pytest.raises(SystemExit, match="0"):
+        main(["--version"])
+    assert capsys.readouterr().out == f"swarmctl {__version__}\n"

@@ -1,7 +1,8 @@
 """Plain containers on attachable cluster networks: /containers/create, /networks/{id}/connect and disconnect.
 
 When a request names a network that the engine does not have, the managers extend it to this host and assign an address.
-The request is then forwarded with the engine's name for the network and that address.
+The request is then forwarded with the engine's name for the network and that address. A mount of the engine's socket
+becomes one of the agent's, as for tasks.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from contextlib import AsyncExitStack
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.dataplane.attachments import Attachments, ReservedEndpoint
 from swarm_agent.management.management_client import RemoteError
@@ -18,6 +20,7 @@ from swarm_agent.model.addresses import is_ipv4
 from swarm_agent.model.base import read_json
 from swarm_agent.model.errors import BadRequest, ClusterError, Conflict
 from swarm_agent.worker.container_config import TASK_ID_LABEL
+from swarm_agent.worker.socket_mounts import redirected, wants_agent
 
 from .context import LocalContext
 from .engine_queries import overlay_of
@@ -36,12 +39,23 @@ def balancer(network: str) -> str:
 
 async def create_container(context: LocalContext) -> Response:
     """POST /containers/create, in a cluster or outside."""
+    context = replace(context, request=replace(context.request, body=_with_agent_socket(context)))
     attachments = context.node.attachments
-    return await (create(attachments, context) if attachments else context.forward())
+    return await (context.forward() if attachments is None else _create_attached(attachments, context))
 
 
-async def create(attachments: Attachments, context: LocalContext) -> Response:
-    """POST /containers/create. The reserved addresses are released again unless the engine creates the container."""
+def _with_agent_socket(context: LocalContext) -> bytes:
+    """The request's body with the agent's socket in place of the engine's. Raises BadRequest."""
+    body = _decode(context.request.body, _Create)
+    host, labels = body.get("HostConfig") or {}, body.get("Labels") or {}
+    if not wants_agent(labels) or not (host.get("Binds") or host.get("Mounts")):
+        return context.request.body
+    changed = redirected(host, context.engine.socket, context.node.settings.socket)
+    return context.request.body if changed == host else msgspec.json.encode({**body, "HostConfig": changed})
+
+
+async def _create_attached(attachments: Attachments, context: LocalContext) -> Response:
+    """Create a container on its cluster networks. Its addresses are released again unless the engine creates it."""
     request = context.request
     body = _decode(request.body, _Create)
     host = body.get("HostConfig") or {}
@@ -199,6 +213,7 @@ class _Create(msgspec.Struct):
     """The fields of a create request that the agent reads."""
 
     host: dict[str, Any] | None = msgspec.field(default=None, name="HostConfig")
+    labels: dict[str, Any] | None = msgspec.field(default=None, name="Labels")
     networking: _Networking | None = msgspec.field(default=None, name="NetworkingConfig")
 
 

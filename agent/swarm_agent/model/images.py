@@ -6,8 +6,6 @@ import msgspec
 
 from .transfers import Source, Ticket
 
-ImageTicket, ImageSource = Ticket, Source
-
 SHARING = "swarm.images"
 """The cluster label that controls image sharing. "off" disables it."""
 

@@ -17,10 +17,6 @@ class Ticket(msgspec.Struct, frozen=True, array_like=True):
     signature: bytes = b""
     kind: str = "image"
 
-    @property
-    def image(self) -> str:
-        return self.subject
-
 
 class Source(msgspec.Struct, frozen=True, array_like=True):
     """A host to download from."""

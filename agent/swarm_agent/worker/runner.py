@@ -15,6 +15,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 import msgspec
@@ -23,7 +24,7 @@ from swarm_agent.background import end, spawn
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
-from swarm_agent.model.errors import reason_of
+from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.specs import ContainerSpec
@@ -35,6 +36,7 @@ from .files import Confinement, FilesError, FileStore, MissingDependency, confin
 from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
+from .socket_mounts import redirected, wants_agent
 from .sockets import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
 
@@ -85,6 +87,7 @@ class RunnerContext:
     inspected: Callable[[Task, Container], Awaitable[None]]
     changed: Callable[[Runner], None]
     engine_lost: Callable[[], None]
+    agent_socket: Path | None
     # Set while the engine is reachable and all containers have been inspected since it connected.
     up: asyncio.Event = field(default_factory=asyncio.Event)
     secrets: dict[str, Secret] = field(default_factory=dict)
@@ -271,7 +274,7 @@ class Runner:
                 self._fail(str(error))
             else:  # after an agent restart, secrets arrive with the next session
                 await self._changed.wait()
-        except (PrepareError, FilesError, TemplateError) as error:
+        except (PrepareError, FilesError, TemplateError, BadRequest) as error:
             self._fail(str(error))
         except EngineRefusal as error:
             await self._engine_alive(error)
@@ -303,6 +306,8 @@ class Runner:
             networks=networks,
             resolvers=host.resolvers(task) if container_config.attaches(task) else (),
         )
+        if host.agent_socket is not None and wants_agent({**task.service_labels, **spec.labels}):
+            body["HostConfig"] = redirected(body["HostConfig"], host.engine.socket, host.agent_socket)
         if self.unwanted:
             raise _Interrupted
         try:

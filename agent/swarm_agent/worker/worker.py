@@ -81,6 +81,7 @@ class Worker:
             inspected=self.inspected,
             changed=self._changed,
             engine_lost=self._engine_lost,
+            agent_socket=self.agent_socket,
         )
         self._data_root = DATA_ROOT
         self._runners: dict[str, Runner] = {}

@@ -13,6 +13,7 @@ import pytest
 from aiohttp import web
 
 from swarm_agent.api.plain_containers import _endpoint
+from swarm_agent.identity.settings import Settings
 from swarm_agent.model.errors import NotFound, PermissionDenied
 from swarm_agent.model.objects import Network
 from swarm_agent.model.specs import NetworkSpec
@@ -106,6 +107,7 @@ async def door(engine: Engine, tmp_path: Path) -> AsyncIterator[Door]:
     async with open_door(tmp_path, tmp_path / "engine.sock") as door:
         door.node.local_state = "active"  # a worker
         door.node.attachments = Attachments()
+        door.node.settings = Settings()
         yield door
 
 
@@ -290,3 +292,32 @@ async def test_a_cluster_network_wins_over_a_local_id_that_starts_with_its_name(
     await door.call("POST", "/v1.41/containers/create", created("ff"))
     assert door.node.attachments.asked == ["ff"]
     assert engine.seen[0][1] == created("ff")  # the cluster has no such network, so the engine resolves the prefix
+
+
+AGENT = "/run/swarm-agent/docker.sock"
+OTHER_MOUNTS = {
+    "Binds": ["/var/run:/host", "/var/run/docker.sock", "/tmp/s:/var/run/docker.sock", 7],
+    "Mounts": [{"Type": "volume", "Source": "/run/docker.sock"}, {"Type": "bind", "Source": "run/docker.sock"}, None],
+}
+
+
+@pytest.mark.parametrize("in_cluster", [True, False])
+@pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/docker.sock", "//var/run/../run/docker.sock/"])
+async def test_a_mount_of_the_engines_socket_gives_the_agents(door: Door, engine: Engine, path, in_cluster) -> None:
+    def body(source: str) -> dict[str, Any]:
+        mount = {"Type": "bind", "Source": source, "Target": "/run/docker.sock"}
+        binds = [f"{source}:/var/run/docker.sock:ro", *OTHER_MOUNTS["Binds"]]
+        return {"Image": "x", "HostConfig": {"Binds": binds, "Mounts": [mount, *OTHER_MOUNTS["Mounts"]]}}
+
+    if not in_cluster:
+        door.node.local_state, door.node.attachments = "inactive", None
+    assert (await door.call("POST", "/containers/create", body(path)))[0] == 201
+    assert engine.seen == [("/containers/create", body(AGENT))]
+
+
+async def test_a_label_keeps_the_engines_socket(door: Door, engine: Engine) -> None:
+    body = {"Labels": {"swarm.task.socket": "engine"}, "HostConfig": {"Binds": ["/run/docker.sock:/s"]}}
+    await door.call("POST", "/containers/create", body)
+    refused = await door.call("POST", "/containers/create", {**body, "Labels": {"swarm.task.socket": "plain"}})
+    assert refused == (400, {"message": "label swarm.task.socket: 'plain' is not one of agent, engine"})
+    assert engine.seen == [("/containers/create", body)]

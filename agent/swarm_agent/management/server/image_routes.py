@@ -23,7 +23,7 @@ from swarm_agent.images.platforms import architecture, can_run
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
-from swarm_agent.model.errors import Forbidden
+from swarm_agent.model.errors import FailedPrecondition, Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.session import GetImage
@@ -160,8 +160,11 @@ class ImageRoutes:
         """Order these nodes to fetch an image. `outcome` reports the results."""
         for node_id in node_ids:
             self._ordered[reference, node_id] = ""
-            if not leading(self._manager).send(node_id, GetImage(reference=reference)):
-                self._ordered[reference, node_id] = "the node has no session with the leader"
+            try:
+                if not leading(self._manager).send(node_id, GetImage(reference=reference)):
+                    self._ordered[reference, node_id] = "the node has no session with the leader"
+            except FailedPrecondition as error:  # its agent is too old
+                self._ordered[reference, node_id] = error.description
 
     def outcome(self, reference: str) -> dict[str, str]:
         """The outcome of the order for this image, by node id: "done", an error, or "" while pending."""

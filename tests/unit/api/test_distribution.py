@@ -1,0 +1,166 @@
+"""GET /distribution: the registry decides what a tag means, and the user is told when a copy stands in."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from typing import Any
+
+import pytest
+from aiohttp import web
+
+from swarm_agent.api import images
+from tests.unit.api.kit import open_door
+
+PRIVATE, HUB, BARE = "reg.example:5000/app:1", "team/app:1", "app:1"
+ID, OLD, NEW = (f"sha256:{digit * 64}" for digit in "123")
+RESOLVED = 200, {"Descriptor": {"digest": NEW}, "Platforms": [{"architecture": "arm64", "os": "linux"}]}
+LIMITED = 429, {"message": "toomanyrequests: You have reached your pull rate limit"}
+BROKEN = 500, {"message": "received unexpected HTTP status: 500 Internal Server Error"}
+DENIED = 401, {"message": "unauthorized: authentication required"}
+ABSENT = 404, {"message": "manifest unknown: manifest unknown"}
+DOWN = 500, {"message": 'Get "https://reg.example:5000/v2/": dial tcp 10.1.1.9:5000: connect: connection refused'}
+
+
+def copy_of(name: str, kind: str) -> dict[str, Any]:
+    """What the engine says about its image."""
+    repository = name.rpartition(":")[0]
+    containerd = {"RepoDigests": [f"{repository}@{ID}"]}
+    return {"Id": ID, "Architecture": "amd64", "Os": "linux"} | {
+        "built": {},
+        "tagged": {"RepoDigests": [f"alpine@{OLD}"]},
+        "pulled": {"RepoDigests": [f"{repository}@{OLD}"]},
+        "containerd": containerd,
+        "containerd built": containerd | {"Identity": {"Build": [{"Ref": "x"}]}},
+        "containerd pulled": containerd | {"Identity": {"Pull": [{"Repository": repository}]}},
+    }[kind]
+
+
+@dataclass
+class RegistryEngine:
+    """An engine with one image, in front of a registry."""
+
+    image: dict[str, Any] | None = None
+    answer: tuple[int, Any] = RESOLVED
+    delay: float = 0
+    credentials: list[str | None] = field(default_factory=list)
+
+    async def handle(self, request: web.Request) -> web.Response:
+        if "/distribution/" in request.path:
+            self.credentials.append(request.headers.get("X-Registry-Auth"))
+            await asyncio.sleep(self.delay)
+            return web.json_response(self.answer[1], status=self.answer[0])
+        if request.path.startswith("/images/") and self.image is None:
+            return web.json_response({"message": "No such image"}, status=404)
+        return web.json_response(self.image)
+
+
+@pytest.fixture
+async def world(tmp_path):
+    engine = RegistryEngine()
+    runner = web.ServerRunner(web.Server(engine.handle, handler_cancellation=True), shutdown_timeout=0.1)
+    await runner.setup()
+    await web.UnixSite(runner, str(tmp_path / "engine.sock")).start()
+    async with open_door(tmp_path, tmp_path / "engine.sock") as door:
+        await door.call("POST", "/swarm/init", {})
+        yield door, engine
+    await runner.cleanup()
+
+
+def service(image: str, name: str = "app", **task: Any) -> dict[str, Any]:
+    return {"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": image}, **task}}
+
+
+async def test_the_registry_gets_the_credentials_and_wins_over_a_copy(world):
+    door, engine = world
+    engine.image = copy_of(PRIVATE, "built")
+    assert await door.call("GET", f"/distribution/{PRIVATE}/json", headers={"X-Registry-Auth": "c2VjcmV0"}) == RESOLVED
+    assert engine.credentials == ["c2VjcmV0"]
+
+
+@pytest.mark.parametrize(("name", "kind"), [(PRIVATE, "built"), (HUB, "built"), (BARE, "pulled"), (BARE, "containerd")])
+async def test_a_slow_registry_is_awaited(world, monkeypatch, name, kind):
+    door, engine = world
+    monkeypatch.setattr(images, "LOCAL_TIMEOUT", 0.001)
+    engine.image, engine.delay = copy_of(name, kind), 0.05
+    assert await door.call("GET", f"/distribution/{name}/json") == RESOLVED
+
+
+async def test_a_local_build_does_not_wait_for_docker_hub(world, monkeypatch):
+    door, engine = world
+    monkeypatch.setattr(images, "LOCAL_TIMEOUT", 0.001)
+    engine.image, engine.delay = copy_of(BARE, "built"), 3600
+    _, body = await door.call("GET", "/distribution/app:1/json")
+    assert (body["Descriptor"]["digest"], body["StandIn"], body["Warnings"]) == (ID, "built", [])
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "answer"),
+    [
+        *(
+            (PRIVATE, kind, answer)
+            for kind in ("pulled", "containerd pulled")
+            for answer in (LIMITED, BROKEN, DENIED, ABSENT)
+        ),
+        *((PRIVATE, "containerd", answer) for answer in (LIMITED, BROKEN, DENIED)),
+        (BARE, "pulled", LIMITED),
+        (BARE, "containerd", LIMITED),
+        (HUB, "pulled", DENIED),
+    ],
+)
+async def test_a_pulled_copy_does_not_hide_the_registrys_refusal(world, name, kind, answer):
+    door, engine = world
+    engine.image, engine.answer = copy_of(name, kind), answer
+    assert await door.call("GET", f"/distribution/{name}/json") == answer
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "answer", "digest", "warned"),
+    [
+        (BARE, "built", DENIED, ID, False),
+        (BARE, "built", DOWN, ID, False),
+        (BARE, "containerd", DENIED, ID, False),
+        (HUB, "built", DENIED, ID, False),
+        (HUB, "containerd built", DENIED, ID, False),
+        (HUB, "containerd", DENIED, ID, True),
+        (PRIVATE, "tagged", ABSENT, ID, False),
+        (PRIVATE, "built", DENIED, ID, True),
+        (PRIVATE, "built", DOWN, ID, True),
+        (PRIVATE, "pulled", DOWN, OLD, True),
+        (PRIVATE, "containerd pulled", DOWN, ID, True),
+    ],
+)
+async def test_when_a_copy_stands_in(world, name, kind, answer, digest, warned):
+    door, engine = world
+    engine.image, engine.answer = copy_of(name, kind), answer
+    status, body = await door.call("GET", f"/distribution/{name}/json")
+    assert (status, body["Descriptor"]["digest"], bool(body["Warnings"])) == (200, digest, warned)
+    assert body["Platforms"] == [{"architecture": "amd64", "os": "linux"}]
+
+
+async def test_the_create_and_update_that_follow_repeat_the_warning(world):
+    door, engine = world
+    engine.image, engine.answer = copy_of(PRIVATE, "pulled"), DOWN
+    spec = service(f"{PRIVATE}@{OLD}")
+    [warning] = (await door.call("GET", f"/distribution/{PRIVATE}/json"))[1]["Warnings"]
+    assert "connection refused" in warning and "may be outdated" in warning
+    assert (await door.call("POST", "/services/create", service("other", "other")))[1]["Warnings"] is None
+    status, created = await door.call("POST", "/services/create", spec)
+    assert (status, created["Warnings"]) == (201, [warning])
+
+    async def update() -> Any:
+        version = (await door.call("GET", "/services/app"))[1]["Version"]["Index"]
+        return (await door.call("POST", f"/services/app/update?version={version}", spec))[1]["Warnings"]
+
+    assert await update() is None
+    await door.call("GET", f"/distribution/{PRIVATE}/json")
+    assert await update() == [warning]
+
+
+async def test_a_service_keeps_its_platforms_while_the_registry_is_down(world):
+    door, engine = world
+    engine.image, engine.answer = copy_of(PRIVATE, "pulled"), DOWN
+    both = [{"Architecture": name, "OS": "linux"} for name in ("amd64", "arm64")]
+    await door.call("POST", "/services/create", service(f"{PRIVATE}@{OLD}", Placement={"Platforms": both}))
+    _, body = await door.call("GET", f"/distribution/{PRIVATE}/json")
+    assert [one["architecture"] for one in body["Platforms"]] == ["amd64", "arm64"]

@@ -23,7 +23,7 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import overlaps, times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest
-from swarm_agent.model.extensions import read_duration
+from swarm_agent.model.extensions import DEPENDS_ON, read_duration
 from swarm_agent.model.objects import Config, Network, Node, Secret, Service, Stored, Task
 from swarm_agent.model.requests import NetworkCreateRequest
 from swarm_agent.model.specs import ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, SwarmSpec, TaskSpec
@@ -202,6 +202,8 @@ def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
 def _is_desired(task: Task) -> bool:
     """Whether a task of a global service or job should run, or still has to complete."""
     wanted = task.desired_state
+    if wanted is TaskState.READY:  # it may wait for another service; 0/0 would look like success
+        return DEPENDS_ON in task.service_labels
     return wanted is TaskState.RUNNING or (wanted is TaskState.COMPLETE and task.status.state is not TaskState.COMPLETE)
 
 

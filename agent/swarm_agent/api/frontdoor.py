@@ -27,7 +27,6 @@ from . import http1, routes
 from .context import LocalContext, LocalHandler
 from .engine_queries import EngineClient
 from .http1 import RequestHead
-from .listener import listen as listen
 from .message import Request, Response, Stream, error_response, failure, parse_query
 from .proxy import hang_up, linger, splice
 from .remote import RemoteContainers, RemoteTarget

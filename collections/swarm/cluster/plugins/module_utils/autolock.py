@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import os
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 
 LOCKED_BLOCK = b"-----BEGIN LOCKED KEY-----"
 KEY_PREFIX = "SWMKEY-1-"
+NOT_LOCKED = 409
 
 
 class UnlockError(Exception):
@@ -52,10 +53,12 @@ def is_locked(client: Client) -> bool:
 
 
 def unlock(client: Client, key: str) -> None:
-    """Unlock the manager. Raises UnlockError."""
+    """Unlock the manager if it is locked. Raises UnlockError."""
     try:
         client.post("/swarm/unlock", {"UnlockKey": key})
     except ClientError as error:
+        if isinstance(error, ApiError) and error.status == NOT_LOCKED:
+            return
         raise UnlockError(
             f"This manager is locked, and unlocking it failed: {error}. Check swarm_unlock_key, or run this on the "
             "host: docker --context swarm swarm unlock"

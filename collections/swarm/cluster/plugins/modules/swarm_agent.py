@@ -182,7 +182,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.pageunit import Page
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
 
 STATE_DIR = "/var/lib/swarm-agent"
-UNLOCKED = "unlocked the manager"
 
 
 class TextFile:
@@ -329,6 +328,10 @@ class Installation:
             stale_files=[file.path for file in self.files if file.differs],
         )
         self.plan = plan(version, self.found)
+        self.autolock = autolock.locks_on_restart(setting(module, "state_dir", STATE_DIR))
+        self.unlocks = bool(
+            self.autolock and params["unlock_key"] and state["active"] and autolock.is_locked(self.client)
+        )
 
     def result(self):
         """The module's result if everything is carried out."""
@@ -344,17 +347,17 @@ class Installation:
         if created:
             actions += created
             diff.append({"before": {}, "after": {"contexts": created}})
-        if self.module.params["unlock_key"] and self.found.active and autolock.is_locked(self.client):
-            actions.append(UNLOCKED)
+        if self.unlocks:
+            actions.append("unlocked the manager")
         return {"changed": bool(actions), "version": self.version, "previous": previous, "actions": actions,
                 "diff": diff, "deferred": False}  # fmt: skip
 
     def unlock_key(self, before):
-        """The key that the restarted agent needs; "" if it needs none. Raises UnlockError."""
+        """The key that the agent needs afterwards; "" if it needs none. Raises UnlockError."""
+        if not self.autolock or not (self.plan.restart or self.unlocks):
+            return ""
         given = self.module.params["unlock_key"] or ""
         if before == INACTIVE or before[0] == "locked":
-            return given
-        if not autolock.locks_on_restart(setting(self.module, "state_dir", STATE_DIR)):
             return given
         key = autolock.key_for_restart(self.client, given)
         self.module.no_log_values.add(key)
@@ -390,7 +393,7 @@ class Installation:
         if self.plan.restart:
             takes_socket = agent_units.takes_socket(self.home.path, self.version)
             self.units.restart(keep_socket=self.socket_is_held and takes_socket)
-        if key and autolock.is_locked(self.client):
+        if key:
             autolock.unlock(self.client, key)
         contexts.ensure(self.module.params["context"], True, check=False)
         self.page.apply(actions)

@@ -7,11 +7,14 @@ Layout: linux/netlink.h, linux/genetlink.h. Blocking; runs in a worker thread.
 
 from __future__ import annotations
 
+import ctypes
+import errno
 import os
 import socket
 import struct
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple, Self
 
 REPLACE, EXCLUSIVE, CREATE = 0x100, 0x200, 0x400  # flags of a message that creates something
@@ -22,6 +25,7 @@ _CONTROL_FAMILY, _GET_FAMILY = 16, 3
 _FAMILY_ID, _FAMILY_NAME = 1, 2
 _BATCH = 64  # messages per send; their acknowledgements must fit into the default receive buffer
 _FAMILIES = {4: socket.AF_INET, 16: socket.AF_INET6}  # by the length of an address
+_CLONE_NEWNET = 0x40000000
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 
@@ -120,6 +124,22 @@ class NetlinkSocket:
         self._sequence += 1
         kind, own_flags, body = message
         return _HEADER.pack(16 + len(body), kind, own_flags | flags | _REQUEST, self._sequence, 0) + body
+
+
+def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket.socket:
+    """Create a socket in a process's network namespace. Raises OSError, also if that is our own namespace."""
+
+    def create() -> socket.socket:
+        with open(f"/proc/{pid}/ns/net") as namespace:
+            if os.fstat(namespace.fileno()).st_ino == os.stat("/proc/self/ns/net").st_ino:
+                raise OSError(errno.EINVAL, f"process {pid} has no network namespace of its own")
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace of process {pid}")
+        return socket.socket(family, kind, protocol)
+
+    # Use a thread of its own, because the thread stays in the other namespace.
+    with ThreadPoolExecutor(1, f"namespace of {pid}") as pool:
+        return pool.submit(create).result()
 
 
 def _error(body: bytes) -> OSError | None:

@@ -26,7 +26,7 @@ DAMAGES = {
     "mesh link down": ["ip link set swmesh down"],
     "neighbours lost": ["ip neigh flush dev swmesh nud permanent"],
     "routes lost": ["ip route flush table 1937178624"],
-    "rules lost": [*["ip rule del priority 1073"] * 3, "ip rule del priority 32800"],
+    "rules lost": [f"ip rule del priority {priority}" for priority in (1074, 1075, 1077, 1077, 1078, 32800)],
     "vxlan deleted": ["ip link del swv-ingress"],
     "reverse path filter set": ["sysctl -qw net.ipv4.conf.swmesh.rp_filter=1"],
 }
@@ -82,7 +82,7 @@ def missing_parts(host: Host) -> list[str]:
         "swv-ingress",
         "swv-net1",
         "swmesh",
-        "0x8000 lookup 1937178624",
+        "0x8000/0xff00c000 lookup 1937178624",
         "from all lookup 1937178624",
         ":SWARM-PUBLISH",
         "PERMANENT",

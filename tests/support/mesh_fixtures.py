@@ -10,12 +10,10 @@ from swarm_agent.network.kernel import ipvs
 from tests.support.network_bed import Bed, Container, Host
 
 LACKING = {"iptables": "", "ipvs": ipvs.available()}
+BALANCERS = [pytest.param(name, marks=pytest.mark.skipif(bool(why), reason=why)) for name, why in LACKING.items()]
 
 
-@pytest.fixture(
-    scope="module",
-    params=[pytest.param(name, marks=pytest.mark.skipif(bool(why), reason=why)) for name, why in LACKING.items()],
-)
+@pytest.fixture(scope="module", params=BALANCERS)
 def made(request: pytest.FixtureRequest) -> Iterator[Bed]:
     """A bed for each balancer that this kernel has."""
     with Bed(balancer=request.param) as bed:

@@ -32,6 +32,7 @@ from tests.support.waiting import PATIENCE
 
 HERE = Path(__file__).parent
 ROOT = HERE.parent.parent
+PREVIOUS, OLD_HOST = "9ae54e9f", "tests/lab/network_host.py"  # the commit of release 0.4, and its network_host.py
 SAMPLE = 60  # this many random choices miss one of three tasks less than once in a billion runs
 
 SERVER = """
@@ -125,6 +126,20 @@ def run(command: str, check: bool = True, timeout: float = 60) -> str:
     return result.stdout
 
 
+def previous_release() -> Path:
+    """The sources of the previous release's agent, from the history."""
+    tree = ROOT / ".cache" / f"network-{PREVIOUS}"
+    if not tree.exists():
+        tree.parent.mkdir(exist_ok=True)
+        made = tempfile.mkdtemp(dir=tree.parent)
+        archive = subprocess.run(
+            ["git", "archive", PREVIOUS, "agent", OLD_HOST], cwd=ROOT, capture_output=True, check=True
+        )
+        subprocess.run(["tar", "-x", "-C", made], input=archive.stdout, check=True)
+        os.rename(made, tree)
+    return tree
+
+
 @dataclass
 class Container:
     namespace: str
@@ -145,6 +160,11 @@ class Host:
     @property
     def namespace(self) -> str:
         return self.bed.prefix + self.name
+
+    @property
+    def bus(self) -> Path:
+        """The socket of its system bus, if a test starts one."""
+        return Path(self.bed.folder, f"{self.name}.bus")
 
     def command(self, text: str) -> str:
         assert self.process.stdin and self.process.stdout
@@ -189,7 +209,17 @@ class Bed:
     SUBNETS = {"ingress": "10.0.0", "net1": "10.0.1", "dual": "10.0.2"}
     DUAL = DualStack("10.0.2.0/24", "fd00:2::/64")
 
-    def __init__(self, hosts: int = 3, balancer: str = "auto", encrypted: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        hosts: int = 3,
+        balancer: str = "auto",
+        encrypted: Sequence[str] = (),
+        first: int = 1,
+        tree: Path | None = None,
+    ) -> None:
+        """`first`: the last byte of h1's address. `tree`: the sources of the agents, if not this checkout's."""
+        self.tree = tree
+        self._first = first
         self.balancer = balancer
         self.encrypted = encrypted
         self.keys: dict[str, str] = {}  # overrides the WireGuard key that a host announces
@@ -240,7 +270,7 @@ class Bed:
         return namespace
 
     def _host(self, number: int) -> Host:
-        name, address = f"h{number}", f"10.99.0.{number}"
+        name, address = f"h{number}", f"10.99.0.{self._first + number - 1}"
         self.machine(name, address)
         # Like a host with Docker's firewall: nothing is forwarded that no rule accepts.
         self._in(name, "sysctl -qw net.ipv4.ip_forward=1", "iptables -P FORWARD DROP", "ip6tables -P FORWARD DROP")
@@ -272,7 +302,7 @@ class Bed:
             [
                 *f"ip netns exec {self.prefix}{name}".split(),
                 sys.executable,
-                str(HERE / "network_host.py"),
+                str(self.tree / OLD_HOST if self.tree else HERE / "network_host.py"),
                 name,
                 address,
                 "",
@@ -283,7 +313,8 @@ class Bed:
             stdout=subprocess.PIPE,
             text=True,
             env={
-                "PYTHONPATH": str(ROOT / "agent"),
+                "PYTHONPATH": str((self.tree or ROOT) / "agent"),
+                "DBUS_SYSTEM_BUS_ADDRESS": f"unix:path={self.folder}/{name}.bus",
                 "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
                 "PATIENCE": str(PATIENCE),
             },
@@ -340,10 +371,13 @@ class Bed:
         for index, network in enumerate(networks):
             address = f"{self.SUBNETS[network]}.{number}"
             link = f"eth{index}"
-            run(f"ip -n {namespace} link add {link} type veth peer name {name}-{index} netns {host.namespace}")
+            mtu = 1390 if network in self.encrypted else 1450
+            run(
+                f"ip -n {namespace} link add {link} type veth peer name {name}-{index} mtu {mtu} netns {host.namespace}"
+            )
             self._in(
                 name,
-                f"ip link set {link} address {mac_of(address)} mtu {1390 if network in self.encrypted else 1450}",
+                f"ip link set {link} address {mac_of(address)} mtu {mtu}",
                 f"ip addr add {address}/24 dev {link}",
                 f"ip link set {link} up",
                 f"ip route replace default via {host.own[network].partition('/')[0]}",

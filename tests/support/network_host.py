@@ -19,10 +19,11 @@ from pathlib import Path
 
 import msgspec
 
+from swarm_agent import resolvers
 from swarm_agent.network import reconciler as driver
 from swarm_agent.network.kernel import wireguard
 from swarm_agent.network.plan.state import EngineNetwork
-from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.network.plan.tables import HeldPort, NetworkTables, NetworkUnavailable
 from swarm_agent.network.reconciler import NetworkReconciler
 
 
@@ -60,9 +61,12 @@ class BridgeMaker:
     async def remove(self, network: EngineNetwork, force: bool) -> None:
         self._networks.pop(network.network_id, None)
         self._path.write_bytes(msgspec.json.encode(self._networks))
-        for rule in firewall(network):
-            await asyncio.to_thread(subprocess.run, ["iptables", *rule.format("-D").split()], check=True)
+        for rule in firewall(network):  # a test may have flushed it
+            await asyncio.to_thread(subprocess.run, ["iptables", *rule.format("-D").split()], capture_output=True)
         await asyncio.to_thread(subprocess.run, ["ip", "link", "del", network.bridge], check=True)
+
+    async def evict(self, network: EngineNetwork) -> None:
+        await self.remove(network, force=True)
 
     async def close(self) -> None:
         pass
@@ -79,6 +83,9 @@ def firewall(network: EngineNetwork) -> list[str]:
 async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str = "", balancer: str = "auto") -> None:
     engine = None if engine_socket else BridgeMaker(Path(f"{memory}.networks"))
     scratch = tempfile.TemporaryDirectory()
+    # A namespace shares the machine's files, but not its DNS servers.
+    resolvers.RESOLV_CONF = resolvers.RESOLVED_CONF = Path(f"{memory or scratch.name}.resolv.conf")
+    resolvers.of_engine = list
     manager = NetworkReconciler(
         node_id=node_id,
         underlay=underlay,
@@ -86,6 +93,7 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
         engine_socket=engine_socket,
         tables_file=Path(memory or f"{scratch.name}/tables"),
         balancer=balancer,
+        held=(HeldPort("udp", 7953, "127.0.0.1"),),
     )
     await manager.start()
     loop = asyncio.get_running_loop()
@@ -97,7 +105,10 @@ async def main(node_id: str, underlay: str, engine_socket: str = "", memory: str
                 applied = await manager.wait_applied(manager.update(tables), 60)
                 print("applied" if applied else f"not applied: {'; '.join(manager.failures)}", flush=True)
             case "attach":
-                print(await manager.attach(argument), flush=True)
+                try:
+                    print(await manager.attach(argument), flush=True)
+                except NetworkUnavailable as error:
+                    print(error, flush=True)
             case "repairs":
                 print(manager.counters["repairs"], flush=True)
             case "key":

@@ -23,18 +23,23 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
+from tests.support.network_bed import previous_release
+
 ROOT = Path(__file__).resolve().parents[2]
 FOLDER = ROOT / ".cache" / "kernel"  # `lab down` removes .lab
 NEEDED = ("swarm-agent", "pytest", "pytest-asyncio", "pytest-timeout", "hypothesis", "scapy")
 TREE = ("agent", "tests", "pyproject.toml")
 TESTS = (
-    "test_network_mesh.py",
-    "test_network_repair.py",
-    "test_data_path_guard.py",
-    "test_wire.py",
-    "test_encrypted_network.py",
-    "test_conntrack.py",
-    "test_network_ipv6.py",
+    "kernel/host_wide.py",
+    "lab/test_network_other_programs.py",
+    "lab/test_network_host_safety.py",
+    "lab/test_network_mesh.py",
+    "lab/test_network_repair.py",
+    "lab/test_data_path_guard.py",
+    "lab/test_wire.py",
+    "lab/test_encrypted_network.py",
+    "lab/test_conntrack.py",
+    "lab/test_network_ipv6.py",
 )
 PACKAGES = "usr/local/lib/python3.11/dist-packages"  # on the default search path of Debian's Python
 PATIENCE = 20
@@ -88,6 +93,7 @@ def copy() -> None:
         for name in listed.stdout.splitlines():
             if (ROOT / name).is_file():
                 archive.add(ROOT / name, f"root/tree/{name}")
+        archive.add(previous_release(), f"root/tree/{previous_release().relative_to(ROOT)}")
     assert unpack.stdin is not None
     unpack.stdin.close()
     if unpack.wait():
@@ -98,7 +104,7 @@ def main(arguments: list[str]) -> int:
     if sys.version_info[:2] != (3, 11):
         raise SystemExit(f"compiled packages are copied to Debian's Python 3.11; this is {sys.version.split()[0]}")
     named = any(argument.startswith("tests/") for argument in arguments)
-    chosen = ["-v", *arguments, *([] if named else [f"tests/lab/{name}" for name in TESTS])]
+    chosen = ["-v", *arguments, *([] if named else [f"tests/{name}" for name in TESTS])]
     try:
         playbook("lab_state=present")
         copy()

@@ -23,7 +23,7 @@ import msgspec
 
 from swarm_agent.background import end
 from swarm_agent.dns.service import DnsService
-from swarm_agent.gossip import Alive, GossipNode, Guest
+from swarm_agent.gossip import Alive, GossipNode, Guest, State
 from swarm_agent.identity.addresses import is_here, source_address, split_host_port
 from swarm_agent.identity.settings import Settings
 from swarm_agent.identity.state import SavedState
@@ -34,13 +34,16 @@ from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
 from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
+from swarm_agent.network.plan.names import DNS_PORT
 from swarm_agent.network.plan.tables import NetworkTables, own_peer_rows
 from swarm_agent.network.reconciler import NetworkReconciler, has_leftovers
 from swarm_agent.network.report import MeshReport
+from swarm_agent.network.rescue import keep_reachable
 from swarm_agent.pki.row_signatures import is_member, is_signed
 
 from .consumers import Consumers, Subscription, Update
 from .container_names import ContainerNames
+from .own_addresses import held_ports, manager_addresses
 
 R = TypeVar("R", EndpointRow, PeerRow)
 
@@ -87,6 +90,7 @@ class DataPlane:
         self.parts: Parts | None = None
         self._started = asyncio.Event()
         self._starting: asyncio.Task[None] | None = None
+        self._rescuing: asyncio.Task[None] | None = None
         self._welcome = _NO_WELCOME
         self._endpoints = TrustedRows(ENDPOINTS, decode_endpoint)
         self._peers = TrustedRows(PEERS, decode_peer)
@@ -124,6 +128,12 @@ class DataPlane:
 
     # --- start and stop ----------------------------------------------------------------------------------------------
 
+    def start(self) -> None:
+        """Until the parts have started, remove the networks that keep this host from reaching the managers."""
+        if self._starting is None and self._rescuing is None:
+            work = keep_reachable(str(self._settings.engine_socket), manager_addresses(self._state.managers))
+            self._rescuing = asyncio.create_task(work, name="data-plane-rescue")
+
     def welcome(self, message: Welcome) -> None:
         """Apply the networks, keys and gossip seeds from the leader. The first message starts all parts."""
         self._welcome = message
@@ -136,8 +146,9 @@ class DataPlane:
             self._starting = asyncio.create_task(self._start(), name="data-plane-start")
 
     async def _start(self) -> None:
+        await end(self._rescuing)
         gossip, network = await self._bring_up()
-        dns = DnsService(loopback_port=self._settings.dns_port, others=self.names.upstreams_of)
+        dns = DnsService(loopback_port=self._settings.dns_port, listen_port=DNS_PORT, others=self.names.upstreams_of)
         self.parts = Parts(gossip, network, dns)
         self._subscribe(KERNEL, network.update)
         self._subscribe(
@@ -193,13 +204,14 @@ class DataPlane:
             data_path_port=self._welcome.data_path_port,
             engine_socket=str(self._settings.engine_socket),
             balancer=self._settings.balancer,
+            held=held_ports(self._state, self._settings),
             on_applied=self._applied,
             tables_file=self._tables_file,
         )
 
     async def stop(self, *, leave: bool) -> None:
         """Stop all parts. With `leave`, notify the cluster and remove the agent's network state from the kernel."""
-        await end(self._starting)
+        await end(self._starting, self._rescuing)
         parts, self.parts = self.parts, None
         self._started.clear()
         self.consumers.discard()
@@ -211,7 +223,7 @@ class DataPlane:
             return
         if leave:
             await parts.gossip.leave()
-        await parts.dns.close()
+        await parts.dns.close(leave=leave)
         await parts.gossip.stop()
         if leave:
             await parts.network.remove_all()
@@ -342,7 +354,8 @@ class DataPlane:
         token = gossip.snapshot()
         own, key = self._state.node_id, self._welcome.row_key
         peers = self.names.peers = self._peers.read(gossip, own, key)
-        live = {member.id: member for member in gossip.members() if member.state.live}
+        members = [member for member in gossip.members() if member.state is not State.LEFT]
+        live = {member.id: member for member in members if member.state.live}
         hosts = {owner: peer.underlay for owner, peer in peers if peer.underlay and owner in live}
         if not key:  # agents before 0.4 announce their address only in the member metadata
             hosts = {id_: decode_meta(member.meta)[0] or member.host for id_, member in live.items()} | hosts
@@ -353,6 +366,7 @@ class DataPlane:
             hosts=hosts,
             endpoints=[(owner, published_here(row, self._welcome.node)) for owner, row in rows],
             peers=peers,
+            members={one.host: f"node {one.id}" for one in members} | manager_addresses(self._welcome.managers),
         )
         self.consumers.update(tables, partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)

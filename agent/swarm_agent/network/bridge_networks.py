@@ -6,7 +6,10 @@ another engine network already has that name, the cluster network's id is used i
 
 from __future__ import annotations
 
+import json
+import logging
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
@@ -16,10 +19,13 @@ from .plan.names import NETWORK_LABEL
 from .plan.state import EngineNetwork
 from .plan.tables import MTU_OPTION
 
+log = logging.getLogger("swarm.network")
+
 TIMEOUT = 10.0  # seconds; creating a network takes about 0.1 s
 LIST_TIMEOUT = 1.0  # short, because listing is frequent and must not delay kernel updates
 PAUSE = 3.0  # seconds to wait before calling an unresponsive engine again
 NAME_TIMEOUT = 10.0  # seconds; the default stop grace period of a container
+_TASK_LABEL = "com.docker.swarm.task.id"
 _BRIDGE_NAME = "com.docker.network.bridge.name"
 
 
@@ -57,6 +63,15 @@ class EngineNetworks(EngineHttp):
             if error.status != 404:
                 raise
 
+    async def evict(self, network: EngineNetwork) -> None:
+        """Remove a network at once. Its tasks are killed, so that the cluster replaces them; other containers are
+        disconnected."""
+        filters = json.dumps({"network": [network.engine_id], "label": [_TASK_LABEL]})
+        for task in await self.get(list[dict[str, Any]], "/containers/json", {"filters": filters}, timeout=TIMEOUT):
+            with suppress(EngineRefusal):  # it has just ended
+                await self.ask("POST", f"/containers/{task['Id']}/kill", timeout=TIMEOUT)
+        await self.remove(network, force=True)
+
 
 class BridgeNetworks:
     """Reconciles the engine's networks with the plan. `networks` holds the existing ones, by network id."""
@@ -68,17 +83,37 @@ class BridgeNetworks:
         self._postponed: dict[str, float] = {}  # network id → when it began to wait for its name
         self.paused_until = 0.0  # do not call an unresponsive engine before this time
 
-    async def create(self, wanted: Mapping[str, EngineNetwork], *, look: bool) -> list[str]:
-        """Create the networks that are missing or wrong. `look`: list the engine's networks first. Returns failures."""
+    async def look(self) -> list[str]:
+        """List the engine's networks. Returns failures.
+
+        The kernel forwards packets without the engine, so after a failure the known networks stay.
+        """
+        if self._clock() < self.paused_until:
+            return []
         try:
-            if self._clock() < self.paused_until:
-                raise EngineGone("the engine did not answer the previous request")
-            if look:
-                self.networks = await self._engine.list()
+            self.networks = await self._engine.list()
         except EngineError as error:
-            # The kernel forwards packets without the engine, so continue with the known networks.
             self._pause()
             return [str(error)]
+        return []
+
+    async def evict(self, reasons: Mapping[str, str]) -> list[str]:
+        """Remove the networks that harm this host. `reasons`: why, by network id. Returns failures."""
+        failures = []
+        for key in reasons.keys() & self.networks.keys() if self._clock() >= self.paused_until else ():
+            try:
+                await self._engine.evict(self.networks[key])
+                log.error("removed network %s from this host: %s", self.networks.pop(key).name, reasons[key])
+            except EngineError as error:
+                failures.append(f"engine network {self.networks[key].name}: {error}")
+        return failures
+
+    async def create(self, wanted: Mapping[str, EngineNetwork], *, look: bool = False) -> list[str]:
+        """Create the networks that are missing or wrong. `look`: list the engine's networks first. Returns failures."""
+        if look and (failures := await self.look()):
+            return failures
+        if self._clock() < self.paused_until:
+            return ["the engine did not answer the previous request"]
         missing = {key: network for key, network in wanted.items() if self.networks.get(key) != network}
         # A removed network keeps its name until its last container ends. After NAME_TIMEOUT the new one uses its id.
         owners, now = {network.name: key for key, network in self.networks.items()}, self._clock()

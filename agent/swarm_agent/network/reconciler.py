@@ -26,8 +26,9 @@ from swarm_agent.model.encryption import is_encrypted
 
 from .bridge_networks import BridgeNetworks, EngineNetworks
 from .choice import AUTO, choose, lacking_for_ipv6
-from .kernel import conntrack, ipvs, rtnetlink, wireguard
+from .kernel import conntrack, ipvs, rtnetlink, surroundings, wireguard
 from .kernel.host import HostKernel
+from .plan.clashes import clashes
 from .plan.diff import Operation, summary
 from .plan.drain import Draining, stale_connections
 from .plan.encryption import LACKING
@@ -35,7 +36,7 @@ from .plan.names import BRIDGE_PREFIX, MESH_LINK
 from .plan.plan import plan
 from .plan.plan_cache import PlanCache
 from .plan.state import KernelState
-from .plan.tables import HostFacts, NetworkTables, NetworkUnavailable, duals_of
+from .plan.tables import HeldPort, HostFacts, NetworkTables, NetworkUnavailable, duals_of
 from .report import MeshReport, Reporter
 from .saved_tables import SavedTables
 
@@ -66,15 +67,17 @@ class NetworkReconciler:
         engine_socket: str = "/run/docker.sock",
         engine: EngineNetworks | None = None,
         balancer: str = AUTO,
+        held: tuple[HeldPort, ...] = (),
         on_applied: Callable[[int], None] = lambda generation: None,
         tables_file: Path,
     ) -> None:
         """`on_applied(generation)` is called in the event loop each time a newer generation is applied.
 
         `balancer`: "ipvs", "iptables", or "auto": IPVS where the kernel has it (choice.py).
+        `held`: the agent's ports, which no published port may take.
         `tables_file`: a file below /run for the tables (saved_tables.py). The host's WireGuard key is kept beside it.
         """
-        self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat)
+        self._facts = HostFacts(node_id, underlay, port=data_path_port, behind_nat=behind_nat, held=held)
         self._wanted_balancer = balancer
         self._reason = ""  # why `start` chose the balancer
         self._on_applied = on_applied
@@ -93,6 +96,7 @@ class NetworkReconciler:
         self._task: asyncio.Task[None] | None = None
 
         # State from the last round:
+        self._around = surroundings.Surroundings()
         self._draining = Draining()
         self._cache = PlanCache()
         self._used = NetworkTables()  # includes saved and draining rows
@@ -115,12 +119,13 @@ class NetworkReconciler:
         """The ports and VIPs that this host balances, as of the last round."""
         tables, state = self._used, self._planned
         connections = await asyncio.to_thread(ipvs.connections, state.services) if state.services else {}
+        beside_firewalld = self._facts.firewalld and self._facts.balancer == "ipvs"
         return MeshReport(
             node_id=self._facts.node_id,
             underlay=self._facts.underlay,
             mtu=self._facts.mtu,
             balancer=self._facts.balancer,
-            reason=self._reason,
+            reason=self._reason + ("; published ports use iptables beside firewalld" if beside_firewalld else ""),
             rules=sum(map(len, state.chains.values())),
             services=len(state.services),
             destinations=len(state.destinations),
@@ -192,6 +197,8 @@ class NetworkReconciler:
         for network in self._tables.networks:
             if network.id == network_id and is_encrypted(network) and not self._facts.key:
                 raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {LACKING}")
+            if network.id == network_id and (reason := self._facts.refused.get(network_id)):
+                raise NetworkUnavailable(f"network {network.spec.name} is not available on this host: {reason}")
             if network.id == network_id and not network.is_overlay:
                 return network.spec.name or network_id
         return self._attachable.get(network_id, "")
@@ -264,12 +271,19 @@ class NetworkReconciler:
         """Plan and apply once. Returns the failures."""
         self._wake.clear()
         generation, tables = self._generation, self._saved_tables.completed(self._tables)
-        looking = self._kernel.known is None
+        # A new network must not be built on an old view of the host.
+        looking, facts = self._kernel.known is None, self._facts
+        engine_failures = await self._look() if looking or tables.own != self._used.own else []
+        built = {*self._around.bridges, *(network.bridge for network in self._bridges.networks.values())}
+        refused, tolerated = clashes(tables, self._around.uses, built)
+        self._facts = replace(self._facts, refused=refused)
         used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
         wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
+        wanted.problems += tolerated
 
         before = dict(self._bridges.networks)
-        engine_failures = await self._bridges.create(wanted.networks, look=looking)
+        if not engine_failures:
+            engine_failures = await self._bridges.evict(refused) + await self._bridges.create(wanted.networks)
         if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
         operations, kernel_failures, damaged = await asyncio.to_thread(
@@ -287,7 +301,7 @@ class NetworkReconciler:
 
         failures = (*engine_failures, *kernel_failures, *stale_failures)
         await asyncio.to_thread(self._saved_tables.save, tables)
-        repaired = damaged or (looking and generation == self.applied_generation)
+        repaired = damaged or (looking and generation == self.applied_generation and facts == self._facts)
         self._record(operations, failures, wanted.problems, repaired=repaired)
         self._used, self._planned, self.failures = used, wanted, failures
         self._kernel.known = None if failures else wanted
@@ -300,6 +314,16 @@ class NetworkReconciler:
         if newly:
             self._on_applied(generation)
         return failures
+
+    async def _look(self) -> list[str]:
+        """Read what the plan depends on besides the tables. Returns the engine's failures."""
+        await asyncio.to_thread(self._kernel.begin_look)
+        around = self._around = await asyncio.to_thread(surroundings.read, self._facts, self._kernel.firewalld)
+        self._kernel.underlay = around.underlay
+        if around.mtu and around.mtu != self._facts.mtu:
+            log.info("the MTU of the data path is now %d", around.mtu)
+        self._facts = around.applied_to(self._facts)
+        return await self._bridges.look()
 
     def _record(
         self, operations: list[Operation], failures: tuple[str, ...], problems: list[str], *, repaired: bool

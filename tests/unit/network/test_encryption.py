@@ -62,7 +62,7 @@ def planned(facts: HostFacts = FACTS, *, networks: list[Network] | None = None, 
 def test_vxlan_of_an_encrypted_network_uses_its_own_port_routed_through_wireguard() -> None:
     state = planned()
     assert (state.vxlans["swv-secret"].port, state.vxlans["swv-open"].port) == (VXLAN_PORT, 4789)
-    assert Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT) in state.rules
+    assert Rule(1078, WIREGUARD_TABLE, link="lo", port=VXLAN_PORT) in state.rules
     assert state.wireguards == {WIREGUARD_LINK: WireGuard(key(1), WIREGUARD_PORT, 1440, "169.254.77.2/32")}
 
 
@@ -127,7 +127,7 @@ def test_wireguard_links_peers_and_routes_are_set_before_fdb_entries() -> None:
     positions = [tables.index(table) for table in ("wireguards", "wireguard_peers", "routes", "rules", "fdb")]
     assert positions == sorted(positions)
     assert Set("routes", (WIREGUARD_TABLE, "192.168.7.2/32"), ("192.168.7.2", WIREGUARD_LINK)) in operations
-    assert Set("rules", Rule(0, 0, WIREGUARD_TABLE, VXLAN_PORT)) in operations
+    assert Set("rules", Rule(1078, WIREGUARD_TABLE, link="lo", port=VXLAN_PORT)) in operations
 
 
 def test_a_host_that_comes_back_with_another_key_replaces_its_old_one() -> None:

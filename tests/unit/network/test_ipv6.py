@@ -93,7 +93,7 @@ def test_ip6tables_balances_ipv6_vips_with_either_balancer() -> None:
         assert jump.startswith("-d fd00:9::5/128 -j SWARM-V-")
         assert [rule.rpartition(" ")[2] for rule in chain[1:]] == ["fd00:9::10", "fd00:9::11"]
         assert state.chains["nat6", "SWARM-POST"] == (
-            f"-o {BRIDGE} -m connmark --mark 0x4000/0x4000 -j SNAT --to-source fd00:9::2",
+            f"-o {BRIDGE} -m connmark --mark 0x4000/0xff00c000 -j SNAT --to-source fd00:9::2",
         )
 
 

@@ -11,7 +11,7 @@ from swarm_agent.network.plan.diff import Set, additions
 from swarm_agent.network.plan.frontends import Backends, FrontendPort, Target, Vip
 from swarm_agent.network.plan.ipvs_balancer import add_frontends, numbers
 from swarm_agent.network.plan.names import LOCAL, PUBLISHED_BIT, VIP_BIT, VIP_TABLE
-from swarm_agent.network.plan.state import EngineNetwork, KernelState, Rule
+from swarm_agent.network.plan.state import EngineNetwork, KernelState
 
 A, B, C = ((f"10.0.0.{number}", 80) for number in (3, 4, 5))
 NETWORK = EngineNetwork("net", "net", "swb-net", "10.0.1.0/24", "10.0.1.2", "", 1450)
@@ -75,8 +75,7 @@ def test_a_vip_has_one_udp_service_and_one_for_other_protocols_on_all_ports() ->
     assert len(balanced.services) == 2
     assert all(mark & VIP_BIT and not mark & PUBLISHED_BIT for mark in balanced.services)
     assert {(ip, port) for _, ip, port in balanced.destinations} == {("10.0.1.3", 0)}
-    assert balanced.routes == {(VIP_TABLE, "0.0.0.0/0"): (LOCAL, "lo")}
-    assert balanced.rules == {Rule(VIP_BIT, VIP_BIT, VIP_TABLE)}
+    assert balanced.routes == {(VIP_TABLE, "10.0.1.9/32"): (LOCAL, "lo")}
 
 
 def test_a_vip_without_tasks_rejects_connections() -> None:
@@ -130,10 +129,10 @@ def test_a_balanced_packet_loses_the_mark_that_routes_it_to_this_host() -> None:
     """Regression: the kernel reroutes a packet after IPVS. The VIP's mark sent it to this host, where it was lost."""
     vip = VIP, Backends([("10.0.1.3", 0)])
     chains = balance([port(A)], [vip]).chains
-    assert chains["mangle", "SWARM-FRONT-OUT"][0] == "-m ipvs --ipvs -g SWARM-CHOSEN"
+    assert chains["mangle", "SWARM-MARK-OUT"][0] == "-m ipvs --ipvs -g SWARM-CHOSEN"
     assert chains["mangle", "SWARM-CHOSEN"] == (
         "-j MARK --set-xmark 0x0/0xffff",
-        "-m connmark --mark 0x8000/0x8000 -j MARK --set-xmark 0x8000/0x8000",
+        "-m connmark --mark 0x8000/0xff00c000 -j MARK --set-xmark 0x8000/0xff00c000",
     )
 
 

@@ -158,7 +158,7 @@ def test_malformed_rows_are_reported_and_do_not_affect_other_rows() -> None:
 def test_every_other_host_has_a_mark_a_table_and_a_neighbour() -> None:
     state = planned()
     number = (7 << 8) | 2
-    assert Rule(number << 16, HOST_MASK, TABLE_BASE + number) in state.rules
+    assert Rule(1077, TABLE_BASE + number, 0x73000000 | number, HOST_MASK) in state.rules
     assert state.routes[TABLE_BASE + number, "0.0.0.0/0"] == ("192.168.7.2", MESH_LINK)
     assert state.fdb[MESH_LINK, mesh_mac("192.168.7.2")] == "192.168.7.2"
     assert (MESH_LINK, mesh_mac("192.168.7.1")) not in state.fdb

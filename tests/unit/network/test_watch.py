@@ -35,17 +35,20 @@ def in_table(table: int) -> bytes:
         (16, link(6), True),
         (17, link(7), False),
         (21, struct.pack("=BBBBI", 2, 24, 0, 0, 5), True),
-        (21, struct.pack("=BBBBI", 2, 24, 0, 0, 9), False),
+        (21, struct.pack("=BBBBI", 10, 64, 0, 0, 9), False),
         (29, neighbour(6), True),
         (28, neighbour(5), False),  # a container's entry on a bridge
         (25, in_table(PUBLISH_TABLE), True),
         (25, in_table(254), False),
         (33, in_table(PUBLISH_TABLE + 7), True),
-        (33, in_table(100), False),
+        (32, in_table(100), True),  # may come before our rules
+        (20, struct.pack("=BBBBI", 2, 24, 0, 0, 9), True),  # may lie in one of our networks
+        (20, struct.pack("=BBBBI", 10, 64, 0, 0, 9), False),  # each container's link gets one
+        (24, in_table(254) + struct.pack("=HH4B", 8, 5, 10, 0, 1, 1), True),  # a default gateway
         (24, in_table(PUBLISH_TABLE), False),  # a new route is harmless
     ],
 )
-def test_only_changes_to_our_kernel_objects_count(kind: int, body: bytes, expected: bool) -> None:
+def test_only_changes_that_concern_us_count(kind: int, body: bytes, expected: bool) -> None:
     assert disturbs(notification(kind, body), LINKS, TUNNELS) is expected
 
 

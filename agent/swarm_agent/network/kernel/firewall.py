@@ -107,9 +107,7 @@ class Firewall:
     def _read_generation(self) -> int | None:
         """The nftables generation (change counter), or None with iptables-legacy, which has none."""
         if _uses_nftables("iptables") and (not self._uses_six or _uses_nftables("ip6tables")):
-            with suppress(OSError), NetfilterSocket() as kernel:
-                [body] = kernel.ask(_NFT_GET_GENERATION, bytes(4))
-                return int.from_bytes(Attributes(body, 4)[_NFT_GENERATION], "big")
+            return generation()
         return None
 
     def _read(self) -> Printed:
@@ -126,6 +124,14 @@ class Firewall:
                 self._uses_six = False
             self._current = current
         return self._current
+
+
+def generation() -> int | None:
+    """The counter of all changes to nftables, or None if the kernel has none."""
+    with suppress(OSError), NetfilterSocket() as kernel:
+        [body] = kernel.ask(_NFT_GET_GENERATION, bytes(4))
+        return int.from_bytes(Attributes(body, 4)[_NFT_GENERATION], "big")
+    return None
 
 
 def _program(table: str) -> str:

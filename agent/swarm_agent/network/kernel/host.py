@@ -6,6 +6,7 @@ Blocking; runs in a worker thread.
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Iterable
 from contextlib import suppress
@@ -16,14 +17,24 @@ from typing import Any
 
 from swarm_agent.netlink import NetlinkSocket
 from swarm_agent.network.plan.diff import Operation, Remove, Restore, Set, is_damaged, kernel_operations
+from swarm_agent.network.plan.names import MESH_LINK
 from swarm_agent.network.plan.state import EngineNetwork, KernelState
 
-from . import ipvs, links, rtnetlink, wireguard
+from . import ipvs, links, mtu, rtnetlink, wireguard
 from .firewall import Firewall
+from .firewalld import Firewalld
 from .watch import Watch
+
+log = logging.getLogger("swarm.network")
 
 LOOK_PERIOD = 60.0  # seconds between full checks
 SYSCTL_ROOT = Path("/proc/sys")
+NEIGHBOUR_LIMITS = {
+    f"net/{family}/neigh/default/gc_thresh{number}": value
+    for family in ("ipv4", "ipv6")
+    for number, value in ((1, 8192), (2, 49152), (3, 65536))
+}
+"""Swarm's values. The kernel's limit of 1,024 entries applies to all containers of a host together."""
 
 
 class HostKernel:
@@ -32,6 +43,9 @@ class HostKernel:
     def __init__(self) -> None:
         self.known: KernelState | None = None
         self.private_key = b""  # WireGuard key
+        self.underlay = 0  # interface index of the link that the tunnels use
+        self.firewalld = Firewalld()
+        self._narrowed: dict[str, int] = {}  # bridge → MTU, where the engine gives containers a higher one
         self._looked = float("-inf")
         self._firewall = Firewall()
         self._ipvs = ipvs.IpvsWatch()
@@ -43,6 +57,11 @@ class HostKernel:
     def close(self) -> None:
         self._watch.close()
 
+    def begin_look(self) -> None:
+        """Discard old notifications before a full read. Changes from now on trigger another check."""
+        self.known = None
+        self._watch.disturbed((), ())
+
     def undisturbed(self) -> bool:
         """Whether a cheap check finds no external change. Returns False after LOOK_PERIOD to force a full check."""
         known = self.known
@@ -51,6 +70,8 @@ class HostKernel:
             and time.monotonic() - self._looked <= LOOK_PERIOD
             and not self._watch.disturbed(self._links, self._tunnels)
             and self._firewall.undisturbed(known)
+            and self.firewalld.undisturbed()
+            and mtu.fits(self._narrowed)
             and bridge_netfilter() == self._bridge_netfilter
             and read_sysctls(known.sysctls) == known.sysctls
             and self._ipvs.undisturbed(known)
@@ -65,6 +86,7 @@ class HostKernel:
         `networks`: the engine's current networks. `before`: the previous plan, if it was fully applied.
         """
         with NetlinkSocket() as kernel:
+            looking = self.known is None
             there = self.known or self._observe(kernel, wanted)
             damaged = before is not None and there is not before and is_damaged(there, before, wanted)
             operations = kernel_operations(replace(there, networks=networks), wanted)
@@ -73,14 +95,27 @@ class HostKernel:
             self._bridge_netfilter = bridge_netfilter()
             if self._bridge_netfilter:
                 links.open_hairpins(kernel, links.indexes(wanted.bridges))
+            self._fit_containers(kernel, wanted, networks, looking=looking)
+        if looking and wanted.vxlans:
+            raise_sysctls(NEIGHBOUR_LIMITS)
+        self.firewalld.admit({*wanted.wireguards, *wanted.vxlans.keys() & {MESH_LINK}})
         self._tunnels = links.indexes(wanted.vxlans)
-        self._links = self._tunnels | links.indexes([*wanted.bridges, *wanted.wireguards])
+        self._links = self._tunnels | links.indexes([*wanted.bridges, *wanted.wireguards]) | {self.underlay}
         failures = [
             f"{operation}: {error.strerror or error}"
             for operation, error in zip(operations, errors, strict=True)
             if error and not (isinstance(operation, Remove) and error.errno in links.ALREADY_GONE)
         ]
         return operations, failures, damaged
+
+    def _fit_containers(
+        self, kernel: NetlinkSocket, wanted: KernelState, networks: dict[str, EngineNetwork], *, looking: bool
+    ) -> None:
+        """Give bridges and containers the lower of the plan's and the engine network's MTU."""
+        pairs = [(planned, networks[key]) for key, planned in wanted.networks.items() if key in networks]
+        self._narrowed = {planned.bridge: planned.mtu for planned, made in pairs if planned.mtu < made.mtu}
+        others = {made.bridge: made.mtu for _, made in pairs if made.mtu} if looking else {}
+        mtu.fit(kernel, others | self._narrowed)
 
     def _execute(self, kernel: NetlinkSocket, batch: list[Any]) -> list[OSError | None]:
         """Run operations on one table and return the error of each."""
@@ -116,7 +151,6 @@ class HostKernel:
 
     def _observe(self, kernel: NetlinkSocket, wanted: KernelState) -> KernelState:
         self._looked = time.monotonic()
-        self._watch.disturbed((), ())  # discard old notifications; changes from now on trigger another check
         there = self._firewall.observe(wanted)
         there.sysctls = read_sysctls(wanted.sysctls)
         names = links.observe(kernel, there, wanted.bridges)
@@ -134,6 +168,16 @@ def read_sysctls(paths: Iterable[str]) -> dict[str, str]:
         with suppress(FileNotFoundError), open(f"{SYSCTL_ROOT}/{path}", "rb", buffering=0) as file:
             found[path] = file.read(4096).decode().strip()
     return found
+
+
+def raise_sysctls(least: dict[str, int]) -> None:
+    """Raise these settings where they are lower. Inside a container they do not exist."""
+    for path, value in read_sysctls(least).items():
+        if int(value) < least[path]:
+            try:
+                (SYSCTL_ROOT / path).write_text(str(least[path]))
+            except OSError as error:
+                log.warning("cannot raise %s to %d: %s", path.replace("/", "."), least[path], error.strerror)
 
 
 def bridge_netfilter() -> bool:

@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from swarm_agent.netlink import Fields, GenericSocket, ip_bytes
 from swarm_agent.network.plan.diff import Change, Remove, Set
-from swarm_agent.network.plan.names import BALANCED_MASK, PUBLISHED_BIT, VIP_BIT
+from swarm_agent.network.plan.names import BALANCED_MASK, KIND_MASK, PUBLISHED_BIT, VIP_BIT
 from swarm_agent.network.plan.state import Destination, KernelState, Timeouts
 
 from .firewall import refusal
@@ -33,7 +33,7 @@ _TRIAL_MARK = VIP_BIT  # number 0, which no frontend has
 
 def is_ours(mark: int) -> bool:
     """Whether an IPVS service with this packet mark belongs to us."""
-    return mark & ~BALANCED_MASK == 0 and bool(mark & (PUBLISHED_BIT | VIP_BIT))
+    return mark & ~BALANCED_MASK == 0 and mark & KIND_MASK in (PUBLISHED_BIT, VIP_BIT)
 
 
 def _service(mark: int) -> Fields:

@@ -50,6 +50,13 @@ class Link:
     kind: str
     found: Attributes  # all attributes
 
+    @property
+    def other_end(self) -> tuple[int, int] | None:
+        """For a veth that leads into another namespace: that namespace's id, and the other end's index there."""
+        if self.kind != "veth" or not self.found.number(_PEER) or _PEER_NAMESPACE not in self.found:
+            return None
+        return self.found.number(_PEER_NAMESPACE), self.found.number(_PEER)
+
 
 @dataclass(frozen=True, slots=True)
 class Address:
@@ -169,6 +176,10 @@ def remove_link(kernel: NetlinkSocket, name: str) -> None:
     kernel.ask(_DEL_LINK, _head() + pack({_NAME: name}))
 
 
+def set_mtu(kernel: NetlinkSocket, index: int, mtu: int) -> None:
+    kernel.ask(_SET_LINK, _head(index) + pack({_MTU: mtu}))
+
+
 def start_tunnel(kernel: NetlinkSocket, index: int, cidr: str) -> None:
     """Set a tunnel up. `cidr`: its link-local address, or ""."""
     if cidr:
@@ -217,9 +228,9 @@ def _reattach_containers(kernel: NetlinkSocket, bridge: int, subnet: ipaddress.I
     The MAC of the container's end encodes the container's address (model.addresses).
     """
     for link in links(kernel):
-        peer = link.found.number(_PEER)
-        if link.kind == "veth" and not link.master and peer and _PEER_NAMESPACE in link.found:
-            mac = get_link(kernel, peer, link.found.number(_PEER_NAMESPACE)).found[_MAC]
+        if not link.master and link.other_end:
+            namespace, peer = link.other_end
+            mac = get_link(kernel, peer, namespace).found[_MAC]
             if mac.startswith(b"\x02\x42") and ipaddress.IPv4Address(mac[2:]) in subnet:
                 kernel.ask(_SET_LINK, _head(link.index) + pack({_MASTER: bridge}))
 

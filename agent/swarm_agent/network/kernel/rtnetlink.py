@@ -15,10 +15,10 @@ from contextlib import suppress
 from swarm_agent import netlink
 from swarm_agent.netlink import Attributes, Fields, Message, NetlinkSocket, ip_bytes, mac_bytes, pack
 from swarm_agent.network.plan.diff import Change, Remove, Set
-from swarm_agent.network.plan.names import LAST_PRIORITY, LOCAL, RULE_PRIORITY, is_our_table
+from swarm_agent.network.plan.names import LOCAL, SKIP_TABLE, is_our_table
 from swarm_agent.network.plan.state import KernelState, Rule
 
-from .links import addresses, get_link, index_of
+from .links import Link, addresses, get_link, index_of
 
 TABLES = ("neighbours", "fdb", "port_fdb", "routes", "rules")  # fields of KernelState
 _NEW_ROUTE, _GET_ROUTE, _NEW_NEIGHBOUR, _GET_NEIGHBOUR, _NEW_RULE, _GET_RULE = 24, 26, 28, 30, 32, 34
@@ -29,8 +29,11 @@ _RTA_DST, _RTA_OIF, _RTA_GATEWAY, _RTA_TABLE = 1, 4, 5, 15
 _RTNH_ONLINK, _RTPROT_STATIC = 4, 4
 _RT_UNIVERSE, _RT_HOST, _RT_ANY_SCOPE = 0, 254, 255
 _RTN_ANY, _RTN_UNICAST, _RTN_LOCAL = 0, 1, 2
-_FRA_IIFNAME, _FRA_PRIORITY, _FRA_MARK, _FRA_TABLE, _FRA_MASK, _FRA_PROTOCOL, _FRA_PORTS = 3, 6, 10, 15, 16, 22, 24
-_FR_TO_TABLE = 1
+_FRA_IIFNAME, _FRA_GOTO, _FRA_PRIORITY, _FRA_MARK, _FRA_SUPPRESS, _FRA_TABLE, _FRA_MASK = 3, 4, 6, 10, 14, 15, 16
+_FRA_ORIGIN, _FRA_PROTOCOL, _FRA_PORTS = 21, 22, 24
+_FR_TO_TABLE, _FR_GOTO, _FR_NOP = 1, 2, 3
+_FR_INVERT, _NO_SUPPRESSION = 0x2, 0xFFFFFFFF
+_RTPROT_KERNEL = 2  # systemd-networkd deletes all routing rules that it did not create, unless they have this origin
 _NEIGHBOUR = struct.Struct("=BxHiHBB")
 _ROUTE = struct.Struct("=BBBBBBBBI")
 _RULE = struct.Struct("=BBBBBxxBI")
@@ -103,14 +106,19 @@ def _route(operation: Change, index: Callable[[str], int]) -> bytes:
 
 
 def _rule(rule: Rule) -> bytes:
-    priority = LAST_PRIORITY if rule.last else RULE_PRIORITY
-    body = _RULE.pack(socket.AF_INET, 0, 0, 0, 0, _FR_TO_TABLE, 0) + pack(
-        {_FRA_TABLE: rule.table, _FRA_PRIORITY: priority, _FRA_MARK: rule.mark or None, _FRA_MASK: rule.mask or None}
-    )
-    if rule.port:
-        ports = struct.pack("=HH", rule.port, rule.port)
-        body += pack({_FRA_IIFNAME: "lo", _FRA_PROTOCOL: bytes([socket.IPPROTO_UDP]), _FRA_PORTS: ports})
-    return body
+    action = _FR_GOTO if rule.skip_to else _FR_NOP if rule.table == SKIP_TABLE else _FR_TO_TABLE
+    fields: Fields = {
+        _FRA_TABLE: rule.table,
+        _FRA_PRIORITY: rule.priority,
+        _FRA_MARK: rule.mark or None,
+        _FRA_MASK: rule.mask or None,
+        _FRA_IIFNAME: rule.link or None,
+        _FRA_GOTO: rule.skip_to or None,
+        _FRA_ORIGIN: bytes([_RTPROT_KERNEL]) if rule.protected else None,
+        _FRA_PROTOCOL: bytes([socket.IPPROTO_UDP]) if rule.port else None,
+        _FRA_PORTS: struct.pack("=HH", rule.port, rule.port) if rule.port else None,
+    }
+    return _RULE.pack(socket.AF_INET, 0, 0, 0, 0, action, 0) + pack(fields)
 
 
 # --- reading ---------------------------------------------------------------------------------------------------------
@@ -139,24 +147,51 @@ def observe(kernel: NetlinkSocket, there: KernelState, names: Mapping[int, str])
             prefix = f"{found.ip(_RTA_DST) or '0.0.0.0'}/{length}"
             via = LOCAL if kind == _RTN_LOCAL else found.ip(_RTA_GATEWAY)
             there.routes[table, prefix] = (via, names.get(found.number(_RTA_OIF), ""))
-    for body in kernel.dump(_GET_RULE, _RULE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0)):
-        found = Attributes(body, _RULE.size)
-        if is_our_table(table := found.number(_FRA_TABLE)):
-            port = found.number(_FRA_PORTS) & 0xFFFF if found.text(_FRA_IIFNAME) == "lo" else 0
-            last = found.number(_FRA_PRIORITY) == LAST_PRIORITY
-            there.rules.add(Rule(found.number(_FRA_MARK), found.number(_FRA_MASK), table, port, last))
+    there.rules.update(_read_rule(found) for _, found in _rules(kernel) if is_our_table(found.number(_FRA_TABLE)))
+
+
+def _rules(kernel: NetlinkSocket) -> list[tuple[int, Attributes]]:
+    """The flags and attributes of all IPv4 routing rules."""
+    bodies = kernel.dump(_GET_RULE, _RULE.pack(socket.AF_INET, 0, 0, 0, 0, 0, 0))
+    return [(_RULE.unpack_from(body)[-1], Attributes(body, _RULE.size)) for body in bodies]
+
+
+def _read_rule(found: Attributes) -> Rule:
+    return Rule(
+        priority=found.number(_FRA_PRIORITY),
+        table=found.number(_FRA_TABLE),
+        mark=found.number(_FRA_MARK),
+        mask=found.number(_FRA_MASK),
+        link=found.text(_FRA_IIFNAME),
+        port=found.number(_FRA_PORTS) & 0xFFFF,
+        skip_to=found.number(_FRA_GOTO),
+        protected=found.number(_FRA_ORIGIN) == _RTPROT_KERNEL,
+    )
+
+
+def catch_all_priorities(kernel: NetlinkSocket) -> list[int]:
+    """The priorities of the rules with which VPNs take all packets: "not fwmark …" and "suppress_prefixlength"."""
+    return [
+        found.number(_FRA_PRIORITY)
+        for flags, found in _rules(kernel)
+        if flags & _FR_INVERT or (_FRA_SUPPRESS in found and found.number(_FRA_SUPPRESS) != _NO_SUPPRESSION)
+    ]
+
+
+def underlay_link(kernel: NetlinkSocket, address: str, *, behind_nat: bool) -> Link | None:
+    """The link that has this address. Behind NAT no link has it, so use the link that routes to it."""
+    index = next((found.link for found in list(addresses(kernel, socket.AF_INET)) if found.address == address), 0)
+    if behind_nat and not index:
+        head = _ROUTE.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, 0, 0)
+        with suppress(OSError):  # no route
+            [body] = kernel.ask(_GET_ROUTE, head + pack({_RTA_DST: ip_bytes(address)}))
+            index = Attributes(body, _ROUTE.size).number(_RTA_OIF)
+    return get_link(kernel, index) if index else None
 
 
 def underlay_mtu(address: str, *, behind_nat: bool) -> int:
-    """The MTU of the link that has this address. Behind NAT no link has it, so use the link that routes to it. Raises
-    LookupError if there is no such link."""
+    """The MTU of the `underlay_link`. Raises LookupError if there is no such link."""
     with NetlinkSocket() as kernel:
-        index = next((found.link for found in addresses(kernel, socket.AF_INET) if found.address == address), 0)
-        if behind_nat and not index:
-            head = _ROUTE.pack(socket.AF_INET, 32, 0, 0, 0, 0, 0, 0, 0)
-            with suppress(OSError):  # no route
-                [body] = kernel.ask(_GET_ROUTE, head + pack({_RTA_DST: ip_bytes(address)}))
-                index = Attributes(body, _ROUTE.size).number(_RTA_OIF)
-        if index:
-            return get_link(kernel, index).mtu
+        if link := underlay_link(kernel, address, behind_nat=behind_nat):
+            return link.mtu
     raise LookupError(f"no interface of this host has the data path address {address}")

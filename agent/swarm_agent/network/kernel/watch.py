@@ -1,7 +1,8 @@
 """Detects external changes to our kernel state cheaply, so that a full check runs only when needed.
 
 The kernel sends notifications for links, addresses, neighbours, routes and rules. It also reports our own changes, so
-each of them causes one full check that finds nothing.
+each of them causes one full check that finds nothing. Other programs' addresses, gateways and rules count too, because
+the plan depends on them (surroundings.py).
 
 Blocking, but never for long; runs in a worker thread.
 """
@@ -19,20 +20,28 @@ from swarm_agent.network.plan.names import is_our_table
 _GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80 | 0x100  # links, neighbours, IPv4 addresses, routes, rules; IPv6 addresses
 _OF_LINKS = (16, 17, 21)  # link new or changed, link gone, address gone
 _OF_NEIGHBOURS = (28, 29)  # neighbour or forwarding entry new or changed, gone
-_OF_TABLES = (25, 33)  # route gone, rule gone
+_OF_ADDRESSES = (20, 21)  # address new, gone
+_NEW_ROUTE, _ROUTE_GONE = 24, 25
+_OF_RULES = (32, 33)  # rule new, gone
 _INDEX = 4  # offset of the link index in ifinfomsg, ifaddrmsg and ndmsg
-_TABLE_ATTRIBUTE = 15  # RTA_TABLE and FRA_TABLE
-_TABLE_HEADER = 12  # bytes of rtmsg and of fib_rule_hdr
+_GATEWAY, _TABLE = 5, 15  # attributes of a route
+_ROUTE_HEADER = 12  # bytes of rtmsg
 
 
 def disturbs(data: bytes, links: Collection[int], tunnels: Collection[int]) -> bool:
-    """Whether notifications report a change to these links, these tunnels' entries, or our routes and rules."""
+    """Whether notifications report a change to these links, these tunnels' entries or our routes, a change to any
+    rule, or to an IPv4 address or default gateway."""
     for kind, _, body in split(data):
+        if kind in _OF_RULES or (kind in _OF_ADDRESSES and body[0] == socket.AF_INET):
+            return True
         if kind in _OF_LINKS or kind in _OF_NEIGHBOURS:
             if struct.unpack_from("=i", body, _INDEX)[0] in (links if kind in _OF_LINKS else tunnels):
                 return True
-        elif kind in _OF_TABLES and is_our_table(Attributes(body, _TABLE_HEADER).number(_TABLE_ATTRIBUTE)):
-            return True
+        elif kind in (_NEW_ROUTE, _ROUTE_GONE):
+            route = Attributes(body, _ROUTE_HEADER)
+            is_default = body[1] == 0 and _GATEWAY in route
+            if kind == _ROUTE_GONE if is_our_table(route.number(_TABLE)) else is_default:
+                return True
     return False
 
 

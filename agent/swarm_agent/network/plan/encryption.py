@@ -18,7 +18,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from .names import WIREGUARD_ADDRESS, WIREGUARD_LINK, WIREGUARD_OVERHEAD, WIREGUARD_TABLE
-from .state import KernelState, Rule, WireGuard
+from .routing import encrypted_rule
+from .state import KernelState, WireGuard
 from .tables import HostFacts
 
 LACKING = (
@@ -47,5 +48,5 @@ def add_wireguard(state: KernelState, facts: HostFacts, keys: Mapping[str, str])
     state.wireguard_peers = {(WIREGUARD_LINK, key): underlay for underlay, key in keys.items() if key != facts.key}
     for underlay in state.wireguard_peers.values():
         state.routes[WIREGUARD_TABLE, f"{underlay}/32"] = (underlay, WIREGUARD_LINK)
-    state.rules.add(Rule(0, 0, WIREGUARD_TABLE, facts.tunnel_port(encrypted=True)))
+    state.rules.add(encrypted_rule(facts))
     state.sysctls[f"net/ipv4/conf/{WIREGUARD_LINK}/rp_filter"] = "2"  # the route back to a host uses another link

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from .frontends import Backends, FrontendPort, Target, Vip, cached
-from .names import PUBLISHED_BIT, PUBLISHED_MARK, VIP_MARK, chain_name
+from .names import KIND_MASK, PUBLISHED_MARK, VIP_MARK, chain_name
 from .state import Chain, KernelState
 
 PUBLISH_CHAIN = "SWARM-PUBLISH"  # entered for packets to addresses of the host
@@ -18,25 +18,29 @@ VIRTUAL_CHAIN = "SWARM-VIP"  # entered for packets to addresses of cluster netwo
 REFUSE_CHAIN = "SWARM-REFUSE"  # filter: VIPs without targets
 _RESTORE_PUBLISHED = (
     f"-m connmark --mark {PUBLISHED_MARK} -m conntrack --ctdir ORIGINAL "
-    f"-j CONNMARK --restore-mark --nfmask {PUBLISHED_BIT:#x} --ctmask {PUBLISHED_BIT:#x}"
+    f"-j CONNMARK --restore-mark --nfmask {KIND_MASK:#x} --ctmask {KIND_MASK:#x}"
 )
 
 
 def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends]) -> None:
     """Balance these ports and VIPs with nat chains."""
+    state.chains["mangle", "SWARM-FRONT"] = (_RESTORE_PUBLISHED,)
+    state.append("mangle", "SWARM-MARK-OUT", _RESTORE_PUBLISHED)
+    state.append("nat", "SWARM-PRE", f"-j {VIRTUAL_CHAIN}")
+    add_ports(state, ports)
+    add_vips(state, vips)
+
+
+def add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> None:
+    """Add the chains of published ports."""
     entries: list[str] = []
     for port, backends in ports.items():
         if backends.active:
             chain, jumps, rules = _port_rules(backends, port)
             state.chains["nat", chain] = rules
             entries += jumps
-    state.chains |= {
-        ("mangle", "SWARM-FRONT"): (_RESTORE_PUBLISHED,),
-        ("mangle", "SWARM-FRONT-OUT"): (_RESTORE_PUBLISHED,),
-        ("nat", "SWARM-PRE"): (f"-j {VIRTUAL_CHAIN}", f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}"),
-        ("nat", PUBLISH_CHAIN): tuple(entries),
-    }
-    add_vips(state, vips)
+    state.chains["nat", PUBLISH_CHAIN] = tuple(entries)
+    state.append("nat", "SWARM-PRE", f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}")
 
 
 @cached
@@ -63,8 +67,7 @@ def add_vips(state: KernelState, vips: Mapping[Vip, Backends], family: str = "")
 
 @cached
 def _vip_rules(backends: Backends) -> Chain:
-    """Mark only the connection. A packet mark would be copied to the outer VXLAN packet, and a host that balances IPv4
-    VIPs with IPVS would then route that packet to itself."""
+    """Mark only the connection. The route to the task needs no packet mark."""
     return f"-j CONNMARK --set-xmark {VIP_MARK}", *spread(backends.active)
 
 

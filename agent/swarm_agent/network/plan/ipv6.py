@@ -15,13 +15,14 @@ from swarm_agent.model.dualstack import DualStack
 
 from .frontends import Backends, Vip, cached
 from .iptables_balancer import REFUSE_CHAIN, add_vips
-from .names import MESH_LINK, VIP_MARK, vxlan_name
-from .rules import guard
+from .names import IPV6_MTU, MESH_LINK, VIP_MARK, vxlan_name
+from .rules import BRIDGES, guard, shield
 from .state import IPV6, Jump, KernelState
 from .tables import Ipv6Limitations
 
 NAT, FILTER = f"nat{IPV6}", f"filter{IPV6}"
 FORWARD_JUMP = Jump(FILTER, "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD")
+INPUT_JUMP = Jump(FILTER, "INPUT", "SWARM-NAMES")
 VIP_JUMPS = (
     Jump(NAT, "PREROUTING", "SWARM-PRE"),
     Jump(NAT, "OUTPUT", "SWARM-PRE"),
@@ -44,7 +45,7 @@ def _ipv6_vip(backends: Backends, vip: Vip, dual: DualStack) -> tuple[Vip, Backe
 
 def add_ipv6(state: KernelState, vips: Mapping[Vip, Backends], lacking: Ipv6Limitations) -> None:
     """Add the sysctls and rules for the networks with IPv6, limited to what the host supports."""
-    if not lacking.ipv6:
+    if not lacking.ipv6 and state.vxlans[MESH_LINK].mtu >= IPV6_MTU:
         state.sysctls[f"net/ipv6/conf/{MESH_LINK}/disable_ipv6"] = "1"
     networks = [network for network in state.networks.values() if network.subnet6]
     if not networks:
@@ -61,6 +62,9 @@ def add_ipv6(state: KernelState, vips: Mapping[Vip, Backends], lacking: Ipv6Limi
         refuse = () if lacking.vips else (f"-j {REFUSE_CHAIN}",)
         state.chains[FILTER, "SWARM-FORWARD"] = (*refuse, *guard(networks))
         state.jumps.add(FORWARD_JUMP)
+        if rules := shield(networks, "ipv6-icmp"):
+            state.chains[FILTER, "SWARM-NAMES"] = (f"! -i {BRIDGES} -j RETURN", *rules)
+            state.jumps.add(INPUT_JUMP)
     if lacking.vips:
         names = ", ".join(network.name for network in networks)
         state.problems.append(f"IPv6 VIPs on {names}: {lacking.vips}; only tasks have IPv6 addresses there")

@@ -5,7 +5,7 @@ picks its tasks in turn. It accepts only packets *addressed to this host* and re
 That determines the rules here:
 
     PREROUTING mangle   NEW: set the mark to the number and save it in the connection; later packets: restore it
-    routing             packets to a port are already local; a VIP's mark selects VIP_TABLE, which makes them local
+    routing             packets to a port are already local; a VIP's mark selects VIP_TABLE, where VIPs are local
     INPUT               accepted (filter); IPVS picks the task, changes the destination, looks up a route without mark
     OUTPUT mangle       now addressed to a task: keep only the mark bit that routes through the tunnel to the task's
                         host, because the kernel repeats the route lookup after the destination changes
@@ -17,6 +17,10 @@ That determines the rules here:
   connections a source port from MESH_PORTS, below the range that clients commonly use (rules.py).
 - IPVS does not balance ICMP. The client's own host answers a ping to a VIP, as Swarm's load balancer does.
 - IPVS does not forward packets from 127.0.0.0/8, so 127.0.0.1 uses DNAT rules to a few tasks of each port.
+- firewalld rejects packets in INPUT whatever we accept, but lets DNAT pass. Beside it, new connections to published
+  ports use the chains of iptables_balancer.py. The ports' services stay, for the connections that they already have.
+- VIP_TABLE has a route for each VIP and no default route, which would also catch replies and the kernel's check of the
+  source address. Other programs make both use the mark (wg-quick, src_valid_mark=1).
 - A draining task gets weight 0 and keeps its connections. UDP has no connections, so the task is removed at once and
   its clients are rebalanced. VIPs therefore have one service for UDP and one for all other protocols.
 """
@@ -29,15 +33,16 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
 from .frontends import Backends, FrontendPort, Vip, cached
-from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, refusals, spread
+from .iptables_balancer import PUBLISH_CHAIN, REFUSE_CHAIN, add_network_chains, add_ports, refusals, spread
 from .names import BALANCED_MASK, LOCAL, PUBLISHED_BIT, PUBLISHED_MARK, VIP_BIT, VIP_MARK, VIP_TABLE, numbered
-from .state import Chain, ChainKey, Destination, Jump, KernelState, Rule, Timeouts
+from .state import Chain, ChainKey, Destination, Jump, KernelState, Timeouts
 
 SCHEDULER = "rr"
 LOOPBACK_TASKS = 2  # tasks of a port that answer on 127.0.0.1
 TIMEOUTS = Timeouts(432_000, 120, 300)
 """The TCP timeout matches conntrack's (5 days). With the IPVS default, an idle connection is lost after 900 s."""
 
+LOOPBACK_CHAIN = "SWARM-LOOPBACK"
 _UDP_BIT = 0x2000  # set in the mark of a VIP's UDP service
 PORT_NUMBERS, VIP_NUMBERS = 0x3FFF, 0x1FFF
 SYSCTLS = {
@@ -48,16 +53,14 @@ SYSCTLS = {
 _ANY_BIT = PUBLISHED_BIT | VIP_BIT
 _VIRTUAL = f"-m connmark --mark {VIP_MARK}"
 _MASKS = f"--nfmask {BALANCED_MASK:#x} --ctmask {BALANCED_MASK:#x}"
-_RESTORE = f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -m conntrack --ctdir ORIGINAL -j CONNMARK --restore-mark {_MASKS}"
+_MARKS = (PUBLISHED_MARK, VIP_MARK)
+_MAYBE_OURS = f"-m connmark ! --mark 0x0/{_ANY_BIT:#x}"  # one cheap test for all other packets
 _NEW = "-m conntrack --ctstate NEW -j SWARM-NEW"
 _ANSWER_PING = f"-p icmp -m icmp --icmp-type 8 -m mark --mark {VIP_MARK} -j REDIRECT"
 _FIXED_CHAINS: dict[ChainKey, Chain] = {
-    ("mangle", "SWARM-FRONT"): (_RESTORE, _NEW),
-    ("mangle", "SWARM-FRONT-OUT"): (
-        "-m ipvs --ipvs -g SWARM-CHOSEN",
-        _RESTORE,
-        _NEW,
-        f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK",
+    ("mangle", "SWARM-FRONT"): tuple(
+        f"-m connmark --mark {mark} -m conntrack --ctdir ORIGINAL -j CONNMARK --restore-mark {_MASKS}"
+        for mark in _MARKS
     ),
     # Second pass: IPVS has chosen the task. The nat hook that follows repeats the route lookup, by mark.
     ("mangle", "SWARM-CHOSEN"): (
@@ -67,9 +70,14 @@ _FIXED_CHAINS: dict[ChainKey, Chain] = {
     ("mangle", "SWARM-LOOPMARK"): tuple(
         f"-j {target} --set-xmark {PUBLISHED_BIT:#x}/{BALANCED_MASK:#x}" for target in ("CONNMARK", "MARK")
     ),
-    ("nat", "SWARM-PRE"): ("-d 127.0.0.0/8 -j SWARM-LOOPBACK", _ANSWER_PING),
-    ("filter", "SWARM-BALANCED"): (f"-m connmark ! --mark 0x0/{_ANY_BIT:#x} -j ACCEPT",),
+    ("filter", "SWARM-BALANCED"): tuple(f"-m connmark --mark {mark} -j ACCEPT" for mark in _MARKS),
 }
+_OUTGOING = (
+    "-m ipvs --ipvs -g SWARM-CHOSEN",
+    f"{_MAYBE_OURS} -j SWARM-FRONT",
+    _NEW,
+    f"-d 127.0.0.0/8 -m mark --mark {PUBLISHED_MARK} -j SWARM-LOOPMARK",
+)
 
 
 def numbers(keys: Iterable[str], highest: int) -> dict[str, int]:
@@ -85,16 +93,22 @@ def _first_choice(key: str, highest: int) -> int:
     return int.from_bytes(hashlib.blake2s(key.encode(), digest_size=4).digest(), "big") % highest + 1
 
 
-def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends]) -> None:
+def add_frontends(
+    state: KernelState, ports: Mapping[FrontendPort, Backends], vips: Mapping[Vip, Backends], *, firewalld: bool = False
+) -> None:
     """Balance these ports and VIPs with IPVS."""
     state.chains |= _FIXED_CHAINS
+    state.append("mangle", "SWARM-MARK", _NEW)
+    state.append("mangle", "SWARM-MARK-OUT", *_OUTGOING)
+    state.append("nat", "SWARM-PRE", f"-d 127.0.0.0/8 -j {LOOPBACK_CHAIN}", _ANSWER_PING)
     _add_ports(state, ports)
+    if firewalld:
+        state.chains["mangle", PUBLISH_CHAIN] = ()
+        add_ports(state, ports)
     _add_vips(state, vips)
     state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT"))
     state.services = dict.fromkeys((mark for mark, _, _ in state.destinations), SCHEDULER)
     state.timeouts = TIMEOUTS
-    state.routes[VIP_TABLE, "0.0.0.0/0"] = (LOCAL, "lo")
-    state.rules.add(Rule(VIP_BIT, VIP_BIT, VIP_TABLE))
     state.sysctls |= SYSCTLS
 
 
@@ -116,7 +130,7 @@ def _add_ports(state: KernelState, ports: Mapping[FrontendPort, Backends]) -> No
         if jumps:
             state.chains["nat", port.chain("L")] = content
     state.chains["mangle", PUBLISH_CHAIN] = tuple(reversed(marks))  # the last matching rule wins
-    state.chains["nat", "SWARM-LOOPBACK"] = tuple(loopback)
+    state.chains["nat", LOOPBACK_CHAIN] = tuple(loopback)
 
 
 @cached
@@ -140,14 +154,15 @@ def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
             continue
         tasks, rules = _vip_part(backends, vip.ip, VIP_BIT | number)
         state.destinations |= tasks
+        state.routes[VIP_TABLE, f"{vip.ip}/32"] = (LOCAL, "lo")
         if backends.active:
             marks[vip.network_id] += rules
     state.chains["mangle", "SWARM-NEW"] = (
         f"-m addrtype --dst-type LOCAL -j {PUBLISH_CHAIN}",
         *add_network_chains(state, "mangle", marks),
-        f"-m mark ! --mark 0x0/{_ANY_BIT:#x} -j CONNMARK --save-mark {_MASKS}",
+        *(f"-m mark --mark {mark} -j CONNMARK --save-mark {_MASKS}" for mark in _MARKS),
     )
-    state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), "-j SWARM-BALANCED")
+    state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), f"{_MAYBE_OURS} -j SWARM-BALANCED")
     state.chains["filter", "SWARM-INPUT"] = (
         f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
         "-i lo -j SWARM-BALANCED",  # this host's answer to its own ping

@@ -1,7 +1,13 @@
 """Names and numbers of our links, chains, marks and routing tables. Nothing else on the host is changed or removed.
 
-Packet marks have 32 bits. The upper half is the number of the entry host of a mesh connection (0: none). Two bits of
-the lower half mark connections that this host balanced. All rules match with masks and leave other bits alone.
+Packet and connection marks have 32 bits, and other programs use them too. Ours have one of three forms:
+
+    0x00__8000 to 0x00__bfff   this host sent the connection from a published port to a task
+    0x00__4000 to 0x00__7fff   this host sent the connection from a service's VIP to a task
+    0x73__nnnn                 the connection came through the mesh from the entry host with the number nnnn
+
+The byte `__` is Tailscale's. Each match tests the whole form, never a single bit: wg-quick's marks (0xca6c and up) have
+both 0x8000 and 0x4000.
 """
 
 from __future__ import annotations
@@ -19,30 +25,39 @@ VXLAN_PREFIX = "swv-"
 CHAIN_PREFIX = "SWARM-"
 NETWORK_LABEL = "com.docker.swarm.network.id"  # on engine networks that we created
 
-HOST_MASK = 0xFFFF0000
-PUBLISHED_BIT = 0x8000  # this host sent the connection from a published port to a task
-VIP_BIT = 0x4000  # this host sent the connection from a service's VIP to a task
-PUBLISHED_MARK = f"{PUBLISHED_BIT:#x}/{PUBLISHED_BIT:#x}"  # value and mask, for iptables
-VIP_MARK = f"{VIP_BIT:#x}/{VIP_BIT:#x}"
+HOST_TAG, TAG_MASK = 0x73000000, 0xFF000000
+HOST_MASK = TAG_MASK | 0xFFFF  # the tag and the entry host's number
+PUBLISHED_BIT = 0x8000
+VIP_BIT = 0x4000
+KIND_MASK = TAG_MASK | PUBLISHED_BIT | VIP_BIT  # tells the three forms apart; none of these bits is set: not ours
+PUBLISHED_MARK = f"{PUBLISHED_BIT:#x}/{KIND_MASK:#x}"  # value and mask, for iptables
+VIP_MARK = f"{VIP_BIT:#x}/{KIND_MASK:#x}"
+HOST_MARK = f"{HOST_TAG:#x}/{TAG_MASK:#x}"
 BALANCED_MASK = 0xFFFF  # the two bits above, and with IPVS the number of the port or VIP (ipvs_balancer.py)
+
+DNS_PORT = 7953
+"""Where the agent listens on each bridge. A rule sends queries to port 53 there, so that port stays free for users."""
 
 TABLE_BASE = 0x73770000  # "sw": our routing tables; + host index, or + 0 for the tasks of published ports
 PUBLISH_TABLE = TABLE_BASE
 VIP_TABLE = TABLE_BASE + 0x10000  # with IPVS: routes VIPs to this host
 LOCAL = "local"  # instead of a gateway: the route leads to this host itself
-RULE_PRIORITY = 1073  # after "local" (0), before "main" (32766)
+RULE_PRIORITY = 1074  # of our first rule: after "local" (0) and the rules of agents before 0.5, before "main" (32766)
+RULE_PRIORITIES = 5  # how many priorities our rules take from there on (routing.py)
 LAST_PRIORITY = 32800  # after "default" (32767)
+IPV6_MTU = 1280  # the kernel removes IPv6, and its settings, from a link with a lower MTU
 VXLAN_OVERHEAD = 50  # bytes that VXLAN over IPv4 adds to a packet: 20 IP, 8 UDP, 8 VXLAN, 14 Ethernet
 
 WIREGUARD_LINK = "swseal"  # the WireGuard link that carries encrypted networks between hosts
 WIREGUARD_ADDRESS = "169.254.77.2/32"  # on every host; the kernel drops remote packets on a link without an address
 WIREGUARD_TABLE = VIP_TABLE + 1  # host → WIREGUARD_LINK, for VXLAN packets of encrypted networks
+SKIP_TABLE = WIREGUARD_TABLE + 1  # has no routes; identifies our rules that look nothing up
 WIREGUARD_OVERHEAD = 60  # bytes that WireGuard over IPv4 adds to a packet: 20 IP, 8 UDP, 16 header, 16 tag
 
 
 def is_our_table(table: int) -> bool:
     """Whether a routing table belongs to us."""
-    return TABLE_BASE <= table <= WIREGUARD_TABLE
+    return TABLE_BASE <= table <= SKIP_TABLE
 
 
 def bridge_name(network_id: str) -> str:

@@ -19,13 +19,14 @@ from swarm_agent.model.rows import PeerRow
 from . import iptables_balancer, ipvs_balancer, names
 from .encryption import LACKING, add_guards, add_wireguard
 from .frontends import merged
+from .held_ports import add_exemptions
 from .ipv6 import add_ipv6, ipv6_vips
 from .plan_cache import MAC, ForwardingEntries, PlanCache, PlanContext, ServicePart
+from .routing import mark_rules
 from .rules import add_rules
-from .state import Bridge, EngineNetwork, KernelState, Rule, Vxlan
+from .state import Bridge, EngineNetwork, KernelState, Vxlan
 from .tables import HostFacts, NetworkTables, duals_of, mtu_of, vni_of
 
-BALANCERS = {"ipvs": ipvs_balancer.add_frontends, "iptables": iptables_balancer.add_frontends}
 _KEY = re.compile(r"([A-Za-z0-9+/]{43}=)?")
 
 
@@ -60,7 +61,7 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
 
     others = {host: number for host, number in names.host_indexes(hosts.values()).items() if host != facts.underlay}
     _add_mesh(state, facts, others, encrypted=tables.ingress_id in encrypted)
-    _add_sysctls(state)
+    _add_sysctls(state, facts)
     sources = {peer.source for _, peer in peers if is_ipv4(peer.source)}
     add_rules(state, facts, others, {port for part in parts for port in part.task_ports}, sources)
     if encrypted:
@@ -76,7 +77,12 @@ def _add_frontends(state: KernelState, facts: HostFacts, parts: list[ServicePart
     vips = dict(sorted(merged(part.vips for part in parts).items()))
     vips6 = {} if facts.lacking.vips else ipv6_vips(vips, context.duals)
     add_ipv6(state, vips6, facts.lacking)
-    BALANCERS[facts.balancer](state, {port: ports[port] for port in order}, vips)
+    ports = {port: ports[port] for port in order}
+    if facts.balancer == "ipvs":
+        ipvs_balancer.add_frontends(state, ports, vips, firewalld=facts.firewalld)
+    else:
+        iptables_balancer.add_frontends(state, ports, vips)
+    add_exemptions(state, facts, order)
     # The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address.
     for network_id, ip in (*vips, *vips6):
         state.neighbours[names.vxlan_name(network_id), ip] = state.bridges[state.networks[network_id].bridge].mac
@@ -98,11 +104,7 @@ def _add_mesh(state: KernelState, facts: HostFacts, others: Mapping[str, int], *
         state.fdb[names.MESH_LINK, mac] = underlay
         state.neighbours[names.MESH_LINK, underlay] = mac
         state.routes[table, "0.0.0.0/0"] = (underlay, names.MESH_LINK)
-        state.rules.add(Rule(number << 16, names.HOST_MASK, table))
-    state.rules.add(Rule(names.PUBLISHED_BIT, names.PUBLISHED_BIT, names.PUBLISH_TABLE))
-    # For hosts with no default route that are not on the task's network. Without this rule, rp_filter (which ignores
-    # the mark) would drop the task's replies, and IPVS would find no route to the task.
-    state.rules.add(Rule(0, 0, names.PUBLISH_TABLE, last=True))
+    state.rules |= mark_rules(facts, others.values())
 
 
 def _add_overlay(state: KernelState, network: Network, own: str | None, facts: HostFacts) -> None:
@@ -114,7 +116,9 @@ def _add_overlay(state: KernelState, network: Network, own: str | None, facts: H
     except ValueError as error:
         state.problems.append(f"network {network.spec.name} ({network.id}): own address {own!r}: {error}")
         return
-    if network.spec.ipv6_enabled and facts.lacking.ipv6:
+    if network.id in facts.refused:
+        state.problems.append(f"network {network.spec.name} ({network.id}): {facts.refused[network.id]}")
+    elif network.spec.ipv6_enabled and facts.lacking.ipv6:
         state.problems.append(f"network {network.spec.name} ({network.id}) has IPv6: {facts.lacking.ipv6}")
     elif is_encrypted(network) and not facts.key:
         state.problems.append(f"network {network.spec.name} ({network.id}): {LACKING}")
@@ -146,7 +150,8 @@ def _engine_network(network: Network, own: str, facts: HostFacts) -> EngineNetwo
     # Use only the range that the manager never allocates, or the whole subnet if it is too small to have one.
     first, length = dual.beside(str(reserved.network_address)), 128 - (32 - reserved.prefixlen)
     subnet6, range6 = (str(ipaddress.IPv6Network(text, strict=False)) for text in (dual.subnet6, f"{first}/{length}"))
-    return replace(made, subnet6=subnet6, gateway6=dual.beside(own), ip_range6=range6)
+    mtu = max(made.mtu, names.IPV6_MTU)  # if the hosts' network cannot carry that, VXLAN packets are fragmented
+    return replace(made, mtu=mtu, subnet6=subnet6, gateway6=dual.beside(own), ip_range6=range6)
 
 
 def _hosts(tables: NetworkTables, facts: HostFacts, problems: list[str]) -> dict[str, str]:
@@ -172,13 +177,15 @@ def _peers(tables: NetworkTables, hosts: Mapping[str, str], problems: list[str])
     return sorted(found, key=lambda item: (item[0], item[1].network_id))
 
 
-def _add_sysctls(state: KernelState) -> None:
+def _add_sysctls(state: KernelState, facts: HostFacts) -> None:
     """rp_filter is 2 because a reply may use another bridge than its request, and 0 on the mesh tunnel because this
-    host may have no route to the clients. send_redirects is 0 because a redirect would make containers bypass a VIP.
-    The kernel ORs the link's value with that of "all", so both are set."""
+    host may have no route to the clients. The kernel uses the higher of this value and that of "all", so only 2 undoes
+    a 1 there. send_redirects is 0 because a redirect would make containers bypass a VIP. The kernel ORs the link's
+    value with that of "all", so both are set."""
     state.sysctls |= {"net/ipv4/ip_forward": "1", "net/ipv4/conf/all/send_redirects": "0"}
     # Otherwise a TCP segment outside the window is not translated, and this host answers it with a reset.
     state.sysctls["net/netfilter/nf_conntrack_tcp_be_liberal"] = "1"
     for link in (names.MESH_LINK, *state.bridges):
-        values = {"rp_filter": "0" if link == names.MESH_LINK else "2", "route_localnet": "1", "send_redirects": "0"}
+        paths = "0" if link == names.MESH_LINK and not facts.strict_paths else "2"
+        values = {"rp_filter": paths, "route_localnet": "1", "send_redirects": "0"}
         state.sysctls |= {f"net/ipv4/conf/{link}/{name}": value for name, value in values.items()}

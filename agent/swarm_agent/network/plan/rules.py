@@ -24,13 +24,24 @@ from collections.abc import Iterable, Mapping
 
 from .frontends import TaskPort
 from .iptables_balancer import REFUSE_CHAIN
-from .names import BRIDGE_PREFIX, HOST_MASK, MESH_LINK, PUBLISHED_MARK, VIP_MARK, mesh_mac
+from .names import (
+    BRIDGE_PREFIX,
+    DNS_PORT,
+    HOST_MARK,
+    HOST_MASK,
+    HOST_TAG,
+    MESH_LINK,
+    PUBLISHED_MARK,
+    VIP_MARK,
+    mesh_mac,
+)
 from .state import Chain, ChainKey, EngineNetwork, Jump, KernelState
 from .tables import HostFacts
 
 BRIDGES = BRIDGE_PREFIX + "+"  # iptables' wildcard for our bridges
-_FROM_HOST = f"-m connmark ! --mark 0x0/{HOST_MASK:#x}"
+_FROM_HOST = f"-m connmark --mark {HOST_MARK}"
 _KNOWN = "-m conntrack --ctstate RELATED,ESTABLISHED"
+_DNS = ("udp", "tcp")
 _PORTED = ("tcp", "udp", "sctp")
 MESH_PORTS = "1024-32767"
 """Source ports of tunnelled connections, below the usual client range (Linux from 32768, others from 49152).
@@ -43,7 +54,6 @@ JUMPS = (
     Jump("raw", "PREROUTING", "SWARM-RAW"),
     Jump("mangle", "PREROUTING", "SWARM-MARK"),
     Jump("mangle", "OUTPUT", "SWARM-MARK-OUT"),
-    Jump("mangle", "POSTROUTING", "SWARM-UNMARK"),
     Jump("nat", "PREROUTING", "SWARM-PRE"),
     Jump("nat", "OUTPUT", "SWARM-PRE"),
     Jump("nat", "POSTROUTING", "SWARM-POST"),
@@ -95,14 +105,20 @@ def _raw_table(port: int, entry_hosts: list[tuple[str, int]], senders: list[str]
 
 def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskPort]) -> dict[ChainKey, Chain]:
     """Mark mesh connections with their entry host, and limit them to published ports."""
-    hosts = [f"{match} -j CONNMARK --set-xmark {number << 16:#x}/{HOST_MASK:#x}" for match, number in entry_hosts]
+    hosts = [f"{match} -j CONNMARK --set-xmark {HOST_TAG | number:#x}/{HOST_MASK:#x}" for match, number in entry_hosts]
     return {
+        # Every packet of the host passes this chain, so it only sorts out those that may be ours.
         ("mangle", "SWARM-MARK"): (
             f"-i {MESH_LINK} -m conntrack --ctstate NEW -j SWARM-HOSTS",
+            "-m connmark ! --mark 0x0/0xffffc000 -j SWARM-MARKED",
+        ),
+        ("mangle", "SWARM-MARKED"): (
+            "-m connmark --mark 0x0/0xffff0000 -g SWARM-FRONT",
+            "-m connmark --mark 0x0/0xffff -j SWARM-UPGRADE",
             f"! -i {MESH_LINK} {_FROM_HOST} -m conntrack --ctdir REPLY "
             f"-j CONNMARK --restore-mark --nfmask {HOST_MASK:#x} --ctmask {HOST_MASK:#x}",
-            "-j SWARM-FRONT",
         ),
+        **_upgrade_chains([number for _, number in entry_hosts]),
         ("mangle", "SWARM-HOSTS"): (*hosts, "-j SWARM-DOORS"),
         ("mangle", "SWARM-DOORS"): (
             *(
@@ -111,14 +127,30 @@ def _mangle_table(entry_hosts: list[tuple[str, int]], task_ports: Iterable[TaskP
             ),
             "-j DROP",
         ),
-        ("mangle", "SWARM-MARK-OUT"): ("-j SWARM-FRONT-OUT",),
-        # Outer VXLAN packets inherit the inner packet's mark and would be routed into the tunnel again.
-        ("mangle", "SWARM-UNMARK"): (f"-o {MESH_LINK} -j MARK --set-xmark 0x0/{HOST_MASK:#x}",),
+        ("mangle", "SWARM-MARK-OUT"): (),
+    }
+
+
+def _upgrade_chains(numbers: list[int]) -> dict[ChainKey, Chain]:
+    """Convert the marks of mesh connections that an agent before 0.5 accepted, with their next packet.
+
+    Those marks have the entry host's number in the upper half. So does the mark of Tailscale's own connections, but
+    these neither come from the tunnel nor lead from a container to another host.
+    """
+    return {
+        ("mangle", "SWARM-UPGRADE"): (
+            f"-i {MESH_LINK} -m conntrack --ctdir ORIGINAL -j SWARM-RENUMBER",
+            f"-i {BRIDGES} -m conntrack --ctdir REPLY -m addrtype ! --dst-type LOCAL -j SWARM-RENUMBER",
+        ),
+        ("mangle", "SWARM-RENUMBER"): tuple(
+            f"-m connmark --mark {number << 16:#x} -j CONNMARK --set-xmark {HOST_TAG | number:#x}/0xffffffff"
+            for number in numbers
+        ),
     }
 
 
 def _nat_table(underlay: str, others: list[str], overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
-    """Rewrite the source where replies would otherwise take another path."""
+    """Send queries to our DNS server, and rewrite the source where replies would otherwise take another path."""
     subnets = [network.subnet for network in overlays]
     tunnel = ["-m addrtype --src-type LOCAL -j SWARM-OWN"]
     tunnel += [f"-s {address}/32 -j SWARM-OWN" for address in others]
@@ -127,6 +159,13 @@ def _nat_table(underlay: str, others: list[str], overlays: list[EngineNetwork]) 
     own = [f"-p {protocol} -j SNAT --to-source {underlay}:{MESH_PORTS}" for protocol in _PORTED]
     masquerade = [f"-s {source} -o {BRIDGES} -j MASQUERADE" for source in ("127.0.0.0/8", *subnets)]
     return {
+        # This comes before the ports that the cluster and the engine publish, which may include 53.
+        ("nat", "SWARM-PRE"): tuple(f"-p {protocol} -m {protocol} --dport 53 -j SWARM-DNS" for protocol in _DNS),
+        ("nat", "SWARM-DNS"): tuple(
+            f"-d {network.gateway}/32 -p {protocol} -j DNAT --to-destination {network.gateway}:{DNS_PORT}"
+            for network in overlays
+            for protocol in _DNS
+        ),
         ("nat", "SWARM-POST"): (
             *(
                 f"-o {network.bridge} -m connmark --mark {VIP_MARK} -j SNAT --to-source {network.gateway}"
@@ -141,29 +180,39 @@ def _nat_table(underlay: str, others: list[str], overlays: list[EngineNetwork]) 
 
 
 def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
-    """Decide which packets may reach tasks and this host's DNS server."""
+    """Decide which packets may reach tasks, and which packets of tasks may reach this host."""
     return {
         ("filter", "SWARM-FORWARD"): (
             f"-i {BRIDGES} -o {BRIDGES} {_KNOWN} -j ACCEPT",  # most packets
             f"-m connmark --mark {PUBLISHED_MARK} -j ACCEPT",
             f"-i {MESH_LINK} {_FROM_HOST} -j ACCEPT",
-            f"-o {MESH_LINK} {_FROM_HOST} -j ACCEPT",
+            f"-o {MESH_LINK} {_FROM_HOST} -j SWARM-ANSWER",
             f"-j {REFUSE_CHAIN}",
             f"-i {MESH_LINK} -j DROP",
-            # The fallback rule for task addresses (plan.py) can route other networks' containers here.
+            # The fallback rule for task addresses (routing.py) can route other networks' containers here.
             f"-o {MESH_LINK} -j DROP",
             *guard(overlays),
         ),
+        # The outer VXLAN packet would inherit the mark, where other programs' rules could take its number for theirs.
+        ("filter", "SWARM-ANSWER"): (f"-j MARK --set-xmark 0x0/{HOST_MASK:#x}", "-j ACCEPT"),
         # Always let containers reach this host's DNS server, regardless of the host's firewall.
         ("filter", "SWARM-NAMES"): (
             f"! -i {BRIDGES} -j RETURN",
             *(
-                f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport 53 -j ACCEPT"
+                f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport {DNS_PORT} -j ACCEPT"
                 for network in overlays
-                for protocol in ("udp", "tcp")
+                for protocol in _DNS
             ),
+            *shield(overlays, "icmp"),
         ),
     }
+
+
+def shield(networks: Iterable[EngineNetwork], icmp: str) -> Chain:
+    """Rules for INPUT that keep internal networks away from the host's servers. With IPVS, VIPs pass INPUT too."""
+    drops = tuple(f"-i {network.bridge} -j DROP" for network in networks if network.internal)
+    allowed = (_KNOWN, f"-m connmark --mark {VIP_MARK}", f"-p {icmp}")
+    return (*(f"{match} -j RETURN" for match in allowed), *drops) if drops else ()
 
 
 def guard(networks: Iterable[EngineNetwork]) -> Chain:

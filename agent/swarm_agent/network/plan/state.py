@@ -22,7 +22,7 @@ class EngineNetwork:
     subnet: str
     gateway: str
     ip_range: str = field(compare=False)
-    mtu: int = field(compare=False)
+    mtu: int = field(compare=False)  # of new containers; the engine cannot change it (kernel/mtu.py)
     internal: bool = False
     subnet6: str = ""  # "" without IPv6
     gateway6: str = ""
@@ -66,14 +66,19 @@ class WireGuard:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Rule:
-    """A routing rule: packets with this mark use this table. With `port`, it matches locally generated UDP packets to
-    that port. With `last`, it matches packets that no other table routes."""
+    """A routing rule: packets with this mark, from this `link` ("lo": locally generated), use this table.
 
-    mark: int
-    mask: int
+    With `port`, it matches only UDP packets to that port. With `skip_to`, the packets continue at that priority.
+    """
+
+    priority: int
     table: int
+    mark: int = 0
+    mask: int = 0
+    link: str = ""
     port: int = 0
-    last: bool = False
+    skip_to: int = 0
+    protected: bool = True  # systemd-networkd leaves it alone
 
 
 Chain = tuple[str, ...]  # rules as iptables-save prints them, without "-A NAME "
@@ -127,6 +132,10 @@ class KernelState:
     wireguards: dict[str, WireGuard] = field(default_factory=dict)  # by link
     wireguard_peers: dict[tuple[str, str], str] = field(default_factory=dict)  # (link, public key) → underlay
     problems: list[str] = field(default_factory=list)  # why parts of a plan are missing, for the log
+
+    def append(self, table: str, chain: str, *rules: str) -> None:
+        """Add rules at the end of a chain, which need not exist yet."""
+        self.chains[table, chain] = (*self.chains.get((table, chain), ()), *rules)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, mac_of
 from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import EndpointRow, PeerRow
 
-from .names import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
+from .names import RULE_PRIORITY, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -29,6 +30,7 @@ class NetworkTables:
     hosts      node id → underlay IPv4 address of every host that is considered alive, including this one
     endpoints  (owner's node id, row) of every visible endpoint row, own ones included
     peers      (owner's node id, row) of every visible peer row
+    members    address → name of each host that this one must reach, also of those that seem dead
     """
 
     networks: Sequence[Network] = ()
@@ -36,6 +38,7 @@ class NetworkTables:
     hosts: Mapping[str, str] = field(default_factory=dict)
     endpoints: Sequence[tuple[str, EndpointRow]] = ()
     peers: Sequence[tuple[str, PeerRow]] = ()
+    members: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def ingress_id(self) -> str:
@@ -51,6 +54,14 @@ class Ipv6Limitations:
     rules: str = ""
 
 
+class HeldPort(NamedTuple):
+    """A port on which the agent must stay reachable at this IPv4 address."""
+
+    protocol: str
+    number: int
+    address: str
+
+
 @dataclass(frozen=True, slots=True)
 class HostFacts:
     """The facts about this host that the plan depends on."""
@@ -63,6 +74,11 @@ class HostFacts:
     key: str = ""  # public WireGuard key, base64; "" if the host does not support encrypted networks
     behind_nat: bool = False  # the other hosts reach this one at `underlay`, but no link has it
     balancer: str = "iptables"  # or "ipvs"
+    held: tuple[HeldPort, ...] = ()
+    priority: int = RULE_PRIORITY  # of our first routing rule
+    firewalld: bool = False  # whether firewalld filters packets in a table of its own
+    strict_paths: bool = False  # whether conf.all.rp_filter is 1
+    refused: Mapping[str, str] = field(default_factory=dict)  # network id → why this host must not have it
 
     @property
     def source(self) -> str:

@@ -1,0 +1,60 @@
+"""Reads what other programs and the operator have set up on this host, as far as our plan depends on it.
+
+Blocking; runs in a worker thread.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from swarm_agent.model.host_use import HostUse
+from swarm_agent.netlink import NetlinkSocket
+from swarm_agent.network.plan.names import BRIDGE_PREFIX
+from swarm_agent.network.plan.routing import first_priority
+from swarm_agent.network.plan.tables import HostFacts
+
+from . import host_use, rtnetlink
+from .firewalld import Firewalld
+from .host import read_sysctls
+
+_PATH_FILTER = "net/ipv4/conf/all/rp_filter"
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """One reading."""
+
+    underlay: int = 0  # index of the link with the data path address; 0 while no link has it
+    mtu: int = 0  # of that link
+    catch_alls: Sequence[int] = ()  # see routing.first_priority
+    firewalld: bool = False
+    strict_paths: bool = False
+    uses: Sequence[HostUse] = ()
+    bridges: Sequence[str] = ()  # ours
+
+    def applied_to(self, facts: HostFacts) -> HostFacts:
+        return replace(
+            facts,
+            mtu=self.mtu or facts.mtu,
+            priority=first_priority(self.catch_alls),
+            firewalld=self.firewalld,
+            strict_paths=self.strict_paths,
+        )
+
+
+def read(facts: HostFacts, firewalld: Firewalld) -> Surroundings:
+    """Raises OSError."""
+    with NetlinkSocket() as kernel:
+        link = rtnetlink.underlay_link(kernel, facts.underlay, behind_nat=facts.behind_nat)
+        catch_alls = rtnetlink.catch_all_priorities(kernel)
+    return Surroundings(
+        underlay=link.index if link else 0,
+        mtu=link.mtu if link else 0,
+        catch_alls=catch_alls,
+        firewalld=firewalld.look(),
+        strict_paths=read_sysctls([_PATH_FILTER]).get(_PATH_FILTER) == "1",
+        uses=[use for use in host_use.read() if use.is_vital],
+        bridges=[name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)],
+    )

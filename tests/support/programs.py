@@ -1,0 +1,74 @@
+"""Real programs that lab tests run as tasks. The first call downloads one into `.cache/programs/`.
+
+Prometheus comes from Debian's package. Debian has no Traefik, so it comes from conda-forge: through `micromamba` if
+that is installed, else through py-rattler, a conda client that pip installs into a temporary folder.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+CACHE = Path(__file__).resolve().parents[2] / ".cache" / "programs"
+_RATTLER = """
+import asyncio, os, sys, rattler
+
+async def install(spec, prefix):
+    records = await rattler.solve(["conda-forge"], [spec], virtual_packages=rattler.VirtualPackage.detect())
+    await rattler.install(records, prefix, cache_dir=prefix + "-cache", show_progress=False)
+
+asyncio.run(install(*sys.argv[1:]))
+os._exit(0)  # its threads can crash an interpreter that shuts down
+"""
+
+
+def prometheus() -> Path:
+    """The Prometheus server. The package is only unpacked, because its installation would start one."""
+
+    def download(folder: Path) -> Path:
+        command = "apt-get download -qq prometheus"
+        subprocess.run(f"{command} || {{ apt-get update -qq; {command}; }}", shell=True, check=True, cwd=folder)
+        (package,) = folder.glob("*.deb")
+        subprocess.run(["dpkg-deb", "--extract", package, folder / "root"], check=True)
+        return folder / "root/usr/bin/prometheus"
+
+    return _cached("prometheus", download)
+
+
+def traefik() -> Path:
+    """Traefik 3, which has the Swarm provider."""
+    return from_conda_forge("traefik", "traefik>=3.6,<4")
+
+
+def from_conda_forge(name: str, spec: str) -> Path:
+    """The program `name` of a package. It must run without the package's other files."""
+
+    def download(folder: Path) -> Path:
+        prefix = folder / "env"
+        if shutil.which("micromamba"):
+            options = ["--yes", "--quiet", "--root-prefix", folder / "root", "--override-channels", "-c", "conda-forge"]
+            subprocess.run(["micromamba", "create", *options, "--prefix", prefix, spec], check=True)
+        else:
+            client = folder / "client"
+            subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--target", client, "py-rattler"], check=True)
+            environment = {**os.environ, "PYTHONPATH": str(client)}
+            subprocess.run([sys.executable, "-c", _RATTLER, spec, prefix], check=True, env=environment)
+        return prefix / "bin" / name
+
+    return _cached(name, download)
+
+
+def _cached(name: str, download: Callable[[Path], Path]) -> Path:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{name}.lock").open("w") as lock:  # tests run in several processes
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (CACHE / name).exists():
+            with tempfile.TemporaryDirectory(dir=CACHE) as folder:
+                download(Path(folder)).resolve().rename(CACHE / name)
+    return CACHE / name

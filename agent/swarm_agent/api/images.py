@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.engine import EngineHttp
-from swarm_agent.images.origins import Origin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
+from swarm_agent.images.origins import ImageOrigin, Use, failure_of, is_bare, origin_of, registry_digest, use_of
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.control.lookup import find as find_object
@@ -69,7 +69,7 @@ async def distribution(context: LocalContext) -> Response:
         return await context.forward()
     reference = image_reference(context.term)
     own = await find(context.engine, reference)
-    is_local = own is not None and is_bare(reference) and origin_of(own, reference) is Origin.BUILT
+    is_local = own is not None and is_bare(reference) and origin_of(own, reference) is ImageOrigin.BUILT
     answer = await _ask_registry(context, LOCAL_TIMEOUT if is_local else REGISTRY_TIMEOUT)
     if answer.status == 200:
         context.engine.stand_ins.forget(reference)
@@ -94,7 +94,7 @@ async def _ask_registry(context: LocalContext, seconds: float) -> Response:
 
 def _stand_in(context: LocalContext, reference: str, info: ImageInfo, reason: str | None) -> Response:
     """The answer that pins a name to a copy. With the registry's `reason`, the user is warned."""
-    is_built = origin_of(info, reference) is Origin.BUILT
+    is_built = origin_of(info, reference) is ImageOrigin.BUILT
     digest = info.id if is_built else registry_digest(info, reference)
     pinned, warnings = f"{reference}@{digest}", []
     if reason is not None:

@@ -20,6 +20,7 @@ from rich.console import Console
 from rich.table import Table
 
 from swarm_agent.model.images import SHARING
+from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
@@ -87,7 +88,9 @@ def push(agent: Agent, console: Console, image: str, nodes: list[str], source: s
         time.sleep(0.5)
     failed = sorted(host for host, result in reported.items() if result != "done")
     if failed:
-        raise CommandError(f"{len(failed)} of {len(reported)} hosts did not get {image}: {', '.join(failed)}")
+        raise CommandError(
+            f"{len(failed)} of {counted(len(reported), 'host')} did not get {image}: {', '.join(failed)}"
+        )
 
 
 def short(image: str) -> str:

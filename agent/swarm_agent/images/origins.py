@@ -11,7 +11,7 @@ import enum
 from .references import ImageInfo, digest_in, image_reference, registry_host, repository
 
 
-class Origin(enum.Enum):
+class ImageOrigin(enum.Enum):
     BUILT = "built"  # or loaded, or tagged with this name
     PULLED = "pulled"  # or pushed
     UNKNOWN = "unknown"
@@ -60,15 +60,15 @@ def registry_digest(info: ImageInfo, reference: str) -> str:
     return next((digest_in(one) for one in info.repo_digests or () if repository(one) == wanted), "")
 
 
-def origin_of(info: ImageInfo, reference: str) -> Origin:
+def origin_of(info: ImageInfo, reference: str) -> ImageOrigin:
     """Where the image that has this name is from."""
     digest = registry_digest(info, reference)
     if digest != info.id:
-        return Origin.PULLED if digest else Origin.BUILT
+        return ImageOrigin.PULLED if digest else ImageOrigin.BUILT
     if info.identity is None:
-        return Origin.UNKNOWN
+        return ImageOrigin.UNKNOWN
     sources = {repository(image_reference(one.repository)) for one in info.identity.pull or ()}
-    return Origin.PULLED if repository(reference) in sources else Origin.BUILT
+    return ImageOrigin.PULLED if repository(reference) in sources else ImageOrigin.BUILT
 
 
 def is_bare(reference: str) -> bool:
@@ -76,12 +76,12 @@ def is_bare(reference: str) -> bool:
     return "/" not in reference
 
 
-def use_of(origin: Origin, failure: Failure, reference: str) -> Use:
+def use_of(origin: ImageOrigin, failure: Failure, reference: str) -> Use:
     """Whether a copy stands in after this failure, and whether the user must be told."""
     # Docker Hub gives the same answer for a private repository and for one that does not exist.
     maybe_absent = failure is Failure.ABSENT or (failure is Failure.DENIED and registry_host(reference) == "docker.io")
-    if origin is Origin.BUILT:
+    if origin is ImageOrigin.BUILT:
         return Use.SILENT if maybe_absent or is_bare(reference) else Use.WARN
-    if origin is Origin.UNKNOWN and maybe_absent:
+    if origin is ImageOrigin.UNKNOWN and maybe_absent:
         return Use.SILENT if is_bare(reference) else Use.WARN
     return Use.WARN if failure is Failure.UNREACHABLE else Use.NO

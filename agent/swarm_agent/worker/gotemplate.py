@@ -71,11 +71,11 @@ class TemplateCall:
 
 
 @dataclass(frozen=True, slots=True)
-class Jump:
+class LoopJump:
     kind: str  # "break" or "continue"
 
 
-Node = str | Pipeline | ControlBlock | TemplateCall | Jump
+Node = str | Pipeline | ControlBlock | TemplateCall | LoopJump
 
 
 # --- parsing ---------------------------------------------------------------------------------------------------------
@@ -236,7 +236,7 @@ def _add(action: _Action, stack: list[tuple[list[Node], list[Node]]], nested: di
     elif not word:
         nodes.append(action.whole())
     elif word in ("break", "continue"):
-        nodes.append(Jump(word))
+        nodes.append(LoopJump(word))
     elif word != "end":
         name = action.template_name()
         if word != "define":
@@ -261,7 +261,7 @@ def _render(nodes: list[Node], scope: Scope, parts: list[str]) -> None:
         elif isinstance(node, Pipeline):
             value = _evaluate(node, scope)
             parts.append("" if node.variables else "<no value>" if value is None else show(value))
-        elif isinstance(node, Jump):
+        elif isinstance(node, LoopJump):
             raise _Jumped(node.kind)
         elif isinstance(node, TemplateCall):
             if node.name not in scope:

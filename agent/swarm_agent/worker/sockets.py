@@ -12,18 +12,15 @@ Layout: linux/inet_diag.h, linux/sock_diag.h, linux/tcp.h.
 from __future__ import annotations
 
 import asyncio
-import ctypes
-import errno
 import logging
-import os
 import socket
 import struct
 import time
 from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from swarm_agent.netlink import NetlinkSocket, attributes
+from swarm_agent.netlink import socket_inside as socket_inside
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +39,6 @@ FIRST_DATA_TIMEOUT = 2.0
 """Seconds that a client may take between connecting and sending its first data. A busy client needs more than QUIET. A
 browser that connects in advance delays a stop by at most this time."""
 
-_CLONE_NEWNET = 0x40000000
 _SOCK_DIAG = 4
 _BY_FAMILY = 20
 _INFO = 2  # INET_DIAG_INFO
@@ -152,22 +148,6 @@ class Probe(NetlinkSocket):
             for family in (socket.AF_INET, socket.AF_INET6)
         ]
         return [read(body) for request in requests for body in self.dump(_BY_FAMILY, request)]
-
-
-def socket_inside(pid: int, family: int, kind: int, protocol: int = 0) -> socket.socket:
-    """Create a socket in a process's network namespace. Raises OSError, also if that is our own namespace."""
-
-    def create() -> socket.socket:
-        with open(f"/proc/{pid}/ns/net") as namespace:
-            if os.fstat(namespace.fileno()).st_ino == os.stat("/proc/self/ns/net").st_ino:
-                raise OSError(errno.EINVAL, f"process {pid} has no network namespace of its own")
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET) != 0:
-                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace of process {pid}")
-        return socket.socket(family, kind, protocol)
-
-    # Use a thread of its own, because the thread stays in the other namespace.
-    with ThreadPoolExecutor(1, f"namespace of {pid}") as pool:
-        return pool.submit(create).result()
 
 
 def read(body: bytes) -> Socket:

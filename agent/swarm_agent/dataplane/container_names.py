@@ -23,9 +23,9 @@ from swarm_agent.model.addresses import ip_of, is_address, is_ipv4
 from swarm_agent.model.objects import Task
 from swarm_agent.model.rows import EndpointRow, PeerRow
 from swarm_agent.model.session import Assignments
+from swarm_agent.netlink import socket_inside
 from swarm_agent.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
-from swarm_agent.worker.sockets import socket_inside
 
 log = logging.getLogger(__name__)
 

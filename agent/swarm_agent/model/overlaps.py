@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from .base import Object, always
 from .errors import InvalidArgument
-from .host_use import MEMBER, NETWORK, HostUse, clash, overlaps, valid
+from .host_use import MEMBER, NETWORK, HostUse, bounded, clash, overlaps, valid
 from .objects import Network, Node
 
 Hosts = Mapping[str, Sequence[HostUse]]
@@ -69,6 +69,20 @@ def check_joining(networks: Iterable[Network], hostname: str, uses: Sequence[Hos
         if any(clash(subnet, needed) for subnet in subnets_of(network)):
             raise InvalidArgument(f"this host cannot join: {find([network], host)[0]}")
     return find(networks, host)
+
+
+def with_data_path(reported: Sequence[HostUse], address: str) -> list[HostUse]:
+    """What to store of a node's report. The data path `address` is the one that the leader signs for other hosts."""
+    return bounded([HostUse(MEMBER, address), *(use for use in reported if use.kind != MEMBER)])
+
+
+def moved_into(networks: Iterable[Network], old: Node, new: Node) -> str:
+    """Why a node may not change its addresses like this; "" if it may. Hosts remove a network that covers the address
+    of a member, so one node could otherwise take a network from all others."""
+    known = {use.subnet for use in uses_of(old) if use.kind == MEMBER}
+    added = [use for use in uses_of(new) if use.kind == MEMBER and use.subnet not in known]
+    found = find(networks, {new.description.hostname or new.id: added}) if added else []
+    return f"{found[0].problem}; give the host another address, or {found[0].remedy}" if found else ""
 
 
 def _overlap(network: Network, subnet: str, hosts: Hosts) -> Overlap | None:

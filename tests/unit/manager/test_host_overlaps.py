@@ -142,6 +142,20 @@ def test_a_host_with_other_overlaps_joins_and_they_are_reported() -> None:
     assert [(one.network, one.vital) for one in found] == [("back", True), ("ingress", False)]
 
 
+def test_a_member_may_not_move_into_a_network() -> None:
+    networks, old = [network("back", "10.9.0.0/24")], host("a", address="192.0.2.1")
+    assert "covers the cluster address 10.9.0.7" in overlaps.moved_into(networks, old, host("a", address="10.9.0.7"))
+    new_path = replace(old, host_uses=overlaps.with_data_path([], "10.9.0.7"))
+    assert "give the host another address, or remove network back" in overlaps.moved_into(networks, old, new_path)
+    assert not overlaps.moved_into(networks, old, host("a", address="192.0.2.2"))
+    assert not overlaps.moved_into(networks, new_path, new_path), "an overlap that exists does not lock the node out"
+
+
+def test_a_node_cannot_report_cluster_addresses_that_it_does_not_announce() -> None:
+    stored = overlaps.with_data_path([HostUse("member", "10.9.0.7"), *routes("10.1.0.0/16")], "192.0.2.1")
+    assert stored == [HostUse("member", "192.0.2.1"), *routes("10.1.0.0/16")]
+
+
 # --- what a node reports ---------------------------------------------------------------------------------------------
 
 

@@ -20,9 +20,9 @@ from swarm_agent.dns.forward import Forwarder
 from swarm_agent.dns.messages import read_question
 from swarm_agent.model.objects import Network, NetworkAttachment, Task
 from swarm_agent.model.specs import NetworkSpec
+from swarm_agent.netlink import socket_inside
 from swarm_agent.resolvers import nameservers
 from swarm_agent.worker.engine_calls import Container
-from swarm_agent.worker.sockets import socket_inside
 
 ENGINES = "search example.com\nnameserver 127.0.0.11\noptions ndots:0\n"
 OURS = f"search example.com\noptions ndots:0\n{MARK}\nnameserver 10.0.1.2\n"

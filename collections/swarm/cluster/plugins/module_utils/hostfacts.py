@@ -29,6 +29,7 @@ AGENT = "/opt/swarm-agent/current"
 VIRTUAL = re.compile(r"^(lo|docker|br-|veth|virbr|vxlan|cni|flannel|sw)")
 RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
 OVERLAY_LABEL = "com.docker.swarm.network.id"  # on the engine's bridge network of each overlay
+DNS_PORT = 7953  # of the agent's DNS server, on each network's bridge
 MAX_ROUTES = 4096
 LISTENING = {"tcp": "0A", "udp": "07"}
 
@@ -122,15 +123,16 @@ def open_files(pid):
             continue
 
 
-def listening(ports):
+def listening(ports, everywhere=False):
     """Map each of these ports that is in use to its owner: {"2377/tcp": "swarm-agent"}. If the agent is installed, the
-    kernel's VXLAN and WireGuard sockets count as the agent's."""
+    kernel's VXLAN and WireGuard sockets count as the agent's. `everywhere` counts only sockets on all addresses."""
     inodes = {}
     for protocol, number in ports:
         for family in ("", "6"):
             for line in contents(f"/proc/net/{protocol}{family}").splitlines()[1:]:
                 fields = line.split()
-                if int(fields[1].rsplit(":", 1)[1], 16) == number and fields[3] == LISTENING[protocol]:
+                address, port = (int(part, 16) for part in fields[1].split(":"))
+                if port == number and fields[3] == LISTENING[protocol] and not (everywhere and address):
                     inodes[fields[9]] = f"{number}/{protocol}"
     found = dict.fromkeys(inodes.values(), "the kernel")
     for pid in [entry for entry in os.listdir("/proc") if entry.isdecimal()] if inodes else []:
@@ -143,6 +145,20 @@ def listening(ports):
         if found.get(port) == "the kernel":
             found[port] = "swarm-agent"
     return found
+
+
+def other_software():
+    """Facts about programs whose marks, rules or ports can collide with the cluster's."""
+    marks = re.findall(r"^(\S+)\s+(0x[0-9a-f]+)$", run(["wg", "show", "all", "fwmark"])[1], re.MULTILINE)
+    return {
+        "kube_proxy": os.path.exists("/sys/class/net/kube-ipvs0")
+        or run(["iptables", "-w", "5", "-t", "nat", "-S", "KUBE-MARK-MASQ"])[0] == 0,
+        "wireguard_marks": {link: int(mark, 16) for link, mark in marks},
+        "firewalld_without_command": os.path.isdir("/run/firewalld")
+        and not shutil.which("firewall-cmd")
+        and run(["systemctl", "is-active", "--quiet", "firewalld"])[0] == 0,
+        "dns_port_holders": listening([("udp", DNS_PORT), ("tcp", DNS_PORT)], everywhere=True),
+    }
 
 
 def needed_commands():
@@ -220,6 +236,7 @@ def gather(ports, controller_time, client_class):
         "listening": listening(ports),
         "engine_path": shutil.which("dockerd", path=paths) or "",
         **engine_facts(client_class),
+        **other_software(),
         "agent": os.path.exists(AGENT),
         "feature_level": feature_level.of_cluster(),
         "package_manager": package_manager(),

@@ -22,6 +22,7 @@ MIN_MEMORY = 400 * 2**20
 MIN_DISK = 1024 * 2**20
 MAX_CLOCK_DIFFERENCE = 60
 SHOWN = 10  # maximum number of container names in a notice
+OUR_MARKS = range(0x4000, 0xC000)  # packet marks that the agent's routing rules can match
 KERNEL = {"bridge": "bridges", "vxlan": "VXLAN", "veth": "veth pairs", "nat": "iptables' nat table"}
 
 
@@ -120,6 +121,37 @@ def engine_findings(facts):
     return found
 
 
+def software_findings(facts):
+    """Findings about other programs that the cluster cannot run beside."""
+    found = []
+    if facts.get("kube_proxy") and not facts["agent"]:
+        text = "Kubernetes' kube-proxy has rules here, and uses the same packet marks as the cluster (0x4000, 0x8000)"
+        fix = "use another host, or remove Kubernetes from this one and reboot"
+        found.append(finding("kubernetes", text, "a host without Kubernetes", fix))
+    for port, holder in sorted(facts.get("dns_port_holders", {}).items()):
+        text, fix = f"{port} is in use by {holder} on all addresses", f"stop {holder}, or bind it to single addresses"
+        found.append(finding("port", text, "that port for the cluster's DNS server on its networks", fix))
+    return found
+
+
+def software_warnings(facts):
+    """Warnings about other programs. Kubernetes on a host that already has the agent must not block its upgrade."""
+    found = [
+        f"WireGuard link {link} uses the packet mark {mark:#x}, which the cluster's routing rules can match. "
+        f"Give it a FwMark outside {OUR_MARKS[0]:#x} to {OUR_MARKS[-1]:#x}, such as the default 51820."
+        for link, mark in sorted(facts.get("wireguard_marks", {}).items())
+        if mark in OUR_MARKS
+    ]
+    if facts.get("kube_proxy") and facts["agent"]:
+        found.append(
+            "Kubernetes' kube-proxy uses the same packet marks as the cluster (0x4000, 0x8000). "
+            "Both can lose connections. Run them on different hosts."
+        )
+    if facts.get("firewalld_without_command"):
+        found.append("firewalld runs, but firewall-cmd is missing, so it may reject the cluster's traffic. Install it.")
+    return found
+
+
 def containers_notice(facts):
     """Describe the effect on running containers. Returns "" if there are none or nothing changes for them."""
     names, change = facts["containers"], facts["engine_change"]
@@ -150,7 +182,7 @@ def host_findings(facts, ports):
         if not present:
             fix = f"modprobe {'iptable_nat' if feature == 'nat' else feature}, or install all modules of the kernel"
             found.append(finding("kernel", f"no {KERNEL[feature]}", f"{KERNEL[feature]} in the kernel", fix))
-    found += engine_findings(facts)
+    found += engine_findings(facts) + software_findings(facts)
     for protocol, port in ports:
         holder = facts["listening"].get(f"{port}/{protocol}")
         if holder and holder != "swarm-agent":

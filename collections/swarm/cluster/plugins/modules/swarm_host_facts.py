@@ -148,6 +148,8 @@ def main():
         options = {}
     facts["manager"], facts["uses"] = module.params["manager"], hostfacts.uses(options.get("dns"))
     facts["findings"] = preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
+    for warning in preflight.software_warnings(facts):
+        module.warn(f"{facts['hostname']}: {warning}")
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})
 
 

@@ -1,0 +1,71 @@
+"""site.yml repairs what happens to virtual machines: one is cloned, or the only manager gets a new address."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from tests.lab.test_moving import elsewhere, readdress
+from tests.support.clusterkit import cluster, create, nodes, outside, task_containers, with_agents
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
+
+
+@pytest.fixture
+def first(lab):
+    yield cluster(with_agents(lab))
+    for host in lab:
+        host.exec("systemctl start swarm-agent")
+    try:
+        outside(lab)
+    finally:
+        if elsewhere(lab.host("host1")) in lab.host("host1").exec("ip -4 address show dev eth0").out:
+            readdress(lab.host("host1"), lab.host("host1").address)
+
+
+def ids(manager):
+    return {node["Hostname"]: node["ID"] for node in nodes(manager)}
+
+
+def all_ready(manager):
+    return [node["Status"] for node in nodes(manager)] == ["Ready"] * 3
+
+
+def test_a_clone_gets_its_own_identity_and_the_original_keeps_its_task(lab, first):
+    original, clone = lab.host("host2"), lab.host("host3")
+    clone.docker("swarm leave")
+    first.docker("node rm --force host3")
+    create(first, "kept", "--constraint", "node.hostname==host2")
+    before, task = ids(first), task_containers(original, "kept")
+    state = original.exec("tar --create --directory /var/lib swarm-agent | base64").out
+    clone.exec("systemctl stop swarm-agent && rm -r /var/lib/swarm-agent")
+    clone.exec("base64 --decode | tar --extract --directory /var/lib && systemctl start swarm-agent", stdin=state)
+    eventually(lambda: "clone" in clone.docker("info --format {{.Swarm.Error}}").out, timeout=60)
+
+    play("site.yml", "--tags", "cluster")
+
+    eventually(lambda: all_ready(first))
+    assert ids(first).items() > before.items() and len(set(ids(first).values())) == 3
+    assert task_containers(original, "kept") == task and not task_containers(clone, "kept")
+
+
+def test_workers_find_the_only_manager_at_its_new_address(lab, first, tmp_path):
+    before = ids(first)
+    for host in lab:
+        host.exec("systemctl stop swarm-agent")
+    readdress(first, elsewhere(first))
+    for host in lab:
+        host.exec("systemctl start swarm-agent")
+    corrected = {"ansible_host": elsewhere(first), "ansible_ssh_extra_args": f"-o HostKeyAlias={first.address}"}
+    (tmp_path / "moved.json").write_text(json.dumps({"managers": {"hosts": {"host1": corrected}}}))
+
+    play("site.yml", "-i", str(tmp_path / "moved.json"))
+
+    eventually(lambda: all_ready(first))
+    assert ids(first) == before
+    eventually(lambda: first.docker("node inspect host1 --format {{.Status.Addr}}").out == elsewhere(first))
+    create(first, "everywhere", "--mode", "global")
+    assert all(task_containers(host, "everywhere") for host in lab)

@@ -54,6 +54,6 @@ def test_the_installed_playbook_forms_a_cluster_from_any_folder(lab, environment
     assert done.returncode == 0 and "WARNING" not in done.stderr, done.stdout + done.stderr
     first = lab.host("host1")
     assert [node["Status"] for node in nodes(first)] == ["Ready"] * len(lab.hosts)
-    assert first.docker("node inspect host3").json[0]["Description"]["Agent"]["Version"] == swarm_agent.__version__
+    assert lab.host("host3").exec("swarmctl --version").out == f"swarmctl {swarm_agent.__version__}"
     assert contents(environment) == before and list(cache.glob("swarm-agent-*.tar.gz"))
     outside(lab)

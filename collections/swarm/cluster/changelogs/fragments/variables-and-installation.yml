@@ -7,6 +7,8 @@ minor_changes:
     set, the one with the prefix wins. The role and the tag ``certificates`` work too.
   - playbooks - a variable name that looks misspelt causes a warning.
   - nodes inventory plugin - sets ``swarm_node_summary``, which ``-e swarm_node=NAME`` does not hide.
+  - site.yml - gives a cloned host its own identity, and reconnects members that cannot find a manager that moved.
+  - status.yml - lists hosts whose agent is behind, or below the cluster's feature level.
 bugfixes:
   - playbooks - ``swarm_cluster_settings`` passes on every setting of the module ``swarm_cluster``. An unknown key there or
     in ``swarm_engine_packages`` stops the run, and the message names the nearest key.

@@ -19,8 +19,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from swarm_agent.netlink import NetlinkSocket, attributes
-from swarm_agent.netlink import socket_inside as socket_inside
+from swarm_agent.netlink import NetlinkSocket, attributes, socket_inside
 
 log = logging.getLogger(__name__)
 

@@ -55,6 +55,7 @@ class Leader:
         raft: RaftNode | None = None,
         keys_settled: KeysSettled = lambda keys, nodes: False,
     ) -> None:
+        self._store, self._raft = store, raft
         self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
         self._loops: list[BackgroundLoop | Orchestrator] = [
@@ -75,6 +76,11 @@ class Leader:
         """Start all loops. Returns when they are running."""
         for loop in self._loops:
             await loop.start()
+        # A leader hands over when its agent stops in order. Its containers keep running, although gossip loses it.
+        predecessor = self._raft.predecessor if self._raft is not None else 0
+        for node in self._store.view().all(Node):
+            if predecessor and node.raft_id == predecessor:
+                self.dispatcher.expect_restart(node.id)
         log.info("started %d control loops", len(self._loops))
 
     async def stop(self) -> None:

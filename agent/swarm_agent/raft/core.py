@@ -83,6 +83,7 @@ class RaftCore:
         self.vote = hard_state.vote if self.term == hard_state.term else NOBODY
         self.leader = NOBODY
         self.candidacy: Candidacy | None = None
+        self.handover = (0, NOBODY)  # the last term that this member began on a leader's request, and that leader
         self.leadership: Leadership | None = None
         self._elapsed = 0
         self._timeout = 0
@@ -185,6 +186,7 @@ class RaftCore:
             case VoteReply():
                 self._on_vote_reply(message)
             case TimeoutNow() if self.leadership is None and self.promotable:
+                self.handover = (self.term + 1, message.sender)
                 self._campaign(pre=False, transfer=True)
 
     # --- outputs -----------------------------------------------------------------------------------------------------

@@ -146,6 +146,12 @@ class RaftNode:
         return NOBODY if self.stopping else self.core.leader
 
     @property
+    def predecessor(self) -> int:
+        """The member that handed the current term's leadership to this one; 0 after an ordinary election."""
+        term, member = self.core.handover
+        return member if term == self.core.term else NOBODY
+
+    @property
     def membership(self) -> RaftMembership:
         """The newest membership, committed or not. It lists the members to communicate with."""
         return self.core.log.membership

@@ -171,6 +171,7 @@ async def test_leadership_is_handed_over_on_request_without_an_election_timeout(
         await first.members.transfer_leadership(3)
     assert (await cluster.leader()).id == 3
     assert changes == [True, False]
+    assert (first.predecessor, cluster.nodes[3].predecessor) == (0, 1)
     await cluster.create(3, "web")
     await cluster.nodes[3].members.transfer_leadership()
     assert (await cluster.leader(not_=3)).id in (1, 2)

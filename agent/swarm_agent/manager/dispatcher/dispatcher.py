@@ -132,6 +132,10 @@ class Dispatcher(SingleLoop):
         if clone is newcomer:
             raise RefusedError
 
+    def expect_restart(self, node_id: str) -> None:
+        """Give a node the time of a restarting agent, as if it had just closed a session with this leader."""
+        self._nodes.closed(node_id, self._now())
+
     def is_connected(self, node_id: str) -> bool:
         """Whether the node has a session and its Hello is stored."""
         session = self._sessions.get(node_id)

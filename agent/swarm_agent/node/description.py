@@ -19,6 +19,7 @@ from .local_node import LocalNode
 from .workload import Workload
 
 AGENT = AgentDescription(version=__version__, feature_level=levels.CURRENT)
+VERSION_LABEL = "swarm.agent.version"  # an engine label, because the docker CLI drops fields that it does not know
 INTERVAL = 20.0  # seconds between checks of the engine's resources, labels and plugins; Swarm's period
 
 
@@ -34,7 +35,9 @@ class Describer:
 
     @property
     def description(self) -> NodeDescription:
-        return replace(self._of_host, tls_info=self._node.certificates.current.tls_info, agent=AGENT)
+        engine = self._of_host.engine
+        engine = replace(engine, labels={**engine.labels, VERSION_LABEL: __version__})
+        return replace(self._of_host, engine=engine, tls_info=self._node.certificates.current.tls_info, agent=AGENT)
 
     async def refresh(self) -> bool:
         """Ask engine and kernel again. Returns whether anything changed."""

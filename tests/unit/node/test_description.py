@@ -3,6 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 
+from swarm_agent import __version__
 from swarm_agent.model.objects import NodeDescription
 from swarm_agent.node.description import Describer
 from tests.sim.virtual_time import clock, run
@@ -21,6 +22,7 @@ def test_the_description_is_checked_every_20_seconds_and_changes_are_sent():
         node = SimpleNamespace(certificates=SimpleNamespace(current=SimpleNamespace(tls_info=None)))
         describer = Scripted(node, None, lambda: told.append(((clock() - start) / 1e9, describer.description.hostname)))
         await describer.refresh()
+        assert describer.description.engine.labels == {"swarm.agent.version": __version__}
         watching = asyncio.create_task(describer.watch())
         await asyncio.sleep(90)
         watching.cancel()

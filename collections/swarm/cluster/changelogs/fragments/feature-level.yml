@@ -4,7 +4,7 @@ major_changes:
     refused with the names of the hosts to upgrade. An agent below the level is refused, so a host cannot go back to 0.4 or
     earlier after the last host has been upgraded.
 minor_changes:
-  - agent - ``docker node inspect`` shows the agent's version and feature level in ``Description.Agent``.
+  - agent - ``docker node inspect`` shows the agent's version as the engine label ``swarm.agent.version``.
   - agent - ``state.json`` has a format version.
 bugfixes:
   - agent - the metrics ``swarm_raft_leads``, ``swarm_tasks`` and ``swarm_store_objects`` are served again.

@@ -71,8 +71,8 @@ class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
     pass
 
 
-class Pong(_SessionMessage, frozen=True, tag="pong"):
-    """The answer to `Ping`."""
+class Proof(_SessionMessage, frozen=True, tag="proof"):
+    """The answer to `Challenge`."""
 
     nonce: str
 
@@ -166,7 +166,7 @@ class GetImage(_SessionMessage, frozen=True, tag="get-image"):
         return levels.V0_4
 
 
-class Ping(_SessionMessage, frozen=True, tag="ping"):
+class Challenge(_SessionMessage, frozen=True, tag="challenge"):
     """Prove that this session is alive now. A heartbeat does not, because it may have waited in a buffer."""
 
     nonce: str
@@ -190,8 +190,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Pong
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Ping
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge
 
 encode_message = msgspec.msgpack.Encoder().encode
 

@@ -29,14 +29,14 @@ from swarm_agent.model.errors import ClusterError, Forbidden, reason_of
 from swarm_agent.model.session import (
     MAX_MESSAGE,
     Assignments,
+    Challenge,
     Describe,
     FromNode,
     Heartbeat,
     Hello,
     NotWelcome,
     Origin,
-    Ping,
-    Pong,
+    Proof,
     Statuses,
     ToNode,
     UnknownMessage,
@@ -187,8 +187,8 @@ class SessionClient:
                 case NotWelcome():
                     self._receive(received, address)
                     raise Forbidden(received.reason)
-                case Ping():
-                    await self._post(socket, Pong(nonce=received.nonce))
+                case Challenge():
+                    await self._post(socket, Proof(nonce=received.nonce))
                 case Welcome():
                     self._welcome(received)
                 case Assignments():

@@ -71,6 +71,7 @@ class Workload:
         the first Welcome."""
         # Each stop is registered before its start, which may fail or be cancelled half-way.
         self._parts.push_async_callback(lambda: self.data_plane.stop(leave=self._leaving))
+        self.data_plane.start()
         self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
         await self.images.start()
         self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())

@@ -23,8 +23,17 @@ from swarm_agent.model.objects import (
     Task,
     TaskStatus,
 )
-from swarm_agent.model.session import Assignments, Describe, Heartbeat, Hello, ManagerPeer, Origin, encode_message
-from swarm_agent.model.specs import ConfigSpec, Driver, NetworkSpec, SecretSpec
+from swarm_agent.model.session import (
+    Assignments,
+    DataPath,
+    Describe,
+    Heartbeat,
+    Hello,
+    ManagerPeer,
+    Origin,
+    encode_message,
+)
+from swarm_agent.model.specs import ConfigSpec, Driver, IPAMConfig, IPAMOptions, NetworkSpec, SecretSpec
 from swarm_agent.model.states import TaskState
 from tests.unit.manager.dispatcher_world import Peer, World, replace, simulate, task, using
 
@@ -296,5 +305,20 @@ def test_a_rebooted_host_replaces_its_dead_session_although_old_heartbeats_still
         after.say(Hello(description=NodeDescription(), advertise="10.9.0.1", origin=Origin("second boot")))
         await world.beat(before, rivals.PATIENCE - 1)
         assert await after.welcome() and await before.closed()
+
+    simulate(scenario)
+
+
+@pytest.mark.parametrize(("advertise", "data_path"), [("10.9.0.7", "10.8.0.1"), ("10.8.0.1", "10.9.0.7")])
+def test_a_node_that_moves_into_a_cluster_network_is_refused_each_time(advertise: str, data_path: str) -> None:
+    async def scenario(world: World) -> None:
+        ipam = IPAMOptions(configs=[IPAMConfig(subnet="10.9.0.0/24")])
+        await world.create(Node(id="n"), Network(id="net", spec=NetworkSpec(name="back"), ipam_options=ipam))
+        for _ in range(2):
+            peer = Peer(world.dispatcher, "n")
+            peer.say(Hello(description=NodeDescription(), advertise=advertise, data_path=DataPath(data_path)))
+            assert await peer.closed()
+            status = world.node().status
+            assert status.state == "down" and "covers the cluster address 10.9.0.7" in status.message
 
     simulate(scenario)

@@ -23,11 +23,12 @@ from msgspec.structs import replace
 
 from swarm_agent import background
 from swarm_agent.manager.control import levels
-from swarm_agent.model import host_use
+from swarm_agent.model import overlaps
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.levels import of_node, too_old
-from swarm_agent.model.objects import AgentDescription, Node, NodeStatus, Task
+from swarm_agent.model.objects import AgentDescription, Network, Node, NodeStatus, Task
 from swarm_agent.model.session import (
+    Challenge,
     DataPath,
     Describe,
     FromNode,
@@ -35,8 +36,7 @@ from swarm_agent.model.session import (
     Hello,
     NotWelcome,
     Origin,
-    Ping,
-    Pong,
+    Proof,
     Statuses,
     UnknownMessage,
     decode_from_node,
@@ -105,7 +105,7 @@ class Session:
         self.closed_by_node = False
         self.origin: Origin | None = None  # from Hello
         self.address = ""  # from Hello
-        self._pings: dict[str, asyncio.Future[None]] = {}  # by nonce
+        self._challenges: dict[str, asyncio.Future[None]] = {}  # by nonce
         self._agent: AgentDescription | None = None  # from Hello
         self._channel = channel
         self._context = context
@@ -119,14 +119,14 @@ class Session:
 
     async def answers_within(self, seconds: float) -> bool:
         """Whether the node proves in time that this session is alive."""
-        ping, answered = Ping(nonce=secrets.token_hex(8)), self._loop.create_future()
-        self._pings[ping.nonce] = answered
-        self.outbox.enqueue(ping)
+        challenge, answered = Challenge(nonce=secrets.token_hex(8)), self._loop.create_future()
+        self._challenges[challenge.nonce] = answered
+        self.outbox.enqueue(challenge)
         waits: list[asyncio.Future[Any]] = [answered, self._ended]
         try:
             await asyncio.wait(waits, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            del self._pings[ping.nonce]
+            del self._challenges[challenge.nonce]
         return answered.done() and not self._ended.done()
 
     async def dismiss_as_clone(self) -> None:
@@ -178,8 +178,8 @@ class Session:
             elif isinstance(message, Describe):
                 await self._store_node(message)
                 self._set_data_path(message.data_path)
-            elif isinstance(message, Pong):
-                if (answered := self._pings.get(message.nonce)) is not None and not answered.done():
+            elif isinstance(message, Proof):
+                if (answered := self._challenges.get(message.nonce)) is not None and not answered.done():
                     answered.set_result(None)
             elif isinstance(message, UnknownMessage):
                 log.debug("skipped a message of the unknown type %.64r from node %s", message.type, self.node_id)
@@ -205,10 +205,12 @@ class Session:
         """Store the node's report about itself, and return the node as it was before. Frequent description changes are
         rate-limited; the delay affects only this session.
 
-        An agent below the cluster's feature level is refused, and its node is down with the reason as its message.
+        An agent below the cluster's feature level is refused, and so is a new address inside a cluster network. The
+        node is then down, with the reason as its message.
         """
         description = reported.description(replace(report.description, agent=self._agent))
-        uses = host_use.bounded(report.host_uses)
+        path = report.data_path or self.outbox.data_path
+        uses = overlaps.with_data_path(report.host_uses, path.address if path else "")
         known = self._context.store.view().get(Node, self.node_id)
         if known is not None and (known.description, known.host_uses) != (description, uses):
             await asyncio.sleep(self._context.descriptions.wait(self.node_id, self._loop.time()))
@@ -218,8 +220,9 @@ class Session:
             if node is None:
                 raise SessionError("the node is not a member of the cluster; it may have been removed")
             new = replace(node, description=description, host_uses=uses, **fields)
-            if refusal := too_old(of_node(new), levels.current(tx)):
-                new = replace(new, status=replace(node.status, state="down", message=refusal))
+            if refusal := too_old(of_node(new), levels.current(tx)) or overlaps.moved_into(tx.all(Network), node, new):
+                # The old addresses stay, or the next attempt would count as no change.
+                new = replace(new, host_uses=node.host_uses, status=replace(node.status, state="down", message=refusal))
             if new != node:
                 tx.update(new)
             return node, new, refusal

@@ -24,14 +24,14 @@ MARKED = re.compile(r"( +# docs/variables\.py\n).*?( +# end\n)", re.DOTALL)
 
 GROUPS = {
     "Engines": "engine",
-    "Agents": "agent",
+    "Agents": "agent unlock",
     "Certificates": "certificates",
     "Membership": "cluster preflight",
     "`drain.yml`, `remove_node.yml`": "node availability drain",
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",
     "`rotate_ca.yml`, `rotate_tokens.yml`": "rotate revoke",
-    "`services.yml`": "services",
+    "`services.yml`": "services registry with",
     "`adopt.yml`": "adopt",
     "`netcheck.yml`, `reset.yml`": "netcheck reset",
 }

@@ -23,6 +23,7 @@ swarm_agent_page: ""
 swarm_agent_archive: >-
   {{ agent_archive if q("ansible.builtin.varnames", "^agent_archive$")
      else "" }}
+swarm_unlock_key: ""
 swarm_certificates_root_cert: >-
   {{ certificates_root_cert if q("ansible.builtin.varnames", "^certificates_root_cert$")
      else "" }}
@@ -128,6 +129,8 @@ swarm_services_stacks: >-
 swarm_services_declared: >-
   {{ services_declared if q("ansible.builtin.varnames", "^services_declared$")
      else [] }}
+swarm_registry_auth: []
+swarm_with_registry_auth: false
 swarm_adopt_from: >-
   {{ adopt_from if q("ansible.builtin.varnames", "^adopt_from$")
      else "" }}

@@ -65,6 +65,11 @@ swarm_variables:
     description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
+  swarm_unlock_key:
+    description: >-
+      Unlock key for managers that are locked or have no quorum. Other managers provide it themselves. Keep it in a vault.
+    type: str
+    default: ""
 
   # Certificates
   swarm_certificates_root_cert:
@@ -130,6 +135,7 @@ swarm_variables:
       advertise_addr: swarm_cluster_address
       availability: swarm_cluster_node_availability
       data_path_addr: swarm_cluster_data_path_address
+      unlock_key: swarm_unlock_key
     default: {}
   swarm_cluster_address_pools:
     old_name: cluster_address_pools
@@ -292,6 +298,17 @@ swarm_variables:
     type: list
     elements: dict
     default: []
+  swarm_registry_auth:
+    description: >-
+      Credentials for private registries, as in the option C(registry_auth) of M(swarm.cluster.swarm_service), such as
+      C([{registry: registry.example.com, username: ci, password: SECRET}]). Keep them in a vault. C(adopt.yml) uses them too.
+    type: list
+    elements: dict
+    default: []
+  swarm_with_registry_auth:
+    description: Whether to use the credentials of C(docker login) for other registries. C(adopt.yml) uses it too.
+    type: bool
+    default: false
 
   # adopt.yml
   swarm_adopt_from:

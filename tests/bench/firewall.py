@@ -2,7 +2,7 @@
 
 Two hosts in network namespaces have the agent's rules. Two more have only the nat rules of an engine. One thread sends
 a byte over a TCP connection and back, so no wake-up hides the cost of the kernel's path. Each figure is the CPU time of
-a round trip, beside that of the engine's hosts at the same moment.
+a round trip, beside that of the engine's hosts at the same moment. `--previous` measures the previous release.
 """
 
 from __future__ import annotations
@@ -12,12 +12,15 @@ import signal
 import socket
 import statistics
 import subprocess
+import sys
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
-from tests.support.network_bed import Bed, run
+from tests.support.network_bed import Bed, previous_release, run
 
-SAMPLES, ROUND_TRIPS = 150, 200
+SAMPLES, ROUND_TRIPS, CONNECTIONS = 150, 200, 20
 ENGINE_RULES = (
     "PREROUTING -m addrtype --dst-type LOCAL -j RETURN",
     "OUTPUT -m addrtype --dst-type LOCAL -j RETURN",
@@ -60,8 +63,25 @@ def round_trip(ends: Connection) -> float:
     return 1e6 * (time.thread_time() - began) / ROUND_TRIPS
 
 
-def show(name: str, measured: Connection, plain: Connection) -> None:
-    pairs = [(round_trip(measured), round_trip(plain)) for _ in range(SAMPLES)]
+def connecting(client: str, server: str, address: str) -> Callable[[], float]:
+    """A function that measures the CPU time of a new connection that carries one byte, in microseconds."""
+    enter(Path("/run/netns", server))
+    listener = socket.create_server((address, 0))
+
+    def measure() -> float:
+        enter(Path("/run/netns", client))
+        began = time.thread_time()
+        for _ in range(CONNECTIONS):
+            with socket.create_connection(listener.getsockname()) as sender, listener.accept()[0] as receiver:
+                sender.send(b"x")
+                receiver.recv(1)
+        return 1e6 * (time.thread_time() - began) / CONNECTIONS
+
+    return measure
+
+
+def show(name: str, measured: Callable[[], float], plain: Callable[[], float]) -> None:
+    pairs = [(measured(), plain()) for _ in range(SAMPLES)]
     extra = statistics.median(ours - theirs for ours, theirs in pairs)
     ratio = statistics.median(ours / theirs for ours, theirs in pairs)
     print(f"| {name} | {extra:+.1f} µs | {ratio:.2f} |")
@@ -74,7 +94,7 @@ def bridge_netfilter(namespaces: list[str], *, on: bool) -> None:
 
 def main() -> None:
     subprocess.run("modprobe br_netfilter", shell=True, capture_output=True)  # it may be built in
-    with Bed(hosts=2) as bed:
+    with Bed(hosts=2, tree=previous_release() if "--previous" in sys.argv else None) as bed:
         first, second = bed.hosts
         bed.update()
         tasks = [bed.container(first, "c1", 21, ["net1"]), bed.container(second, "c2", 22, ["net1"])]
@@ -88,14 +108,20 @@ def main() -> None:
                 run(f"ip netns exec {namespace} iptables -t nat -A {rule}")
         bridge_netfilter([f"{bed.prefix}switch"], on=False)
 
-        plain = connection(*engines, "10.99.0.52")
-        hosts = connection(first.namespace, second.namespace, second.address)
-        overlay = connection(tasks[0].namespace, tasks[1].namespace, tasks[1].address)
+        ways = [
+            (*engines, "10.99.0.52"),
+            (first.namespace, second.namespace, second.address),
+            (tasks[0].namespace, tasks[1].namespace, tasks[1].address),
+        ]
+        plain, hosts, overlay = (partial(round_trip, connection(*way)) for way in ways)
+        new_plain, new_hosts, new_overlay = (connecting(*way) for way in ways)
         print("| Path | Extra CPU time | Ratio |\n| --- | ---: | ---: |")
         for on in (True, False):
             bridge_netfilter([first.namespace, second.namespace], on=on)
             show(f"task to task, bridge netfilter {'on' if on else 'off'}", overlay, plain)
         show("host to host", hosts, plain)
+        show("task to task, new connection", new_overlay, new_plain)
+        show("host to host, new connection", new_hosts, new_plain)
         for host in bed.hosts:
             for table, chain in map(str.split, OWN_PACKETS):
                 host.run(f"iptables -t {table} -F {chain}")

@@ -359,7 +359,10 @@ class Bed:
                 endpoints=[item for item in self.rows if item[0] in names],
                 peers=peers,
             )
-            answer = host.command("update " + base64.b64encode(msgspec.msgpack.encode(tables)).decode())
+            for _ in range(PATIENCE):  # each attempt waits for a minute
+                answer = host.command("update " + base64.b64encode(msgspec.msgpack.encode(tables)).decode())
+                if answer != "not applied:":  # nothing has failed so far
+                    break
             assert answer == "applied", f"{host.name}: {answer}"
 
     def container(self, host: Host, name: str, number: int, networks: Sequence[str] = ("ingress",)) -> Container:

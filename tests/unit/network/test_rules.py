@@ -19,14 +19,8 @@ def rules_on_arrival(size: int) -> int:
     ]  # fmt: skip
     state = KernelState(networks={network.network_id: network for network in networks})
     add_rules(state, HostFacts("h1", "10.99.0.1"), hosts, (), set())
-    count = 0
-    for jump in JUMPS:
-        if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat":
-            for rule in state.chains[jump.table, jump.target]:
-                count += 1
-                if rule == "! -i swb-+ -j RETURN":
-                    break
-    return count
+    arriving = [jump for jump in JUMPS if jump.parent in ("PREROUTING", "INPUT") and jump.table != "nat"]
+    return sum(1 if jump.match else 1 + len(state.chains[jump.table, jump.target]) for jump in arriving)
 
 
 def test_host_traffic_traverses_no_more_rules_in_a_larger_cluster() -> None:

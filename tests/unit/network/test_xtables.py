@@ -84,3 +84,11 @@ def test_all_jumps_of_a_target_are_removed_once() -> None:
     lines = restore_text(change, parse_save(SAVED)).splitlines()
     assert lines[1:3] == ["-D PREROUTING 2", "-D OUTPUT 1"]
     assert lines[3:] == ["-F SWARM-PRE", "-F SWARM-OLD", "-X SWARM-PRE", "-X SWARM-OLD", "COMMIT"]
+
+
+def test_a_jump_with_another_match_is_replaced() -> None:
+    jump = Jump("nat", "OUTPUT", "SWARM-PRE", match="-o sw+")
+    assert not is_first(parse_save(SAVED), jump)
+    text = restore_text(Restore("nat", jumps=(jump,)), parse_save(SAVED))
+    assert text == "*nat\n-D OUTPUT 1\n-I OUTPUT 1 -o sw+ -j SWARM-PRE\nCOMMIT\n"
+    assert is_first(parse_save(SAVED.replace("OUTPUT -j", "OUTPUT -o sw+ -j")), jump)

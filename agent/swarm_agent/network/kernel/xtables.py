@@ -63,7 +63,8 @@ def is_first(printed: Printed, jump: Jump) -> bool:
     # Other chains than these two may jump to the same target and are ignored.
     if positions.keys() & {jump.parent, jump.fallback} != {parent} or len(positions[parent]) != 1:
         return False
-    return all(f"-j {CHAIN_PREFIX}" in rule for rule in printed[jump.table, parent][: positions[parent][0]])
+    *before, own = printed[jump.table, parent][: positions[parent][0] + 1]
+    return own == jump.rule and all(f"-j {CHAIN_PREFIX}" in rule for rule in before)
 
 
 def restore_text(operation: Restore, printed: Printed) -> str:
@@ -87,7 +88,7 @@ def restore_text(operation: Restore, printed: Printed) -> str:
     }
     # Delete from last to first, because a deletion renumbers the rules after it.
     lines += [f"-D {chain} {position + 1}" for chain, position in sorted(doomed, reverse=True)]
-    lines += [f"-I {parent_of(jump, printed)} 1 -j {jump.target}" for jump in operation.jumps]
+    lines += [f"-I {parent_of(jump, printed)} 1 {jump.rule}" for jump in operation.jumps]
     gone = [chain for chain in operation.removed if chain in present]
     lines += [f"-F {chain}" for chain in gone]
     lines += [f"-X {chain}" for chain in gone]

@@ -22,7 +22,7 @@ from .tables import Ipv6Limitations
 
 NAT, FILTER = f"nat{IPV6}", f"filter{IPV6}"
 FORWARD_JUMP = Jump(FILTER, "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD")
-INPUT_JUMP = Jump(FILTER, "INPUT", "SWARM-NAMES")
+INPUT_JUMP = Jump(FILTER, "INPUT", "SWARM-NAMES", match=f"-i {BRIDGES}")
 VIP_JUMPS = (
     Jump(NAT, "PREROUTING", "SWARM-PRE"),
     Jump(NAT, "OUTPUT", "SWARM-PRE"),
@@ -63,7 +63,7 @@ def add_ipv6(state: KernelState, vips: Mapping[Vip, Backends], lacking: Ipv6Limi
         state.chains[FILTER, "SWARM-FORWARD"] = (*refuse, *guard(networks))
         state.jumps.add(FORWARD_JUMP)
         if rules := shield(networks, "ipv6-icmp"):
-            state.chains[FILTER, "SWARM-NAMES"] = (f"! -i {BRIDGES} -j RETURN", *rules)
+            state.chains[FILTER, "SWARM-NAMES"] = rules
             state.jumps.add(INPUT_JUMP)
     if lacking.vips:
         names = ", ".join(network.name for network in networks)

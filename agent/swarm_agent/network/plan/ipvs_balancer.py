@@ -106,7 +106,7 @@ def add_frontends(
         state.chains["mangle", PUBLISH_CHAIN] = ()
         add_ports(state, ports)
     _add_vips(state, vips)
-    state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT"))
+    state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS))
     state.services = dict.fromkeys((mark for mark, _, _ in state.destinations), SCHEDULER)
     state.timeouts = TIMEOUTS
     state.sysctls |= SYSCTLS
@@ -164,7 +164,6 @@ def _add_vips(state: KernelState, vips: Mapping[Vip, Backends]) -> None:
     )
     state.chains["filter", REFUSE_CHAIN] = (*refusals(vips), f"{_MAYBE_OURS} -j SWARM-BALANCED")
     state.chains["filter", "SWARM-INPUT"] = (
-        f"-m connmark --mark 0x0/{_ANY_BIT:#x} -j RETURN",
         "-i lo -j SWARM-BALANCED",  # this host's answer to its own ping
         # A VIP is reachable only from its own network.
         *(f"! -i {network.bridge} -d {network.subnet} {_VIRTUAL} -j DROP" for network in state.networks.values()),

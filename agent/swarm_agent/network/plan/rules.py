@@ -58,8 +58,8 @@ JUMPS = (
     Jump("nat", "OUTPUT", "SWARM-PRE"),
     Jump("nat", "POSTROUTING", "SWARM-POST"),
     Jump("filter", "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD"),
-    Jump("filter", "OUTPUT", REFUSE_CHAIN),
-    Jump("filter", "INPUT", "SWARM-NAMES"),
+    Jump("filter", "OUTPUT", REFUSE_CHAIN, match="-o sw+"),  # our bridges and the mesh tunnel
+    Jump("filter", "INPUT", "SWARM-NAMES", match=f"-i {BRIDGES}"),
 )
 
 
@@ -197,7 +197,6 @@ def _filter_table(overlays: list[EngineNetwork]) -> dict[ChainKey, Chain]:
         ("filter", "SWARM-ANSWER"): (f"-j MARK --set-xmark 0x0/{HOST_MASK:#x}", "-j ACCEPT"),
         # Always let containers reach this host's DNS server, regardless of the host's firewall.
         ("filter", "SWARM-NAMES"): (
-            f"! -i {BRIDGES} -j RETURN",
             *(
                 f"-i {network.bridge} -d {network.gateway} -p {protocol} --dport {DNS_PORT} -j ACCEPT"
                 for network in overlays

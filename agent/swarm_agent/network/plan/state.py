@@ -90,13 +90,19 @@ IPV6 = "6"  # suffix of ip6tables table names ("nat6")
 class Jump:
     """A rule at the top of a foreign chain that jumps to one of our chains.
 
-    When the host has no chain `parent`, `fallback` is used (DOCKER-USER, else FORWARD).
+    When the host has no chain `parent`, `fallback` is used (DOCKER-USER, else FORWARD). `match` keeps other packets
+    out of our chain; it must be written as iptables-save prints it.
     """
 
     table: str
     parent: str
     target: str
     fallback: str = ""
+    match: str = ""
+
+    @property
+    def rule(self) -> str:
+        return f"{self.match} -j {self.target}".lstrip()
 
 
 @dataclass(frozen=True, slots=True)

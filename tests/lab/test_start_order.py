@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -12,7 +11,7 @@ from swarm_agent.model.levels import CURRENT
 from tests.support.clusterkit import cluster, create, nodes, outside, running, tasks, with_agents
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.timeout(480)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 CTL = "/opt/swarm-agent/current/bin/swarmctl"
 HEALTHY = "/var/tmp/db-is-healthy"
@@ -22,6 +21,8 @@ FOR_DB = "waiting for shop_db to be healthy"
 @pytest.fixture(scope="module")
 def first(lab):
     yield cluster(with_agents(lab))
+    lab.restore()
+    eventually(lambda: all("Swarm: active" in host.docker("info", check=False).out for host in lab), timeout=60)
     lab.host("host2").exec("rm", "-f", HEALTHY)
     outside(lab)
 
@@ -91,8 +92,8 @@ def test_a_stack_starts_in_order_and_its_old_version_outlives_a_failed_migration
     second.exec(f"rm {HEALTHY} && sync")
     for host in lab:
         host.kill()
-    with ThreadPoolExecutor() as pool:
-        list(pool.map(lambda host: host.start(), lab))
+    for host in lab:  # the manager first, so that it sees the database's stale state
+        host.start()
     eventually(lambda: first.docker("node ls", check=False).code == 0, timeout=120)
     eventually(lambda: waits(first, "shop_web") == [FOR_DB] * 3, timeout=120)
     assert not running(first, "shop_web")

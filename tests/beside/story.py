@@ -170,6 +170,7 @@ _OVERWRITTEN = [
         (r"(?<=\.\d\.)[0-9a-z]{12}\b", "SHORTID"),
         (r"\b(?=[a-z]*\d)(?=\d*[a-z])[0-9a-z]{12}\b", "SHORTID"),
         (r"(?m:^)[0-9a-z]{12}\b", "SHORTID"),  # in the first column, also ids without digits (1 in 50)
+        (r"Engine Labels:\s+- swarm\.agent\.version=\S+", ""),  # only our nodes have it
         (r"(?<=@)host\d\b", "HOST"),
         (r"(?<=Issuer Subject:)\s+\S+", " OWN"),
         (r"(?<=Issuer Public Key:)\s+\S+", " OWN"),

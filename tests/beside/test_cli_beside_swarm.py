@@ -74,6 +74,11 @@ ACCEPTED: list[tuple[str, str, str]] = [
         r"\.message: real \"manager stopped: failed to listen",
         "refused before anything is started",
     ),
+    (
+        r".*inspect",
+        r"\[0\]\.Description\.(Agent: only ours|Engine\.Labels: only ours \{\"swarm\.agent\.version\": \"[^\"]+\"\}$)",
+        "a node shows its agent's version",
+    ),
     (r"inspect --type task", r"\.Runtime: only ours", "Swarm leaves the runtime out of tasks, not of services"),
 ]
 """Pattern of the line, pattern of the difference, and why it is accepted. docs/guide/compatibility.md lists them."""

@@ -1,0 +1,153 @@
+"""Records the data that a release's agent writes: a manager's and a worker's state folder, and a backup.
+
+    .venv/bin/python -m tests.releases.record_data COMMIT
+
+The release's own agent runs on two hosts of the test lab and gets objects of every kind. The result goes to
+tests/releases/data/COMMIT/, where tests/unit/node/test_released_data.py finds it. Its keys belong to a cluster that no
+longer exists. Run this once for each release, and never change the result.
+"""
+
+import argparse
+import contextlib
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from tests.support.clusterkit import nodes, outside, running, with_agents
+from tests.support.labkit import ROOT, Lab, run
+from tests.support.upgrading import python_of
+from tests.support.waiting import eventually
+
+DATA = Path(__file__).parent / "data"
+PASSPHRASE = "recorded for tests"
+HOME = "/opt/recorded-agent"
+STATE = "/var/lib/swarm-agent"
+UNITS = "swarm-agent.socket swarm-agent"
+LISTS = ("nodes", "services", "tasks", "secrets", "configs")
+
+WEB = """service create --detach --name web --replicas 2 --network name=back,alias=site --publish 8080:80
+    --secret source=password,target=db,mode=0400 --config source=settings,target=/etc/app.conf --env MODE=old
+    --label team=shop --label swarm.task.shm_size=32m --container-label tier=front --constraint node.platform.os==linux
+    --placement-pref spread=node.labels.zone --limit-memory 64m --reserve-cpu 0.01
+    --mount type=volume,src=data,dst=/data
+    --health-cmd true --health-interval 1s --update-order start-first --update-monitor 1s --restart-max-attempts 3
+    --log-driver json-file --log-opt max-size=1m --host db:192.0.2.1 --ulimit nofile=1000:2000 alpine sleep 1d"""
+OTHERS = (
+    "--name everywhere --mode global --publish mode=host,target=80,published=8081 alpine sleep 1d",
+    "--name once --mode replicated-job alpine true",
+    "--name nightly --mode replicated-job --label 'swarm.job.cron=0 3 1 1 *' alpine true",
+    "--name failing --restart-condition none alpine false",
+    "--name waiting --constraint node.labels.zone==none alpine true",
+)
+
+
+def archive_of(commit, python):
+    """Build the release's archive with its own sources and its own script."""
+    with tempfile.TemporaryDirectory() as folder:
+        sources = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=True).stdout
+        subprocess.run(["tar", "-x", "-C", folder], input=sources, check=True)
+        options = ["--cache", str(ROOT / ".cache"), "--python", python]
+        return Path(run([sys.executable, f"{folder}/agent/package.py", *options], timeout=900).json["archive"])
+
+
+def path_on(host, path):
+    """A path of the host, as this machine reaches it."""
+    return Path(*host.socket().parts[:4], path.lstrip("/"))
+
+
+def program(module):
+    return f"env PYTHONPATH={HOME} SWARMCTL_PASSPHRASE='{PASSPHRASE}' python3 -c 'import {module} as m; m.main()'"
+
+
+@contextlib.contextmanager
+def released_agent(host, archive):
+    """Run the release in place of the installed agent."""
+    host.exec(f"systemctl stop {UNITS}; rm -rf {HOME}; mkdir {HOME}")
+    run(["tar", "-xzf", str(archive), "-C", str(path_on(host, HOME))], timeout=300)
+    start(host)
+    try:
+        yield
+    finally:
+        host.exec("systemctl stop recorded-agent", check=False)
+        host.exec(f"rm -rf {HOME}; systemctl start --no-block {UNITS}")
+
+
+def start(host):
+    host.exec(f"systemd-run --collect --unit recorded-agent {program('swarm_agent.daemon')}")
+    eventually(lambda: host.docker("version", check=False).code == 0, timeout=60)
+
+
+def fill(manager, worker):
+    """Create a cluster with autolock, a removed node, and objects of every kind in several states."""
+    manager.docker(f"swarm init --autolock --snapshot-interval 25 --advertise-addr {manager.address}")
+    join = f"swarm join --token {manager.docker('swarm join-token -q worker').out} {manager.address}:2377"
+    worker.docker(join)
+    removed = worker.docker("info --format {{.Swarm.NodeID}}").out
+    worker.docker("swarm leave")
+    manager.docker(f"node rm --force {removed}")
+    worker.docker(join)
+    eventually(lambda: [node["Status"] for node in nodes(manager)] == ["Ready", "Ready"], timeout=60)
+    manager.docker(f"node update --label-add zone=east {worker.name}")
+    manager.docker("network create -d overlay --attachable --subnet 10.99.0.0/24 --label tier=back back")
+    manager.docker("secret create --label owner=db password -", stdin="hunter2")
+    manager.docker("config create settings -", stdin="größe = 3\n")
+    manager.docker(WEB)
+    eventually(lambda: len(running(manager, "web")) == 2, timeout=120)
+    manager.docker("service update --detach --env-add MODE=new web")
+    for service in OTHERS:
+        manager.docker(f"service create --detach {service}")
+    worker.docker("run --detach --name plain --network back alpine sleep 1d")
+    manager.exec(f"{program('swarm_agent.cli.main')} ui token create reader", check=False)  # 0.3 has no page
+    state = "service inspect --format {{.UpdateStatus.State}} web"
+    eventually(lambda: manager.docker(state, check=False).out == "completed", timeout=120)
+    eventually(lambda: len(running(manager, "everywhere")) == 2, timeout=120)
+
+
+def api(host, path):
+    return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
+
+
+def backup(manager):
+    """Save a backup, and return the API's objects if they did not change meanwhile."""
+
+    def objects():
+        return [api(manager, "swarm"), *(one for path in LISTS for one in api(manager, path))]
+
+    before = objects()
+    manager.exec(f"rm -f {HOME}/backup; {program('swarm_agent.cli.main')} snapshot save {HOME}/backup")
+    return before if objects() == before else None
+
+
+def record(commit, lab):
+    manager, worker = lab.host("host1"), lab.host("host2")
+    archive, folder = archive_of(commit, python_of(manager)), DATA / commit
+    folder.mkdir(parents=True, exist_ok=True)
+    with released_agent(manager, archive), released_agent(worker, archive):
+        fill(manager, worker)
+        key = manager.docker("swarm unlock-key -q").out
+        shown = eventually(lambda: backup(manager), timeout=120)
+        (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())
+        for name, host in (("manager", manager), ("worker", worker)):
+            host.exec("systemctl stop recorded-agent")
+            run(["tar", "-czf", str(folder / f"{name}.tar.gz"), "-C", str(path_on(host, STATE)), "."])
+        facts = {"unlock_key": key, "passphrase": PASSPHRASE, "api": shown}
+        (folder / "record.json").write_text(json.dumps(facts, indent=1) + "\n")
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("commit", help="the release's commit or tag")
+    commit, lab = parser.parse_args().commit, with_agents(Lab.up(3))
+    outside(lab)
+    try:
+        record(commit, lab)
+    finally:
+        lab.host("host2").engine("rm --force plain", check=False)
+        for name in ("host1", "host2"):
+            lab.host(name).docker("swarm leave --force", check=False, timeout=120)
+
+
+if __name__ == "__main__":
+    main()

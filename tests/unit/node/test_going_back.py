@@ -1,0 +1,118 @@
+"""Release 0.4 knows nothing of feature levels. Its real agent starts on hosts of a cluster that has level 3."""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from swarm_agent.management.management_client import LeaderClient, RemoteError
+from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.objects import Node
+from swarm_agent.model.requests import JoinRequest
+from swarm_agent.pki import tls
+from tests.unit.node.two_managers import PATIENCE, until
+from tests.unit.node.whole_node import init_request
+
+ROOT = Path(__file__).parents[3]
+RELEASE = "9ae54e9f"
+TOO_OLD = "the agent is too old for this cluster"
+
+
+@pytest.fixture(scope="module")
+def sources(tmp_path_factory):
+    command = ["git", "-c", f"safe.directory={ROOT}", "archive", f"{RELEASE}:agent", "swarm_agent"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    assert done.returncode == 0, f"this test needs the history (git fetch --unshallow): {done.stderr.decode()}"
+    folder = tmp_path_factory.mktemp("release")
+    subprocess.run(["tar", "-x", "-C", str(folder)], input=done.stdout, check=True)
+    return folder
+
+
+@contextlib.asynccontextmanager
+async def old_agent(sources, host):
+    """Run the release on a host's state folder, without an engine."""
+    paths = {"state_dir": "state", "run_dir": "run", "socket": "a.sock", "engine_socket": "no.sock"}
+    (host / "agent.toml").write_text("".join(f'{name} = "{host / path}"\n' for name, path in paths.items()))
+    process = await asyncio.create_subprocess_exec(
+        *(sys.executable, "-c", "from swarm_agent.daemon import main; main()", "--config", host / "agent.toml"),
+        cwd=sources,
+        env={**os.environ, "PYTHONPATH": str(sources)},
+        stderr=subprocess.PIPE,
+    )
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.communicate()
+
+
+async def logs(process, text):
+    seen = ""
+    async with asyncio.timeout(PATIENCE):
+        while text not in seen:
+            line = await process.stderr.readline()
+            assert line, seen
+            seen += line.decode()
+
+
+async def test_a_worker_logs_the_refusal_and_its_node_says_why_it_is_down(hosts, sources, tmp_path):
+    manager, worker, request = await hosts.make("m"), await hosts.make("w"), init_request()
+    await manager.init(request)
+    token = manager.manager().cluster.join_tokens.worker
+    await worker.join(JoinRequest(remote_addrs=[request.listen_addr], join_token=token))
+    await until(lambda: worker.introspection.level().cluster == CURRENT)
+    node_id, state = worker.node_id, tmp_path / "w/state/state.json"
+    await hosts.stop("w")
+    before = state.read_bytes()
+    async with old_agent(sources, tmp_path / "w") as old:
+        await logs(old, TOO_OLD)
+    status = manager.manager().store.view().get(Node, node_id).status
+    assert status.state == "down" and status.message.startswith(TOO_OLD)
+    assert state.read_bytes() == before
+    worker = await hosts.make("w")
+    await until(lambda: worker.local_state == "active")
+
+
+async def test_the_only_manager_exits_before_it_writes_an_object(hosts, sources, tmp_path):
+    manager = await hosts.make("m")
+    await manager.init(init_request())
+    await until(lambda: manager.introspection.level().cluster == CURRENT)
+    before = manager.manager().store.view().cluster()
+    await hosts.stop("m")
+    async with old_agent(sources, tmp_path / "m") as old:
+        await logs(old, "this cluster needs agent 0.5 or later")
+        async with asyncio.timeout(PATIENCE):
+            await old.communicate()
+        assert old.returncode == 1
+    manager = await hosts.make("m")
+    await until(lambda: manager.local_state == "active")
+    assert manager.manager().store.view().cluster() == before
+
+
+async def test_its_join_is_refused_and_creates_no_node(hosts):
+    manager, request = await hosts.make(), init_request()
+    await manager.init(request)
+    await until(lambda: manager.introspection.level().cluster == CURRENT)
+    cluster = manager.manager().cluster
+    leader = LeaderClient(lambda: tls.root_only_context(cluster.ca_cert), lambda: [request.listen_addr])
+    with pytest.raises(RemoteError, match=TOO_OLD):
+        await leader.certify(
+            "/v1/certificate", lambda csr: {"token": cluster.join_tokens.worker, "csr": csr}, cluster.ca_cert, PATIENCE
+        )
+    assert len(manager.manager().store.view().all(Node)) == 1
+
+
+async def test_it_refuses_a_newer_backup(hosts, sources, tmp_path):
+    manager, file = await hosts.make(), tmp_path / "backup"
+    await manager.init(init_request())
+    await until(lambda: manager.introspection.level().cluster == CURRENT)
+    file.write_bytes(b"".join([part async for part in await manager.save_snapshot(b"passphrase")]))
+    script = f"import pathlib, swarm_agent.node.backup as b; b.load(pathlib.Path({str(file)!r}), b'passphrase')"
+    process = await asyncio.create_subprocess_exec(sys.executable, "-c", script, cwd=sources, stderr=subprocess.PIPE)
+    _, errors = await process.communicate()
+    assert b"cannot be restored" in errors and b"needs agent 0.5 or later" in errors

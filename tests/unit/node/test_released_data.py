@@ -1,0 +1,155 @@
+"""The state folders and backups that released agents wrote open whole (tests/releases/record_data.py).
+
+The expected objects are the releases' own JSON: their API's answers, and the frames of their backups, which are read
+here without the agent's structs.
+"""
+
+import json
+import random
+import tarfile
+from pathlib import Path
+
+import pytest
+
+from swarm_agent.identity.keys import NodeKeys, load_certificate
+from swarm_agent.identity.state import FORMAT, StateError, StateFolder
+from swarm_agent.manager.control import levels
+from swarm_agent.model.base import encode, encode_stored
+from swarm_agent.model.kinds import BY_NAME, KINDS
+from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
+from swarm_agent.model.requests import RestoreRequest
+from swarm_agent.node import backup
+from swarm_agent.pki import locking
+from swarm_agent.raft.driver import RaftNode
+from swarm_agent.raft.files import OsFiles
+from swarm_agent.store import archive
+from swarm_agent.store.store import Store
+from swarm_agent.worker.statefile import StateFile
+from swarm_agent.worker.worker import STATE_FILE
+from tests.unit.node.test_backup import Nowhere
+from tests.unit.node.two_managers import until
+from tests.unit.ports import free_port
+
+DATA = Path(__file__).parents[2] / "releases" / "data"
+LEVELS = {"c8b5bad": 1, "9ae54e9f": 2}
+FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
+
+
+class Release:
+    def __init__(self, name, scratch):
+        self.name, self._scratch = name, scratch
+        self.facts = json.loads((DATA / name / "record.json").read_text())
+        self.backup, self.secret = DATA / name / "cluster.snapshot", self.facts["passphrase"].encode()
+        self.lock = locking.parse_unlock_key(self.facts["unlock_key"])
+        with self.backup.open("rb") as file:
+            stream = b"".join(archive.read(file, self.secret)[1])
+        frames = []
+        while stream:
+            end = 4 + int.from_bytes(stream[:4], "big")
+            frames.append(json.loads(stream[4:end]))
+            stream = stream[end:]
+        self.index = frames[0]["index"]
+        self.objects = {(frame["kind"], one["ID"]): one for frame in frames[1:-1] for one in frame["objects"]}
+
+    def folder(self, role):
+        root = self._scratch / role
+        with tarfile.open(DATA / self.name / f"{role}.tar.gz") as tar:
+            for member in filter(tarfile.TarInfo.isfile, tar):
+                (root / member.name).parent.mkdir(parents=True, exist_ok=True)
+                (root / member.name).write_bytes(tar.extractfile(member).read())
+        return StateFolder(root)
+
+
+@pytest.fixture(params=LEVELS)
+def release(request, tmp_path):
+    return Release(request.param, tmp_path)
+
+
+def stored(view):
+    return {(kind.KIND, one.id): json.loads(encode_stored(one)) for kind in KINDS for one in view.all(kind)}
+
+
+def lost(old, new, path=""):
+    """The paths of the values in `old` that `new` lacks or has changed. `new` may have more fields."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        return [one for key in old for one in lost(old[key], new.get(key, "missing"), f"{path}/{key}")]
+    if isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        return [one for n, pair in enumerate(zip(old, new, strict=True)) for one in lost(*pair, f"{path}/{n}")]
+    return [] if old == new else [f"{path}: {old!r} became {new!r}"]
+
+
+def test_every_recorded_release_is_tested_and_has_every_kind(release):
+    assert {path.name for path in DATA.iterdir()} == LEVELS.keys()
+    assert FIRST_KINDS <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
+
+
+def test_a_backup_has_all_objects_with_all_fields(release):
+    view = backup.load(release.backup, release.secret).view
+    assert stored(view).keys() == release.objects.keys()
+    assert lost(release.objects, stored(view)) == []
+    assert levels.current(view) == LEVELS[release.name]
+    assert view.cluster().blacklisted and bool(view.cluster().page_tokens) == (LEVELS[release.name] > 1)
+
+
+def test_clients_see_what_the_release_showed_them(release):
+    view = backup.load(release.backup, release.secret).view
+    shown = {one.id: json.loads(encode(one)) for kind in KINDS for one in view.all(kind)}
+    assert lost({one["ID"]: one for one in release.facts["api"]}, shown) == []
+
+
+async def test_a_locked_managers_snapshot_and_log_replay_to_the_same_objects(release):
+    folder = release.folder("manager")
+    state = folder.load()
+    with pytest.raises(locking.Locked):
+        load_certificate(folder, None)
+    assert load_certificate(folder, release.lock).identity.node_id == state.node_id
+    assert {path.suffix for path in folder.raft.iterdir()} >= {".snap", ".wal"}
+    store, seen = Store(), {}
+    store.subscribe(lambda changes: seen.update({store.index: stored(store.view())}))
+    keys = NodeKeys(folder, release.lock).raft_keys().raw
+    raft = await RaftNode.start(OsFiles(folder.raft), state.raft_id, keys, store, Nowhere(), rng=random.Random(1))
+    try:
+        await until(lambda: store.index >= release.index)
+    finally:
+        await raft.stop()
+    assert seen[release.index].keys() == release.objects.keys()
+    assert lost(release.objects, seen[release.index]) == []
+
+
+@pytest.mark.parametrize("role", ["manager", "worker"])
+def test_a_hosts_state_and_tasks_keep_all_fields(release, role):
+    folder = release.folder(role)
+    file, state = folder.root / "state.json", folder.load()
+    written = json.loads(file.read_text())
+    folder.save(state)
+    assert lost(written, json.loads(file.read_text())) == [] and state.role == role
+    assert load_certificate(folder, release.lock if role == "manager" else None).identity.role == role
+    tasks = StateFile(folder.worker / STATE_FILE, state.node_id)
+    saved = tasks.load()
+    assert saved.tasks and lost(json.loads(tasks.path.read_text()), json.loads(encode_stored(saved))) == []
+
+
+async def test_a_backup_is_restored_to_a_running_cluster(release, hosts):
+    node = await hosts.make()
+    await node.restore(RestoreRequest(path=str(release.backup), listen_addr=f"127.0.0.1:{free_port()}"), release.secret)
+    now = stored(await node.manager().store.read())
+    for (kind, id_), old in release.objects.items():
+        if BY_NAME[kind] in (Cluster, Service, Secret, Config):
+            kept = {key: old[key] for key in ("Spec", "JoinTokens", "_CAKey", "_PageTokens") if key in old}
+            assert lost(kept, now[kind, id_]) == []
+        elif BY_NAME[kind] is Node:
+            assert now[kind, id_]["Spec"].get("Labels") == old["Spec"].get("Labels")
+
+
+@pytest.mark.parametrize("newer", [{"format": FORMAT + 1, "node_id": {}}, {"level": CURRENT + 1}])
+def test_the_state_of_a_newer_agent_is_refused_and_left_alone(release, newer):
+    folder = release.folder("worker")
+    folder.save(folder.load())
+    file = folder.root / "state.json"
+    written = json.loads(file.read_text())
+    assert written["format"] == FORMAT
+    file.write_text(text := json.dumps(written | newer))
+    with pytest.raises(StateError, match="upgrade this host"):
+        folder.load()
+    assert file.read_text() == text

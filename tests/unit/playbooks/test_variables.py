@@ -62,7 +62,8 @@ def test_every_old_name_sets_its_variable(fleet: Fleet) -> None:
 def test_a_mistake_in_the_value_of_an_old_name_is_not_replaced_by_the_default(fleet: Fleet) -> None:
     fleet.add("node1", member=True, inventory={"drain_timeout": "{{ no_such_variable }}"})
     done = fleet.play("playbooks/drain.yml", "-e", "node=node1")
-    assert done.code != 0 and "no_such_variable" in done.text, done.text
+    assert done.code != 0 and re.search("no_such_variable|'drain_timeout'", done.text), done.text
+    assert not fleet.calls("swarm_node")
 
 
 @pytest.mark.parametrize("name", ["node", "swarm_node"])
@@ -107,6 +108,7 @@ def test_rotation_finds_the_root_in_the_working_directory(fleet: Fleet) -> None:
 
 def test_every_cluster_setting_reaches_the_module(fleet: Fleet) -> None:
     settings = {key: f"value of {key}" for key in TABLE["swarm_cluster_settings"]["allowed_keys"]}
+    settings |= {"default_addr_pool": ["172.30.0.0/16"], "subnet_size": "25"}  # preflight reads these
     fleet.add("node1", member=True, inventory={"swarm_cluster_settings": settings})
     done = fleet.play("site.yml", "--tags", "cluster")
     assert done.code == 0, done.text
@@ -116,9 +118,9 @@ def test_every_cluster_setting_reaches_the_module(fleet: Fleet) -> None:
 def test_every_option_of_the_module_is_a_cluster_setting_or_an_action() -> None:
     source = (ROOT / "collections/swarm/cluster/plugins/modules/swarm_cluster.py").read_text()
     options = yaml.safe_load(source.split('DOCUMENTATION = r"""')[1].split('"""')[0])["options"]
-    actions = {"state", "force", "join_token", "remote_addrs", "rotate_root", "unlock_key"}
+    actions = {"state", "force", "join_token", "remote_addrs", "rotate_root"}
     variable = TABLE["swarm_cluster_settings"]
-    assert set(options) - actions == {*variable["allowed_keys"], *variable["keys_elsewhere"]} - actions
+    assert set(options) - actions == {*variable["allowed_keys"], *variable["keys_elsewhere"]}
 
 
 def test_an_unknown_key_ends_the_run_and_a_misspelt_name_is_reported(fleet: Fleet) -> None:

@@ -133,7 +133,7 @@ ROUTES: dict[tuple[str, str], Route] = {
 }
 """By method and path. `{id}` stands for one part of the path, and `{path}` for one or more."""
 
-_SPANNING = [(key[0], *key[1].split("{path}"), found) for key, found in ROUTES.items() if "{path}" in key[1]]
+_SPANNING = [(method, path.partition("{path}"), found) for (method, path), found in ROUTES.items() if "{path}" in path]
 
 _OF_THE_CLUSTER = {path.split("/")[1] for (_, path), found in ROUTES.items() if found.here is ask_cluster}
 """First parts of paths that the engine never gets. It would answer an unknown call there as its own swarm mode."""
@@ -148,7 +148,7 @@ def route(node: ClusterNode, method: str, path: str, query: str) -> tuple[LocalH
 
 def find(method: str, path: str) -> tuple[Route, str] | None:
     """Return a call's route and the search term in its path."""
-    for wanted, before, after, found in _SPANNING:
+    for wanted, (before, _, after), found in _SPANNING:
         if method == wanted and path.startswith(before) and path.removeprefix(before).endswith(after):
             return found, path.removeprefix(before).removesuffix(after)
     return match(ROUTES, method, path)

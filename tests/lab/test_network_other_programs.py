@@ -125,3 +125,7 @@ def test_connections_survive_the_upgrade_of_each_host_in_turn(balancer: str, sta
         assert [say(link, host.name) for link in held] == [host.name] * len(held)
         if host is not bed.hosts[2]:  # a new entry host with an old task host, and the reverse
             assert_reachable(bed)
+    bed.tree = previous_release()  # an operator may go back
+    bed.restart_agent(bed.hosts[1])
+    bed.update()
+    assert_reachable(bed)

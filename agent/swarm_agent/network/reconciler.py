@@ -97,6 +97,8 @@ class NetworkReconciler:
 
         # State from the last round:
         self._around = surroundings.Surroundings()
+        self._clash_inputs: object = None
+        self._tolerated: list[str] = []  # clashes that do not remove their network
         self._draining = Draining()
         self._cache = PlanCache()
         self._used = NetworkTables()  # includes saved and draining rows
@@ -274,16 +276,16 @@ class NetworkReconciler:
         # A new network must not be built on an old view of the host.
         looking, facts = self._kernel.known is None, self._facts
         engine_failures = await self._look() if looking or tables.own != self._used.own else []
-        built = {*self._around.bridges, *(network.bridge for network in self._bridges.networks.values())}
-        refused, tolerated = clashes(tables, self._around.uses, built)
-        self._facts = replace(self._facts, refused=refused)
+        self._check_clashes(tables)
         used = replace(tables, endpoints=self._draining.advance(tables.endpoints, tables.hosts, time.monotonic()))
         wanted = await asyncio.to_thread(plan, used, self._facts, self._cache)
-        wanted.problems += tolerated
+        wanted.problems += self._tolerated
 
         before = dict(self._bridges.networks)
         if not engine_failures:
-            engine_failures = await self._bridges.evict(refused) + await self._bridges.create(wanted.networks)
+            engine_failures = await self._bridges.evict(self._facts.refused) + await self._bridges.create(
+                wanted.networks
+            )
         if self._bridges.networks != before:  # the engine creates a bridge with each network
             self._kernel.known = None
         operations, kernel_failures, damaged = await asyncio.to_thread(
@@ -324,6 +326,14 @@ class NetworkReconciler:
             log.info("the MTU of the data path is now %d", around.mtu)
         self._facts = around.applied_to(self._facts)
         return await self._bridges.look()
+
+    def _check_clashes(self, tables: NetworkTables) -> None:
+        """Find the networks that this host must not have. Most rounds change only rows, which do not matter here."""
+        built = {*self._around.bridges, *(network.bridge for network in self._bridges.networks.values())}
+        inputs = (replace(tables, endpoints=(), peers=()), self._around.uses, built)
+        if inputs != self._clash_inputs:
+            refused, self._tolerated = clashes(*inputs)
+            self._facts, self._clash_inputs = replace(self._facts, refused=refused), inputs
 
     def _record(
         self, operations: list[Operation], failures: tuple[str, ...], problems: list[str], *, repaired: bool

@@ -24,7 +24,7 @@ from .firewall import generation
 log = logging.getLogger("swarm.network")
 
 TIMEOUT = 60.0  # seconds for firewall-cmd, which waits while firewalld starts
-RETRY = 10.0  # seconds until a failed command is tried again
+RETRY = 30.0  # seconds until a failed command is tried again
 _GET_RULE, _RULE_TABLE = (10 << 8) | 7, 1
 _INET = struct.pack("BBH", 1, 0, 0)
 
@@ -61,9 +61,12 @@ class Firewalld:
             if error := _command(f"--add-interface={link}"):
                 log.error("firewalld rejects packets from %s, because it is not in the zone trusted: %s", link, error)
                 self._retry_at = time.monotonic() + RETRY
+            else:
+                self._zoned |= {link}
         if not links:  # the host leaves its cluster
             for link in sorted(self._zoned):
                 _command(f"--remove-interface={link}")  # fails for a link in another zone, which is the operator's
+            self._zoned = frozenset()
 
 
 def _zoned_links() -> frozenset[str] | None:

@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from .frontends import Backends, FrontendPort, Target, Vip, cached
-from .names import KIND_MASK, PUBLISHED_MARK, VIP_MARK, chain_name
-from .state import Chain, KernelState
+from .names import BRIDGE_PREFIX, KIND_MASK, PUBLISHED_MARK, VIP_MARK, chain_name
+from .state import Chain, Jump, KernelState
 
 PUBLISH_CHAIN = "SWARM-PUBLISH"  # entered for packets to addresses of the host
 VIRTUAL_CHAIN = "SWARM-VIP"  # entered for packets to addresses of cluster networks
@@ -27,6 +27,7 @@ def add_frontends(state: KernelState, ports: Mapping[FrontendPort, Backends], vi
     state.chains["mangle", "SWARM-FRONT"] = (_RESTORE_PUBLISHED,)
     state.append("mangle", "SWARM-MARK-OUT", _RESTORE_PUBLISHED)
     state.append("nat", "SWARM-PRE", f"-j {VIRTUAL_CHAIN}")
+    state.jumps.add(Jump("filter", "OUTPUT", REFUSE_CHAIN, match=f"-o {BRIDGE_PREFIX}+"))
     add_ports(state, ports)
     add_vips(state, vips)
 

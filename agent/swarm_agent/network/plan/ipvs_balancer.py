@@ -107,6 +107,7 @@ def add_frontends(
         add_ports(state, ports)
     _add_vips(state, vips)
     state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS))
+    state.jumps.add(Jump("filter", "OUTPUT", REFUSE_CHAIN))  # IPVS may send by any link before the mark applies
     state.services = dict.fromkeys((mark for mark, _, _ in state.destinations), SCHEDULER)
     state.timeouts = TIMEOUTS
     state.sysctls |= SYSCTLS

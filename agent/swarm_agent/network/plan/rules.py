@@ -58,7 +58,6 @@ JUMPS = (
     Jump("nat", "OUTPUT", "SWARM-PRE"),
     Jump("nat", "POSTROUTING", "SWARM-POST"),
     Jump("filter", "DOCKER-USER", "SWARM-FORWARD", fallback="FORWARD"),
-    Jump("filter", "OUTPUT", REFUSE_CHAIN, match="-o sw+"),  # our bridges and the mesh tunnel
     Jump("filter", "INPUT", "SWARM-NAMES", match=f"-i {BRIDGES}"),
 )
 

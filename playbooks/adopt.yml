@@ -40,8 +40,8 @@
         services: "{{ swarm_adopt_services | default(omit) }}"
         keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
         replicas: "{{ swarm_adopt_replicas | default(omit) }}"
-        registry_auth: "{{ swarm_registry_auth | default([]) }}"
-        with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
+        registry_auth: "{{ swarm_registry_auth }}"
+        with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
       check_mode: true
       changed_when: false
       register: adopt_plan
@@ -57,8 +57,8 @@
         services: "{{ swarm_adopt_services | default(omit) }}"
         keep_subnets: "{{ swarm_adopt_keep_subnets | bool }}"
         replicas: "{{ swarm_adopt_replicas | default(omit) }}"
-        registry_auth: "{{ swarm_registry_auth | default([]) }}"
-        with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
+        registry_auth: "{{ swarm_registry_auth }}"
+        with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
       when: swarm_adopt_apply | bool
 
     - name: Wait until all services run

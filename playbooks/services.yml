@@ -12,8 +12,8 @@
   gather_facts: false
   vars:
     services_logins:
-      registry_auth: "{{ swarm_registry_auth | default([]) }}"
-      with_registry_auth: "{{ swarm_with_registry_auth | default(false) | bool }}"
+      registry_auth: "{{ swarm_registry_auth }}"
+      with_registry_auth: "{{ swarm_with_registry_auth | bool }}"
   roles:
     - role: swarm
   tasks:

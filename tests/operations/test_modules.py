@@ -11,8 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from tests.support.clusterkit import cluster, outside, running, with_agents
 from tests.support.labkit import Host, Lab
@@ -165,8 +166,8 @@ def test_stacks_are_compatible_with_docker_stack_deploy(call: Call, first: Host,
     (tmp_path / "password").write_text("s3cret")
     (tmp_path / "settings.ini").write_text("colour=blue\n")
     (tmp_path / "shop.yml").write_text('version: "3.8"\n' + COMPOSE)
-    reader = Reader("shop", yaml.safe_load(COMPOSE), lambda path: Path(path).read_bytes(), str(tmp_path))
-    given = {"name": "shop", "definition": {"x": 1}, "desired": reader.read(), "contents": reader.contents}
+    found = translate(load(Request([str(tmp_path / "shop.yml")], str(tmp_path), "shop", stack_file=True), Findings()))
+    given = {"name": "shop", "definition": {"x": 1}, "desired": found.desired, "contents": found.contents}
 
     first.docker("stack", "deploy", "--detach=true", "-c", str(tmp_path / "shop.yml"), "shop")
     eventually(lambda: len(running(first, "shop_web")) == 2, timeout=120)

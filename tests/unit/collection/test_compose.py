@@ -1,40 +1,77 @@
-"""Converting a compose file to service parameters by the rules of `docker stack deploy`. Errors name the place."""
-
-from __future__ import annotations
+"""Translating compose files into the options of services, as stack files and as Compose projects."""
 
 import base64
-from typing import Any
+import re
+import textwrap
 
 import pytest
-import yaml
-from ansible_collections.swarm.cluster.plugins.action.swarm_stack import ActionModule
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
-from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate, merge
-from ansible_collections.swarm.cluster.plugins.module_utils.compose_parts import ComposeError
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import full_params
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_context import is_excluded, rules_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.variables import substitute
 
-FILES = {"/stack/password": b"s3cret", "/stack/web.env": b"# comment\nA=1\nFROM_OUTSIDE\nB=file\n"}
+DECLARED = """
+volumes: {data: , other: {external: true}}
+secrets: {key: {file: password}, far: {external: true}}
+networks: {back: , front: {external: true}}
+"""
+STACK = {"com.docker.stack.namespace": "shop"}
 
 
-def read_file(path: str) -> bytes:
-    if path not in FILES:
-        raise FileNotFoundError(path)
-    return FILES[path]
+class Folder:
+    """A project folder. `stack` and `compose` read files in the two modes; `warnings` are those of the last read."""
+
+    def __init__(self, path):
+        self.path = path
+        self.write("password", "s3cret")
+
+    def write(self, name, content):
+        path = self.path / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(content if isinstance(content, bytes) else textwrap.dedent(content).encode())
+        return path
+
+    def read(self, texts, stack_file, variables, profiles=()):
+        paths = [str(self.write(f"{name}.yml", text)) for name, text in zip("abc", texts, strict=False)]
+        findings = Findings()
+        self.warnings = findings.warnings
+        request = Request(paths, str(self.path), "shop", variables, profiles, stack_file)
+        self.found = translate(load(request, findings))
+        return self.found.desired
+
+    def stack(self, *texts, **variables):
+        return self.read(texts, True, variables)
+
+    def compose(self, *texts, **variables):
+        return self.read(texts, False, variables)
+
+    def web(self, body, stack_file=False, **variables):
+        """Return the options of a service `web` with this body, which starts in line 4."""
+        body = textwrap.indent(textwrap.dedent(body).strip(), "    ")
+        text = f"services:\n  web:\n    image: web:1\n{body}\n{DECLARED}"
+        found = self.read([text], stack_file, variables)["services"]["web"]
+        names = {kind: {ref["key"]: ref["name"] for ref in found[kind]} for kind in ("secrets", "configs")}
+        full_params("web", found, names)  # swarm_service must know every option
+        return found
 
 
-def reader(text: str, **environment: str) -> Reader:
-    document = interpolate(yaml.safe_load(text), environment)
-    return Reader("shop", document, read_file, "/stack", environment)
+@pytest.fixture
+def folder(tmp_path):
+    return Folder(tmp_path)
 
 
-def service(text: str, **environment: str) -> dict[str, Any]:
-    """Return the parameters of the only service in a compose file. `text` is the body of that service."""
-    indented = "\n".join("    " + line for line in text.strip().splitlines())
-    read = reader(f"services:\n  web:\n    image: web:1\n{indented}\nvolumes: {{data: , other: {{external: true}}}}\n"
-                  "secrets: {key: {file: password}, far: {external: true}}\n"
-                  "networks: {back: , front: {external: true}}\n",
-                  **environment).read()  # fmt: skip
-    return dict(read["services"]["web"])
+def ports(service):
+    return [(port["published_port"], port["target_port"], port["protocol"]) for port in service["publish"]]
+
+
+def refusal(message):
+    return pytest.raises(ComposeError, match=re.escape(message))
+
+
+# --- reading ---------------------------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -44,192 +81,360 @@ def service(text: str, **environment: str) -> dict[str, Any]:
         ("${NO}", ""),
         ("${NO:-x} ${NO-x} ${EMPTY:-x} ${EMPTY-x}", "x x x "),
         ("${A:+y}${NO:+y}", "y"),
-        ("$$A", "$A"),
+        ("$$A 50$", "$A 50$"),
         ("${A:-${NO}} ${NO:-${A}} ${NO:-${EMPTY:-x$A}}-${A}", "1 1 x1-1"),
         ("${NO:-{{.Node.ID}}} ${A:-${NO:?unused}}", "{{.Node.ID}} 1"),
-        ("{{.Node.Hostname}}", "{{.Node.Hostname}}"),
     ],
 )
-def test_variables(text: str, filled: str) -> None:
-    assert interpolate({"a": [text]}, {"A": "1", "EMPTY": ""}) == {"a": [filled]}
-
-
-def test_an_unset_required_variable_is_reported_with_its_location() -> None:
-    with pytest.raises(ComposeError, match=r"f.services.web.image: TAG is not set: say which"):
-        interpolate({"services": {"web": {"image": "web:${TAG:?say which}"}}}, {}, "f")
-    with pytest.raises(ComposeError, match=r"write \$\$"):
-        interpolate("50$", {})
-
-
-def test_names_and_labels_match_dockers() -> None:
-    read = reader("services: {web: {image: web, deploy: {labels: {tier: front}}}}").read()
-    web = read["services"]["web"]
-    assert web["labels"] == {
-        "tier": "front",
-        "com.docker.stack.namespace": "shop",
-        "com.docker.stack.image": "web",
-    }
-    assert web["container_labels"] == {"com.docker.stack.namespace": "shop"}
-    assert web["networks"] == [{"name": "shop_default", "aliases": ["web"], "driver_opts": None}]
-    assert read["networks"]["default"]["name"] == "shop_default"
-
-
-def test_only_used_networks_are_created() -> None:
-    read = reader(
-        "services: {web: {image: web, networks: [back]}}\nnetworks: {back: {attachable: true}, idle: }"
-    ).read()
-    assert list(read["networks"]) == ["back"] and read["networks"]["back"]["attachable"] is True
+def test_variables(text, filled):
+    assert substitute(text, {"A": "1", "EMPTY": ""}, lambda name: None) == filled
 
 
 @pytest.mark.parametrize(
-    ("given", "ports"),
+    ("given", "wanted"),
     [
-        ("8080:80", [(8080, 80, "tcp")]),
+        ("25:25", [(25, 25, "tcp")]),
         ("80", [(None, 80, "tcp")]),
-        ("53:53/udp", [(53, 53, "udp")]),
+        ("53:53/UDP", [(53, 53, "udp")]),
+        ("0.0.0.0:8080:80", [(8080, 80, "tcp")]),
         ("9000-9001:90-91", [(9000, 90, "tcp"), (9001, 91, "tcp")]),
     ],
 )
-def test_ports(given: str, ports: list[tuple[int | None, int, str]]) -> None:
-    found = service(f'ports: ["{given}"]')["publish"]
-    assert [(port["published_port"], port["target_port"], port["protocol"]) for port in found] == ports
+def test_ports(folder, given, wanted):
+    found = folder.web(f"ports:\n  - {given}", stack_file=True)
+    assert ports(found) == wanted and "swarm.publish.addresses" not in found["labels"]
 
 
-def test_mounts() -> None:
-    found = service("""
-volumes:
-  - data:/var/lib/data:ro
-  - other:/other
-  - ./conf:/conf:rslave
-  - /anonymous
-  - {type: tmpfs, target: /tmp, tmpfs: {size: 64000000}}
-tmpfs: /run""")["mounts"]
-    assert found[0] == {
-        "type": "volume", "source": "shop_data", "target": "/var/lib/data", "readonly": True,
-        "labels": {"com.docker.stack.namespace": "shop"},
-    }  # fmt: skip
-    assert found[1] == {"type": "volume", "source": "other", "target": "/other"}
-    assert found[2] == {"type": "bind", "source": "/stack/conf", "target": "/conf", "propagation": "rslave"}
-    assert found[3] == {"type": "volume", "target": "/anonymous"}
-    assert (found[4]["tmpfs_size"], found[5]["type"], found[5]["target"]) == ("64000000", "tmpfs", "/run")
+def test_scalars_follow_yaml_1_2(folder):
+    found = folder.web("environment: {A: yes, B: off, ON: true, T: 12:30, D: 2001-01-01}", stack_file=True)
+    assert found["env"] == {"A": "yes", "B": "off", "ON": "true", "T": "12:30", "D": "2001-01-01"}
 
 
-def test_environment_merges_env_file_list_and_outer_variables() -> None:
-    found = service("env_file: web.env\nenvironment: [B=own, OUTSIDE, GONE]", OUTSIDE="o", FROM_OUTSIDE="f")
-    assert found["env"] == {"A": "1", "B": "own", "OUTSIDE": "o", "FROM_OUTSIDE": "f"}
+def test_variables_get_the_type_of_their_field(folder):
+    found = folder.stack("""
+        services:
+          web:
+            image: w
+            volumes: [data:/data]
+            networks: [back]
+            healthcheck: {test: [CMD, "true"], disable: "${X:-false}"}
+            deploy: {replicas: "${N:-2}"}
+        volumes: {data: {external: "${X:-false}"}}
+        networks: {back: {internal: "${X:-false}"}}
+    """)
+    web = found["services"]["web"]
+    assert (web["mounts"][0]["source"], web["healthcheck"], web["replicas"]) == (
+        "shop_data",
+        {"test": ["CMD", "true"]},
+        2,
+    )
+    assert found["networks"]["back"]["internal"] is False
 
 
-def test_secret_contents_are_kept_separate_from_the_parameters() -> None:
-    read = reader("services: {web: {image: w, secrets: [key, {source: far, target: f, mode: 0400}]}}\n"
-                  "secrets: {key: {file: password}, far: {external: true}}")  # fmt: skip
-    found = read.read()
-    assert [(ref["name"], ref["target"], ref["mode"]) for ref in found["services"]["web"]["secrets"]] == [
-        ("shop_key", "key", "0444"),
-        ("far", "f", "400"),
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("stack_file", [True, False])
+def test_env_files_as_editors_save_them(folder, encoding, stack_file):
+    folder.write("web.env", "A=1\r\n# comment\r\nexport B=2\r\nC=file\r\nOUTER\r\nQ='q'\r\n".encode(encoding))
+    body = "env_file: [web.env, {path: none.env, required: false}]\nenvironment: [C=own, GONE]"
+    quoted = "'q'" if stack_file else "q"
+    assert folder.web(body, stack_file, OUTER="o")["env"] == {"A": "1", "B": "2", "C": "own", "OUTER": "o", "Q": quoted}
+
+
+def test_a_stack_file_warns_of_unknown_nested_and_repeated_keys_and_compose_refuses_them(folder):
+    body = "ports: ['80:80']\nports: ['443:443']\ndeploy:\n  placement:\n    constraint: [node.role == worker]"
+    assert ports(folder.web(body, stack_file=True)) == [(443, 443, "tcp")]
+    assert folder.warnings == [
+        "a.yml:5: services.web.ports: the key is repeated, so its value in line 4 would be lost",
+        "a.yml:8: services.web.deploy.placement.constraint: the key is unknown and has no effect; "
+        "did you mean constraints?",
     ]
-    assert read.contents == {"secrets/key": base64.b64encode(b"s3cret").decode()}
-    assert "s3cret" not in str(found) and found["secrets"]["far"] == {"name": "far", "external": True}
+    with refusal("a.yml:8: services.web.deploy.placement.constraint: unknown key; did you mean constraints?"):
+        folder.web(body)
 
 
-def test_deployment() -> None:
-    found = service("""
-command: sh -c "sleep 1d"
-healthcheck: {test: curl localhost, interval: 10s}
-restart: on-failure:3
-deploy:
-  mode: replicated
-  replicas: 3
-  endpoint_mode: dnsrr
-  placement: {constraints: [node.role == worker], preferences: [{spread: node.labels.rack}], max_replicas_per_node: 2}
-  resources:
-    limits: {cpus: '0.5', memory: 50M, pids: 10}
-    reservations: {cpus: '0.25', generic_resources: [{discrete_resource_spec: {kind: gpu, value: 2}}]}
-  update_config: {delay: 10s, order: start-first}
-""")
-    assert found["args"] == ["sh", "-c", "sleep 1d"] and found["healthcheck"]["test"] == ["curl localhost"]
-    assert found["restart_config"] == {"condition": "on-failure", "max_attempts": 3}
-    assert found["limits"] == {"cpus": 0.5, "memory": "50M", "pids": 10}
-    assert found["reservations"]["generic"] == {"gpu": 2}
-    assert found["placement"]["spread"] == ["node.labels.rack"] and found["update_config"]["parallelism"] == 1
+def test_a_stack_file_still_ignores_what_docker_ignores_and_says_so(folder):
+    body = """
+        build: {odd: 1}
+        privileged: true
+        pid: host
+        profiles: [debug]
+        depends_on: [nobody]
+        restart: "no"
+        volumes: [./conf:/conf]
+        networks: {back: {ipv4_address: 10.9.0.5}}
+    """
+    found = folder.web(body, stack_file=True)
+    assert not {"privileged", "restart_config", "update_config", "replicas"} & set(found)
+    assert found["mounts"] == [{"type": "bind", "source": f"{folder.path}/conf", "target": "/conf"}]
+    named = [warning.split(": ")[1].rpartition(".")[2] for warning in folder.warnings]
+    assert named == ["build", "privileged", "pid", "profiles", "depends_on", "ipv4_address"]
 
 
-def test_a_later_file_overrides_an_earlier_one() -> None:
-    base = {"services": {"web": {"image": "a", "ports": ["80"], "command": ["x"]}}}
-    over = {"services": {"web": {"image": "b", "ports": ["81"], "command": ["y"]}}}
-    assert merge(base, over) == {"services": {"web": {"image": "b", "ports": ["80", "81"], "command": ["y"]}}}
-
-
-def test_keys_that_docker_ignores_give_a_warning() -> None:
-    read = reader("services: {web: {image: w, build: ., links: [a], depends_on: [b]}}")
-    read.read()
-    assert [warning.split(": ")[1].split()[0] for warning in read.warnings] == ["build", "links"]
+def test_overrides_of_a_stack_file(folder):
+    base = "services: {web: {image: w, networks: [a], ports: ['8080:80', '81'], volumes: ['/a:/data']}}"
+    over = "services: {web: {networks: {b: {aliases: [x]}}, ports: ['8080:8000'], volumes: ['/b:/data']}}"
+    web = folder.stack(base, over + "\nnetworks: {a: , b: }")["services"]["web"]
+    assert [network["name"] for network in web["networks"]] == ["shop_a", "shop_b"]
+    assert ports(web) == [(None, 81, "tcp"), (8080, 8000, "tcp")]
+    assert [mount["source"] for mount in web["mounts"]] == ["/b"]
+    with refusal("b.yml:1: services.web.ports: a.yml:1 publishes port 8080 too; write `ports: !override`"):
+        folder.compose(base, over + "\nnetworks: {a: , b: }")
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("services: {}", "declares no services"),
-        ("services: {web: {build: .}}", "services.web: the service needs an image"),
-        ("services: {web: {image: w, colour: red}}", "services.web: unknown: colour"),
+        ("", "declares no services"),
+        ("- a", "a.yml:1: expected a mapping, not a list"),
+        ("service: {}", "a.yml:1: service: unknown key; did you mean services?"),
+        ("services:\n  web:\n\timage: w", "a.yml:3: invalid YAML"),
+        ("services:\n  web:\n\timage: w", "indent with spaces, not tabs"),
+        ("services: {web: {command: x}}", "services.web: the service needs an image"),
+        ("services: {web: {image: 'w:${TAG:?say which}'}}", "services.web.image: TAG is not set: say which"),
+        ("services: {web: {image: 'w:${'}}", "write $$"),
         ("services: {web: {image: w, networks: [x]}}", "network x is used, but not declared"),
         ("services: {web: {image: w, secrets: [x]}}", "secret x is used, but not declared"),
-        ("services: {web: {image: w, volumes: ['x:/x']}}", "services.web.volumes: x is not declared"),
-        ("services: {web: {image: w, ports: ['127.0.0.1:80:80']}}", "publishes on all host addresses"),
+        ("services: {web: {image: w, volumes: ['dat:/x']}}\nvolumes: {data: }", "did you mean data?"),
         ("services: {web: {image: w, ports: ['a:80']}}", "'a:80' is not"),
-        ("services: {web: {image: w, environment: {ON: true}}}", "write it in quotes"),
-        ("services: {web: {image: w}}\nsecrets: {x: {}}", "the content has no source"),
-        ("services: {web: {image: w, networks: {a: {ipv4_address: 10.0.0.1}}}}\nnetworks: {a: }", "ipv4_address"),
-        ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: bridge}}", "use overlay"),
+        ("services: {web: {image: w, ports: ['1-99999:80']}}", "up to 65535"),
+        ("services: {web: {image: w, init: maybe}}", "services.web.init: 'maybe' is neither true nor false"),
+        ("services: {web: {image: w, secrets: [x]}}\nsecrets: {x: {}}", "the content has no source"),
+        ("services: {web: {image: w, networks: [a]}}\nnetworks: {a: {driver: macvlan}}", "use overlay"),
         ("services: {web: {image: w, restart: soon}}", "'soon' is not no, always"),
-        ("service: {}", "unknown top-level keys: service"),
+        ("services: {web: {image: w, env_file: none}}", "a.yml:1: services.web.env_file.path: cannot read"),
+        ("services: {web: {extends: web}}", "in a cycle"),
+        ("include: [a.yml]", "in a cycle"),
+        ("x-a: &a [*a]", "needs an anchor"),
+        pytest.param("x: " + "[" * 100 + "]" * 100, "limit of 64 levels", id="nesting"),
+        pytest.param(
+            "x-0: &a0 [a, b]\n" + "".join(f"x-{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40)),
+            "limit of 200,000 values",
+            id="aliases",
+        ),
     ],
 )
-def test_an_invalid_file_is_rejected_with_a_specific_error(text: str, message: str) -> None:
-    with pytest.raises(ComposeError, match=message.replace("(", r"\(")):
-        reader(text).read()
+@pytest.mark.parametrize("stack_file", [True, False])
+def test_an_invalid_file_is_refused_with_its_cause(folder, text, message, stack_file):
+    with refusal(message):
+        folder.read([text], stack_file, {})
 
 
-def test_swarm_service_accepts_every_parameter_of_a_stack_service() -> None:
-    everything = service("""
-entrypoint: [a]
-working_dir: /
-user: u
-hostname: h
-extra_hosts: ["db:10.0.0.1"]
-dns: 10.0.0.2
-sysctls: {a: "1"}
-ulimits: {nofile: {soft: 1, hard: 2}, nproc: 5}
-cap_add: [NET_ADMIN]
-init: true
-logging: {driver: json-file, options: {max-size: 10m}}
-credential_spec: {config: c}
-secrets: [key]
-stop_grace_period: 1m
-""")
-    full = full_params("web", everything, {"secrets": {"key": "shop_key_v2"}, "configs": {}})
-    assert full["secrets"][0]["name"] == "shop_key_v2" and full["secrets"][0]["uid"] == "0"
-    assert full["publish"] == [] and full["ulimits"][1] == {"name": "nproc", "soft": 5, "hard": 5}
+def test_files_and_name_are_found_as_compose_finds_them(folder):
+    folder.write("My App/compose.yaml", "services: {web: {image: 'w:${TAG}'}, tool: {image: t, profiles: [debug]}}")
+    folder.write("My App/compose.override.yaml", "services: {web: {user: me}}")
+    start = folder.write("My App/src/main.py", "").parent
+
+    def found(**variables):
+        project = load(completed(Request([], "", variables=variables), str(start), [], Findings()), Findings())
+        return project.name, project.document["services"]["web"].get("image"), project.inactive
+
+    folder.write("My App/.env", "TAG=1")
+    assert found() == ("myapp", "w:1", ["tool"])
+    folder.write("My App/.env", "TAG=1\nCOMPOSE_PROJECT_NAME=shop\nCOMPOSE_PROFILES=debug")
+    assert found(TAG="2") == ("shop", "w:2", [])
 
 
-def test_an_override_merges_variables_and_labels_in_either_syntax() -> None:
-    base = {"environment": ["A=1", "B=1", "OUTSIDE"], "labels": {"a": "1"}}
-    merged = merge(base, {"environment": {"B": "2"}, "labels": ["b=2", "c"]})
-    assert merged == {"environment": {"A": "1", "B": "2", "OUTSIDE": None}, "labels": {"a": "1", "b": "2", "c": ""}}
+# --- stack files and Compose projects alike --------------------------------------------------------------------------
 
 
-def test_a_tmpfs_keeps_its_options() -> None:
-    mounts = service("tmpfs: /run:size=1m,mode=755,exec\nvolumes: [{type: tmpfs, target: /t, tmpfs: {mode: 01770}}]")
-    long, short = mounts["mounts"]
-    assert long["tmpfs_mode"] == "1770"
-    assert (short["target"], short["tmpfs_size"], short["tmpfs_mode"]) == ("/run", "1m", "755")
-    assert short["tmpfs_options"] == ["exec"]
+def test_names_and_labels_match_dockers(folder):
+    found = folder.stack("services: {web: {image: web, deploy: {labels: {tier: front}}}}\nnetworks: {idle: }")
+    web = found["services"]["web"]
+    assert web["labels"] == {"tier": "front", **STACK, "com.docker.stack.image": "web"}
+    assert web["container_labels"] == STACK
+    assert web["networks"] == [{"name": "shop_default", "aliases": ["web"], "driver_opts": None}]
+    assert found["networks"] == {"default": {"name": "shop_default", "external": False, "labels": STACK}}
 
 
-def test_all_replicas_of_a_job_run_at_once() -> None:
-    assert service("deploy: {mode: replicated-job, replicas: 5}")["max_concurrent"] == 5
+def test_mounts(folder):
+    found = folder.web(
+        """
+        volumes: [data:/d:ro, other:/other, "/etc:/conf:rslave", /anonymous,
+                  {type: tmpfs, target: /t, tmpfs: {mode: 01770}}]
+        tmpfs: /run:size=1m,mode=755,exec
+        """,
+        stack_file=True,
+    )
+    assert found["mounts"] == [
+        {"type": "volume", "source": "shop_data", "target": "/d", "readonly": True, "labels": STACK},
+        {"type": "volume", "source": "other", "target": "/other"},
+        {"type": "bind", "source": "/etc", "target": "/conf", "propagation": "rslave"},
+        {"type": "volume", "target": "/anonymous"},
+        {"type": "tmpfs", "target": "/t", "tmpfs_mode": "1770"},
+        {"type": "tmpfs", "target": "/run", "tmpfs_size": "1m", "tmpfs_mode": "755", "tmpfs_options": ["exec"]},
+    ]
 
 
-def test_relative_paths_start_at_the_first_file() -> None:
-    files = {"/app/base.yml": "services: {web: {image: web, volumes: [./x:/x]}}", "/prod/over.yml": "services: {}"}
-    read = ActionModule._read(None, "shop", list(files), {}, files.get)
-    assert read["desired"]["services"]["web"]["mounts"][0]["source"] == "/app/x"
+def test_secret_contents_are_kept_apart_from_the_options(folder):
+    found = folder.web("secrets: [key, {source: far, target: f, mode: 0400}]")
+    references = [(ref["name"], ref["target"], ref["mode"]) for ref in found["secrets"]]
+    assert references == [("shop_key", "key", "0444"), ("far", "f", "0400")]
+    assert folder.found.contents == {"secrets/key": base64.b64encode(b"s3cret").decode()}
+    assert "s3cret" not in str(folder.found.desired)
+
+
+def test_deploy(folder):
+    body = """
+        command: sh -c "sleep 1d"
+        healthcheck: {test: curl localhost, interval: 10s}
+        restart: on-failure:3
+        deploy:
+          mode: replicated-job
+          replicas: 3
+          placement: {preferences: [{spread: node.labels.rack}]}
+          resources:
+            limits: {cpus: '0.5', memory: 50M, pids: 10}
+            reservations:
+              generic_resources: [{discrete_resource_spec: {kind: ssd, value: 2}}]
+              devices: [{capabilities: [gpu]}]
+          update_config: {delay: 10s}
+    """
+    found = folder.web(body, stack_file=True)
+    assert found["args"] == ["sh", "-c", "sleep 1d"] and found["healthcheck"]["test"] == ["CMD-SHELL", "curl localhost"]
+    assert found["restart_config"] == {"condition": "on-failure", "max_attempts": 3}
+    assert [found["limits"][key] for key in ("cpus", "memory", "pids")] == [0.5, 50 * 2**20, 10]
+    assert (found["reservations"]["generic"], found["gpus"], found["max_concurrent"]) == ({"ssd": ["2"]}, "all", 3)
+    assert found["placement"]["spread"] == ["node.labels.rack"]
+    assert found["update_config"] == {"parallelism": 1, "delay": "10s"}
+
+
+# --- what Compose's keys mean on a cluster ---------------------------------------------------------------------------
+
+
+def test_keys_of_single_containers_become_options(folder):
+    found = folder.web("""
+        mem_limit: 1g
+        memswap_limit: 3g
+        cpus: 1.5
+        restart: "no"
+        devices: [/dev/fuse, "/dev/sda:/dev/xvda:r"]
+        privileged: true
+        shm_size: 64m
+        gpus: all
+        container_name: front
+        platform: linux/arm64/v8
+        security_opt: ["no-new-privileges:true", seccomp=unconfined, "label:type:x_t"]
+        environment: {A: "{{ .Name }}", B: "{{.Task.Slot}}"}
+    """)
+    assert [found["limits"][key] for key in ("cpus", "memory", "swap")] == [1.5, 2**30, 2**31]
+    assert found["devices"] == ["/dev/fuse:/dev/fuse:rwm", "/dev/sda:/dev/xvda:r"]
+    assert (found["privileged"], found["shm_size"], found["gpus"]) == (True, str(2**26), "all")
+    assert found["restart_config"] == {"condition": "none"} and found["networks"][0]["aliases"] == ["web", "front"]
+    assert found["placement"]["platforms"] == ["linux/arm64"]
+    assert found["privileges"] == {
+        "no_new_privileges": True,
+        "seccomp": {"mode": "unconfined"},
+        "selinux": {"type": "x_t"},
+    }
+    assert found["env"] == {"A": '{{"{{"}} .Name }}', "B": "{{.Task.Slot}}"}
+
+
+def test_a_command_ends_at_a_shell_operator_as_in_compose(folder):
+    assert folder.web("""command: sh -c 'a && b' "c|d" 2>&1 && e""")["args"] == ["sh", "-c", "a && b", "c|d"]
+    assert "it ends before 2>" in folder.warnings[0]
+    assert folder.web("command: a && b", stack_file=True)["args"] == ["a", "&&", "b"]
+
+
+def test_the_host_network_has_no_aliases_and_no_ports(folder):
+    found = folder.web("network_mode: host\nports: ['80:80']")
+    assert (found["networks"], found["publish"]) == ([{"name": "host", "aliases": [], "driver_opts": None}], [])
+    assert folder.warnings == ["a.yml:5: services.web.ports: ignored: network_mode is host"]
+
+
+@pytest.mark.parametrize("stack_file", [True, False])
+def test_a_port_on_loopback_never_opens_to_the_world(folder, stack_file):
+    assert folder.web("ports: ['127.0.0.1:5432:5432']", stack_file)["labels"]["swarm.publish.addresses"] == "127.0.0.1"
+    with refusal("a.yml:6: services.web.ports: all ports of a service are open on the same addresses"):
+        folder.web("ports:\n- 80:80\n- 127.0.0.1:81:81", stack_file)
+
+
+def test_all_lines_that_cannot_work_are_named_at_once(folder):
+    with pytest.raises(ComposeError) as caught:
+        folder.web("pid: host\nvolumes: [.:/app]\nports: [{target: 1, host_ip: 127.0.0.1, mode: host}]")
+    places = [line.split(": ")[0] for line in str(caught.value).splitlines()]
+    assert places == ["a.yml:4", "a.yml:5", "a.yml:6"] and "use a named volume" in str(caught.value)
+
+
+def test_local_files_travel_as_configs(folder):
+    folder.write("conf/sub/run.sh", "#!/bin/sh").chmod(0o755)
+    folder.write("conf/empty", "")
+    found = folder.web("volumes: ['./conf:/etc/app:ro', '${PWD}/password:/p:ro']", PWD=str(folder.path))
+    files = [(ref["target"], ref["mode"]) for ref in found["configs"]]
+    assert files == [("/etc/app/empty", "0444"), ("/etc/app/sub/run.sh", "0555"), ("/p", "0444")]
+    assert found["mounts"] == [{"type": "tmpfs", "target": "/etc/app", "tmpfs_mode": "755"}]
+    for number in range(101):
+        folder.write(f"conf/{number}", "x")
+    with refusal("exceeds the limit of 100 files"):
+        folder.web("volumes: ['./conf:/etc/app:ro']")
+
+
+@pytest.mark.parametrize(
+    ("body", "order", "stays"),
+    [
+        ("ports: ['80:80']", "start-first", False),
+        ("volumes: ['/etc/localtime:/etc/localtime:ro']", "start-first", False),
+        ("volumes: [data:/data]", "stop-first", True),
+        ("volumes: [data:/data]\ndeploy: {placement: {constraints: [node.labels.db==1]}}", "stop-first", False),
+    ],
+)
+def test_a_service_with_data_stays_on_its_host_and_never_runs_twice(folder, body, order, stays):
+    assert folder.web(body)["update_config"] == {"parallelism": 1, "order": order, "failure_action": "rollback"}
+    assert folder.found.desired["steps"]["web"]["stays"] is stays
+
+
+def test_dependencies_become_a_label_and_jobs(folder):
+    found = folder.compose("""
+        services:
+          db: {image: d}
+          idle: {image: i, scale: 0}
+          migrate: {image: m, restart: always, depends_on: {db: {condition: service_healthy}}}
+          web:
+            image: w
+            links: ["db:database"]
+            depends_on:
+              migrate: {condition: service_completed_successfully}
+              idle: {condition: service_started}
+              absent: {condition: service_started, required: false}
+    """)["services"]
+    assert found["web"]["labels"]["swarm.task.depends_on"] == "db:running,migrate:completed"
+    assert found["migrate"]["mode"] == "replicated-job" and found["db"]["networks"][0]["aliases"] == ["db", "database"]
+    assert found["migrate"]["restart_config"] == {"condition": "on-failure", "max_attempts": 3}
+    with refusal("the services wait for each other: "):
+        folder.compose("services: {a: {image: x, depends_on: [b]}, b: {image: x, depends_on: [a]}}")
+
+
+def test_a_name_with_a_dot_stays_an_alias(folder):
+    found = folder.compose("services: {app.test: {image: a}, web: {image: w, depends_on: [app.test]}}")
+    assert found["services"]["app-test"]["networks"][0]["aliases"] == ["app.test"]
+    assert found["services"]["web"]["labels"]["swarm.task.depends_on"] == "app-test:running"
+    assert found["steps"]["web"]["after"] == ["app-test"]
+
+
+def test_a_build_changes_only_with_what_it_can_see(folder):
+    def digests():
+        folder.compose("services: {web: {build: app}, job: {build: {context: app}}}")
+        return list(folder.found.builds)
+
+    folder.write("app/Dockerfile", "FROM alpine")
+    folder.write("app/.dockerignore", "*.log\n")
+    [first] = digests()
+    assert folder.found.desired["builds"][first]["tags"] == ["shop-web:latest", "shop-job:latest"]
+    folder.write("app/debug.log", "x")
+    assert digests() == [first]
+    folder.write("app/main.py", "x")
+    assert digests() != [first]
+
+
+@pytest.mark.parametrize(
+    ("rules", "kept"),
+    [
+        ("*.md", "docs/b.md docs/keep/c.txt src/d.py"),
+        ("**/*.md", "docs/keep/c.txt src/d.py"),
+        ("/docs/\n!docs/keep", "a.md docs/keep/c.txt src/d.py"),
+        ("*\n!src", "src/d.py"),
+        ("# a.md\n[r-t]r?\n", "a.md docs/b.md docs/keep/c.txt"),
+    ],
+)
+def test_dockerignore(rules, kept):
+    paths = ["a.md", "docs/b.md", "docs/keep/c.txt", "src/d.py"]
+    assert [path for path in paths if not is_excluded(path, rules_of(rules))] == kept.split()

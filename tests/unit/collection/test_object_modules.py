@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 from ansible_collections.swarm.cluster.plugins.module_utils import client
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import removal_problem
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from tests.unit.api.kit import CLUSTER_ID, Door, make_node
 
@@ -188,10 +189,10 @@ def stack(module: Module) -> Module:
     """Run swarm_stack with the data that its action plugin would read from `text`. `password` is the secret."""
 
     async def run(text: str = COMPOSE, *, password: str = "s3cret", check: bool = False, **more: Any) -> dict[str, Any]:
-        reader = Reader("shop", yaml.safe_load(text), lambda path: password.encode())
-        desired = reader.read()
-        return await module("swarm_stack", check=check, name="shop", definition={"x": 1}, desired=desired,
-                            contents=reader.contents, wait=False, **more)  # fmt: skip
+        files = {"/shop.yml": text.encode(), "/password": password.encode()}
+        found = translate(load(Request(["/shop.yml"], "/", "shop", stack_file=True, read=files.get), Findings()))
+        return await module("swarm_stack", check=check, name="shop", definition={"x": 1}, desired=found.desired,
+                            contents=found.contents, wait=False, **more)  # fmt: skip
 
     return run  # type: ignore[return-value]
 

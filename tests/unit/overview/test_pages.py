@@ -5,8 +5,9 @@ from __future__ import annotations
 import time
 
 import yaml
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
-from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from msgspec.structs import replace
 
 from swarm_agent.manager.explain import ClusterFacts
@@ -142,6 +143,7 @@ def test_a_compose_file_declares_its_volumes_and_escapes_dollar_signs() -> None:
     container = replace(SPEC.task_template.container_spec, env=["PASSWORD=pa$word"], args=["echo $HOSTNAME"])
     spec = replace(SPEC, task_template=replace(SPEC.task_template, container_spec=container))
     text = compose(memory_store().view(), Service(id="s", spec=spec))
-    web = Reader("copy", interpolate(yaml.safe_load(text), {}), bytes).read()["services"]["shop_web"]
+    request = Request(["/copy.yml"], "/", "copy", stack_file=True, read=lambda path: text.encode())
+    web = translate(load(request, Findings())).desired["services"]["shop_web"]
     assert (web["env"], web["args"]) == ({"PASSWORD": "pa$word"}, ["echo $HOSTNAME"])
     assert [mount["source"] for mount in web["mounts"]] == ["data"]

@@ -8,19 +8,23 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import tempfile
 
-import yaml
 from ansible.errors import AnsibleActionFail
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import Reader
-from ansible_collections.swarm.cluster.plugins.module_utils.compose_files import interpolate, merge
-from ansible_collections.swarm.cluster.plugins.module_utils.compose_parts import ComposeError, mapping
 from ansible_collections.swarm.cluster.plugins.plugin_utils.community_docker import listed
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load, read_local
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
 
 
 class ActionModule(Declaring):
     """Runs on the controller."""
+
+    _builds = {}
 
     def options(self, task_vars):
         """Return the task's options plus the parsed compose files."""
@@ -28,48 +32,88 @@ class ActionModule(Declaring):
         compose = options.pop("compose", None)
         if options.get("state", "present") != "present":
             return options
-        files = options.get("file") or []
-        parts = [self._find_needle("files", name) for name in ([files] if isinstance(files, str) else files)]
+        is_stack_file = options.get("mode", "stack") == "stack"
+        if is_stack_file and (options.get("profiles") or options.get("env_files")):
+            raise AnsibleActionFail("profiles and env_files need mode: compose")
+        if compose is not None and not is_stack_file:
+            raise AnsibleActionFail("mode: compose reads files on the controller; set file instead of compose")
+        parts = self._found(options.get("file"))
         if compose is not None:
             parts = listed(compose)
             options.setdefault("definition", {})  # the module requires `file` or `definition`
         if options.get("definition"):
             parts = [*parts, options["definition"]]
-
-        def content(path):
-            return self._bytes(path) if compose is None else self.read(path, task_vars)
-
-        return {**options, **self._read(str(options.get("name")), parts, options.get("env") or {}, content)}
+        if not parts:
+            raise AnsibleActionFail("state: present needs file or definition")
+        request = Request(
+            parts,
+            # As in Docker, relative paths start at the first file's folder.
+            next((os.path.dirname(part) for part in parts if isinstance(part, str)), os.getcwd()),
+            str(options.get("name")),
+            {key: str(value) for key, value in (options.get("env") or {}).items()},
+            listed(options.get("profiles")),
+            is_stack_file,
+            self._bytes if compose is None else lambda path: self._on_host(path, task_vars),
+        )
+        return {**options, **self._translated(request, self._found(options.get("env_files")))}
 
     def images(self, options):
         """Return the images of the stack's services."""
         return [service["image"] for service in options.get("desired", {}).get("services", {}).values()]
 
-    def _read(self, stack, parts, variables, content):
-        """Merge and parse files and definitions. Later ones override earlier ones. `content` reads a file.
-        As in Docker, relative paths start at the first file's folder."""
-        environment = {key: str(value) for key, value in variables.items()}
-        folder = next((os.path.dirname(part) for part in parts if isinstance(part, str)), os.getcwd())
-        document = {}
+    def execute(self, options, task_vars):
+        """Call the module. If it must build images, send it their contexts and call it again."""
+        result = super().execute(options, task_vars)
+        if not result.get("missing_contexts"):
+            return result
+        folder = self._connection._shell.tmpdir or self._make_tmp_path()
         try:
-            for part in parts:
-                if isinstance(part, str):
-                    name = part
-                    part = mapping(yaml.safe_load(content(part)), name)
-                else:
-                    name = "definition"
-                document = merge(document, interpolate(part, environment, name))
-            reader = Reader(stack, document, content, folder, environment)
-            desired = reader.read()
-        except (ComposeError, OSError, yaml.YAMLError) as error:
-            raise AnsibleActionFail(f"stack {stack}: {error}") from None
-        for warning in reader.warnings:
-            self._display.warning(warning)
-        return {"desired": desired, "contents": reader.contents}
+            contexts = {digest: self._sent(digest, folder) for digest in result["missing_contexts"]}
+            self._fixup_perms2([folder, *filter(None, contexts.values())])
+            return super().execute({**options, "contexts": contexts}, task_vars)
+        finally:
+            self._remove_tmp_path(folder)
+
+    def _sent(self, digest, folder):
+        """Copy a build context to the host. Returns its path there, or "" for a context that is a URL."""
+        if self._builds[digest].context is None:
+            return ""
+        path = self._connection._shell.join_path(folder, f"{digest}.tar.gz")
+        with tempfile.NamedTemporaryFile() as archive:
+            try:
+                self._builds[digest].context.pack(archive)
+            except OSError as error:
+                raise AnsibleActionFail(f"cannot pack the build context: {error}") from None
+            archive.flush()
+            self._transfer_file(archive.name, path)
+        return path
+
+    def _found(self, names):
+        return [self._find_needle("files", name) for name in ([names] if isinstance(names, str) else names or [])]
+
+    def _translated(self, request, env_files):
+        findings = Findings()
+        try:
+            if not request.stack_file:
+                request = completed(request, request.folder, env_files, findings)
+            found = translate(load(request, findings))
+            for build in found.builds.values():
+                if build.local:
+                    raise build.local.error("a build by Ansible cannot reach the controller; use swarm deploy")
+        except ComposeError as error:
+            raise AnsibleActionFail(f"stack {request.name}: {error}") from None
+        finally:
+            for warning in findings.warnings:
+                self._display.warning(warning)
+        self._builds = found.builds
+        return {"desired": found.desired, "contents": found.contents}
+
+    def _on_host(self, path, task_vars):
+        try:
+            return self.read(path, task_vars)
+        except AnsibleActionFail as error:
+            raise OSError(errno.ENOENT, error.message) from None
 
     def _bytes(self, path):
         """Read a file on the controller, and decrypt it if it uses Ansible Vault."""
-        if not os.path.isfile(path):
-            raise ComposeError(f"there is no file {path}")
-        with open(self._loader.get_real_file(path), "rb") as file:
-            return file.read()
+        return read_local(self._loader.get_real_file(path) if os.path.isfile(path) else path)

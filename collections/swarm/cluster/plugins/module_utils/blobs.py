@@ -22,7 +22,7 @@ import re
 import secrets
 from dataclasses import dataclass
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError, by_name
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 
@@ -102,7 +102,7 @@ class Blobs:
             raise ClientError(
                 f"{self.kind} {wanted.name} has {len(wanted.data)} bytes, but must have 1 to {LARGEST[self.kind]}"
             )
-        objects = self.listed()
+        objects = self.declaration.ask(self.path, [], filters=by_name(wanted.name))
         if wanted.versioned:
             found = versions(wanted.name, objects)
             number, newest = found[-1] if found else (0, None)

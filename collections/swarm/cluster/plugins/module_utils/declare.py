@@ -24,11 +24,11 @@ ATTEMPTS = 10
 class Declaration:
     """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
 
-    def __init__(self, module):
+    def __init__(self, module, client=None):
         self.module = module
         self.params = module.params
         self.check = module.check_mode
-        self.client = Client(module.params["socket"], module.params["timeout"])
+        self.client = client or Client(module.params["socket"], module.params["timeout"])
         self.actions = []
         self.before = {}
         self.after = {}

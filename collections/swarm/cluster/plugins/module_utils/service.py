@@ -108,6 +108,7 @@ class Services:
         self.check = check
         self.warnings = [] if warnings is None else warnings
         self.logins = Logins(params or {}, self.warnings)
+        self._answers = {}
 
     def find(self, name):
         """Return the service with exactly this name, or None."""
@@ -126,6 +127,11 @@ class Services:
 
     def look_up(self, image, otherwise):
         """Ask what an image name means. If that fails, warn with the consequence `otherwise` and return {}."""
+        if image not in self._answers:  # so all services of a run get the same build
+            self._answers[image] = self._ask_registry(image, otherwise)
+        return self._answers[image]
+
+    def _ask_registry(self, image, otherwise):
         try:
             answer = self.client_for(image).get(f"/distribution/{image}/json")
         except (ApiError, Unreachable) as error:

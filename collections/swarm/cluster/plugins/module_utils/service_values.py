@@ -10,6 +10,7 @@ client resolved. Servers omit empty values, and fill in "default" or "rprivate" 
 
 from __future__ import annotations
 
+import json
 import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, read, unordered
@@ -43,7 +44,8 @@ def env_list(env):
 
 def hosts_list(hosts):
     """Convert extra hosts to the API format, "ADDRESS NAME"."""
-    return [f"{address} {name}" for name, address in sorted(hosts.items())]
+    listed = {name: given if isinstance(given, list) else [given] for name, given in hosts.items()}
+    return [f"{address} {name}" for name, addresses in sorted(listed.items()) for address in addresses]
 
 
 def without_empty(values):
@@ -163,7 +165,11 @@ def deep_canonical(value):
 
 def set_of_objects(value):
     """Normalize and sort a list of objects whose order does not matter."""
-    return sorted((deep_canonical(entry) for entry in value or []), key=repr)
+    return sorted((deep_canonical(entry) for entry in value or []), key=_sort_key)
+
+
+def _sort_key(entry):
+    return json.dumps(entry, sort_keys=True)  # servers return keys in their own order
 
 
 def capabilities(names):

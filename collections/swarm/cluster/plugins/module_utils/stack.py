@@ -15,13 +15,15 @@ import time
 from ansible_collections.swarm.cluster.plugins.module_utils import networks
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted, users_of
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.compose import NAMESPACE
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
 from ansible_collections.swarm.cluster.plugins.module_utils.info_module import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, force, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
 
+NAMESPACE = "com.docker.stack.namespace"
+IMAGE_LABEL = "com.docker.stack.image"
 KINDS = ("secret", "config")
 
 
@@ -43,8 +45,9 @@ def full_params(service, given, names):
 class Stack(Declaration):
     """One stack on a manager."""
 
-    def __init__(self, module):
-        super().__init__(module)
+    def __init__(self, module, client=None):
+        super().__init__(module, client)
+        self.versioned = module.params.get("versioned")
         self.name = module.params["name"]
         self.services = Services(self.client, self.check, self.params, self.warnings)
         self.changed_services = []
@@ -53,9 +56,7 @@ class Stack(Declaration):
     def present(self):
         """Create or update everything that the file declares, and wait until the services run."""
         desired = self.params["desired"]
-        for entry in desired["networks"].values():
-            self._network(entry)
-        names = {f"{kind}s": self._blobs(f"{kind}s", desired[f"{kind}s"]) for kind in KINDS}
+        names = self._objects()
         for short, given in desired["services"].items():
             self.retry(lambda short=short, given=given: self._service(f"{self.name}_{short}", given, names))
         if self.params["prune"]:
@@ -80,8 +81,15 @@ class Stack(Declaration):
 
     # --- parts ----------------------------------------------------------------------------------------------------
 
-    def _mine(self, path):
-        found = self.ask(path, [], filters={"label": {f"{NAMESPACE}={self.name}": True}})
+    def _objects(self):
+        """Declare the networks, secrets and configs. Returns the actual names of the secrets and configs."""
+        desired = self.params["desired"]
+        for entry in desired["networks"].values():
+            self._network(entry)
+        return {f"{kind}s": self._blobs(f"{kind}s", desired[f"{kind}s"]) for kind in KINDS}
+
+    def _mine(self, path, **query):
+        found = self.ask(path, [], filters={"label": {f"{NAMESPACE}={self.name}": True}}, **query)
         return [item for item in found if labels_of(item).get(NAMESPACE) == self.name]
 
     def _network(self, entry):
@@ -104,7 +112,7 @@ class Stack(Declaration):
                 continue
             data = base64.b64decode(self.params["contents"][f"{kind}/{key}"])
             template = "golang" if entry["template"] else ""
-            wanted = Wanted(entry["name"], data, entry["labels"], self.params["versioned"], templating=template)
+            wanted = Wanted(entry["name"], data, entry["labels"], self.versioned, templating=template)
             names[key] = self.retry(lambda wanted=wanted: blobs.present(wanted))
         return names
 
@@ -113,9 +121,7 @@ class Stack(Declaration):
         service = self.services.find(name)
         current = service["Spec"] if service else None
         change = service_plan(name, params, current, whole=True)
-        self.services.pin(change, current, params["image"], self.params["resolve_image"])
-        self.services.log_in(change)
-        state = ((service or {}).get("UpdateStatus") or {}).get("State")
+        self._pin(name, change, current, params)
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})
         elif change.changed:
@@ -124,14 +130,24 @@ class Stack(Declaration):
                 {f"service {name}": change.before},
                 {f"service {name}": change.after},
             )
-        elif state in ("paused", "rollback_paused"):
+        elif action := self._repeat(service):
             force(change)
-            self.note(f"resumed the paused update of service {name}", {f"service {name}": state}, {})
+            self.note(f"{action} of service {name}", {f"service {name}": read(service, "UpdateStatus.State")}, {})
         else:
             return
         self.changed_services.append(name)
         if not self.check:
             self.services.send(service, change.wanted)
+
+    def _pin(self, name, change, current, params):
+        platforms = read(params, "placement.platforms")
+        self.services.pin(change, current, params["image"], self.params["resolve_image"], platforms)
+        self.services.log_in(change)
+
+    def _repeat(self, service):
+        """Return the action for a service that needs an update although its spec is right, or ""."""
+        paused = read(service, "UpdateStatus.State") in ("paused", "rollback_paused")
+        return "resumed the paused update" if paused else ""
 
     def _prune(self, desired, names):
         wanted = {f"{self.name}_{short}" for short in desired["services"]}

@@ -36,6 +36,29 @@ options:
     type: str
     choices: [present, absent]
     default: present
+  mode:
+    description:
+      - What the files mean. With V(stack), they mean what they mean to C(docker stack deploy).
+      - With V(compose), they mean what they mean to C(docker compose up), and the module does what C(swarm deploy)
+        does. It reads C(.env), builds images, carries local files as configs, and runs jobs before the services that
+        need them. Changed secrets and configs always get a new name, and unused old ones are removed.
+    type: str
+    choices: [stack, compose]
+    default: stack
+    version_added: 0.5.0
+  profiles:
+    description:
+      - Profiles to activate. Requires O(mode=compose).
+    type: list
+    elements: str
+    version_added: 0.5.0
+  env_files:
+    description:
+      - Files on the controller with values for C(${NAME}), instead of C(.env). O(env) overrides them. Requires
+        O(mode=compose).
+    type: list
+    elements: path
+    version_added: 0.5.0
   file:
     description:
       - Compose files on the controller. The search path is the same as for C(copy). Later files override earlier ones.
@@ -92,6 +115,11 @@ options:
     description:
       - Contents of secrets and configs. For internal use only; the controller sets this option.
     type: dict
+  contexts:
+    description:
+      - Build contexts on the host. For internal use only; the controller sets this option.
+    type: dict
+    version_added: 0.5.0
 seealso:
   - module: swarm.cluster.swarm_service
   - module: swarm.cluster.swarm_secret
@@ -117,6 +145,12 @@ EXAMPLES = r"""
           deploy:
             replicas: 3
 
+- name: Build and deploy a project that was written for docker compose
+  swarm.cluster.swarm_stack:
+    name: shop
+    file: [shop/compose.yaml]
+    mode: compose
+
 - name: Remove the stack
   swarm.cluster.swarm_stack:
     name: web
@@ -133,6 +167,14 @@ services:
     - name: shop_web
       running: 3
       desired: 3
+addresses:
+  description: The published ports, and the addresses of the hosts that answer on them.
+  type: list
+  elements: dict
+  returned: with O(mode=compose)
+  version_added: 0.5.0
+  sample:
+    - {service: shop_web, hosts: [192.0.2.11], port: 8080, target: 80, protocol: tcp}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -142,11 +184,38 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import Stack
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_deployment import Deployment
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import BUILD_ENVIRONMENT
+
+BUILD_LINES = 30
+
+
+def deploy(module, deployment):
+    """Plan, ask the controller for the contexts of missing images, and apply."""
+    deployment.plan(externals_exist=not module.check_mode)
+    if module.check_mode:
+        return
+    contexts = module.params["contexts"] or {}
+    if any(digest not in contexts for digest in deployment.images.missing()):
+        module.exit_json(changed=False, missing_contexts=deployment.images.missing())
+
+    def build(digest, arguments):
+        command = [module.get_bin_path("docker", required=True), f"--host=unix://{module.params['socket']}", *arguments]
+        # The shell only connects the archive, which may be too large for memory, to standard input.
+        command = ["sh", "-c", 'exec "$@" < "$0" 2>&1', contexts[digest] or "/dev/null", *command]
+        code, output, _errors = module.run_command(
+            command, environ_update=BUILD_ENVIRONMENT, expand_user_and_vars=False
+        )
+        if code:
+            image = deployment.desired["builds"][digest]["tags"][0]
+            raise ClientError("\n".join([f"the build of {image} failed:", *output.splitlines()[-BUILD_LINES:]]))
+
+    deployment.apply(build)
 
 
 def main():
@@ -156,6 +225,10 @@ def main():
             **REGISTRY_SPEC,
             "name": {"type": "str", "required": True},
             "state": {"type": "str", "choices": ["present", "absent"], "default": "present"},
+            "mode": {"type": "str", "choices": ["stack", "compose"], "default": "stack"},
+            "profiles": {"type": "list", "elements": "str"},
+            "env_files": {"type": "list", "elements": "path"},
+            "contexts": {"type": "dict"},
             "file": {"type": "list", "elements": "path"},
             "definition": {"type": "dict"},
             "env": {"type": "dict"},
@@ -172,6 +245,9 @@ def main():
     )
     if module.params["state"] == "present" and module.params["desired"] is None:
         module.fail_json(msg="swarm_stack must run through its action plugin, which reads the file on the controller")
+    if module.params["state"] == "present" and module.params["mode"] == "compose":
+        deployment = Deployment(module)
+        run_and_exit(module, deployment, lambda: deploy(module, deployment))
     stack = Stack(module)
     run_and_exit(module, stack, getattr(stack, module.params["state"]))
 

@@ -1,0 +1,150 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Decides from snapshots of the API how far one service of a deployment is. No I/O; the caller gives the time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import rollout
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of
+
+WAITING, WORKING, UP, READY, FAILED = "waiting", "working", "up", "ready", "failed"
+"""A service that is UP has all its tasks. It is READY when they have lasted."""
+HOLD = 2.0
+"""Seconds that a new task without a health check must last. Most programs that cannot start exit sooner."""
+GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
+ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
+_ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
+Json = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Status:
+    """A service's state, a line that describes it, and its task counts."""
+
+    state: str
+    text: str
+    running: int = 0
+    desired: int = 0
+
+
+def current_run(service: Json, tasks: list[Json]) -> list[Json]:
+    """Return the tasks of a job's current run. For other services, that is all tasks."""
+    iteration = read(service, "JobStatus.JobIteration.Index") or 0
+    return [task for task in tasks if (read(task, "JobIteration.Index") or 0) == iteration]
+
+
+def is_finite(service: Json) -> bool:
+    """Whether the service's tasks may end without being replaced."""
+    condition = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") or "any"
+    attempts = read(service, "Spec.TaskTemplate.RestartPolicy.MaxAttempts")
+    return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
+
+
+def outcome(service: Json, tasks: list[Json]) -> str:
+    """Return READY or FAILED if all tasks of a finite service have ended, and "" otherwise."""
+    latest = {
+        task.get("Slot") or task.get("NodeID"): task["Status"]["State"]
+        for task in sorted(current_run(service, tasks), key=lambda task: task["Version"]["Index"])
+    }
+    if not is_finite(service) or any(task["Status"]["State"] not in _ENDED for task in current_run(service, tasks)):
+        return ""
+    return "" if not latest else READY if set(latest.values()) == {"complete"} else FAILED
+
+
+@dataclass
+class Watch:
+    """Follows one service. `changed`: this run updated it. `earlier`: the ids of tasks that had ended before."""
+
+    changed: bool
+    earlier: frozenset[str]
+    _ended: dict[str, Any] = field(default_factory=dict)
+    _marker: object = None
+    _since: float = 0.0
+
+    def status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
+        """Return the status. `tasks` are those with the service's newest spec."""
+        if "swarm.job.cron" in (service["Spec"].get("Labels") or {}):
+            return Status(READY, "scheduled")
+        if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
+            service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
+        verdict, ended = rollout.evaluate(service, tasks, nodes), outcome(service, tasks)
+        is_job = mode_of(service["Spec"]).endswith("-job")
+        state, text = self._job(verdict, ended, now) if is_job else self._service(service, tasks, verdict, ended, now)
+        reason = _reason(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
+        return Status(state, f"{text}: {reason}" if reason else text, verdict.running, verdict.desired)
+
+    def _lasted(self, marker: object, now: float) -> float:
+        """Return for how many seconds the situation has been the same."""
+        if marker != self._marker:
+            self._marker, self._since = marker, now
+        return now - self._since
+
+    def _job(self, verdict: rollout.Verdict, ended: str, now: float) -> tuple[str, str]:
+        if verdict.kind == rollout.DONE:
+            return READY, "completed"
+        if self._lasted(ended, now) >= GIVEN_UP and ended == FAILED:
+            return FAILED, "the job failed"
+        return WORKING, f"{verdict.running}/{verdict.desired} completed"
+
+    def _service(
+        self, service: Json, tasks: list[Json], verdict: rollout.Verdict, ended: str, now: float
+    ) -> tuple[str, str]:
+        update = read(service, "UpdateStatus.State") or ""
+        counts = f"{verdict.running}/{verdict.desired} running"
+        lasted = self._lasted((verdict.kind, verdict.marker, ended), now)
+        if ended == READY and not update.startswith("rollback"):
+            return READY, "exited with code 0"
+        if verdict.kind == rollout.FAILED:
+            return FAILED, rollout.ENDED_BADLY[update]
+        if update == "rollback_started":
+            return WORKING, "rolling back"
+        if ended == FAILED and lasted >= GIVEN_UP:
+            return FAILED, "its tasks failed, and its restart policy allows no further attempt"
+        if problem := self._keeps_ending(tasks):
+            return FAILED, problem
+        if verdict.kind == rollout.PROGRESS or any(task["DesiredState"] == "ready" for task in tasks):
+            return WORKING, f"updating, {counts}" if update == "updating" else counts
+        if verdict.kind == rollout.DONE and self.changed:
+            return READY, counts
+        if not verdict.running and verdict.kind == rollout.STEADY and lasted >= HOLD:
+            return READY, "no node matches its constraints"
+        return (READY if lasted >= self._hold(service, tasks) else UP), counts
+
+    def _hold(self, service: Json, tasks: list[Json]) -> float:
+        test = read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]
+        has_crashed = any(task["Status"]["State"] in ("failed", "complete") for task in tasks)
+        return HOLD if has_crashed or (self.changed and (test[0] == "NONE" or not tasks)) else 0.0
+
+    def _keeps_ending(self, tasks: list[Json]) -> str:
+        ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]
+        self._ended.update({task["ID"]: task.get("Slot") or task.get("NodeID") for task in ended})
+        slots = Counter(slot for task, slot in self._ended.items() if task not in self.earlier)
+        if max(slots.values(), default=0) < ATTEMPTS:
+            return ""
+        if all(task["Status"]["State"] == "complete" for task in ended):
+            return f'its task exited with code 0 {ATTEMPTS} times; if it is meant to run once, write restart: "no"'
+        return f"its task failed {ATTEMPTS} times"
+
+
+def ended_ids(tasks: list[Json]) -> frozenset[str]:
+    """Return the ids of the tasks that have ended."""
+    return frozenset(task["ID"] for task in tasks if task["Status"]["State"] in _ENDED)
+
+
+def _reason(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
+    """Say what the newest task that is not running does or waits for."""
+    message = read(service, "UpdateStatus.Message") or ""
+    if "waiting for" in message:
+        return str(message)
+    others = [task for task in tasks if task["Status"]["State"] not in ("running", "shutdown", "complete")]
+    others = [task for task in others if task["ID"] not in earlier]
+    if not others:
+        return ""
+    status = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))["Status"]
+    return str(status.get("Err") or status["State"])

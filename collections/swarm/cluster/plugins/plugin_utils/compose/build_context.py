@@ -1,0 +1,112 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Lists, hashes and packs the files of a build context, without those that `.dockerignore` excludes."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import os
+import posixpath
+import re
+import stat
+import tarfile
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import IO
+
+_TOKEN = re.compile(r"\*\*/?|\[\^?[^\]]+\]|\\.|.", re.DOTALL)
+_WILDCARDS = {"**/": "(.*/)?", "**": ".*", "*": "[^/]*", "?": "[^/]"}
+OWN_DOCKERFILE = ".swarm.Dockerfile"
+"""The name in the archive of a Dockerfile that is inline or outside the context."""
+
+
+@dataclass(frozen=True)
+class Rule:
+    """A line of `.dockerignore`. It matches a path and everything below it."""
+
+    pattern: str
+    excludes: bool
+    regex: re.Pattern[str]
+
+
+def rules_of(text: str) -> list[Rule]:
+    """Parse a `.dockerignore`. Raises re.error."""
+    rules = []
+    for line in text.splitlines():
+        if line.startswith("#") or not line.strip().lstrip("!"):
+            continue
+        pattern = posixpath.normpath(line.strip().removeprefix("!").strip()).lstrip("/")
+        regex = "".join(_translated(token) for token in _TOKEN.findall(pattern))
+        rules.append(Rule(pattern, not line.strip().startswith("!"), re.compile(f"{regex}(/.*)?", re.DOTALL)))
+    return rules
+
+
+def _translated(token: str) -> str:
+    if token in _WILDCARDS:
+        return _WILDCARDS[token]
+    return token if token[0] == "[" and len(token) > 1 else re.escape(token[-1])
+
+
+def is_excluded(path: str, rules: Sequence[Rule]) -> bool:
+    """The last rule that matches decides."""
+    return next((rule.excludes for rule in reversed(rules) if rule.regex.fullmatch(path)), False)
+
+
+def _may_return(folder: str, rules: Sequence[Rule]) -> bool:
+    """Whether an exception can match something in an excluded folder."""
+    starts = (re.split(r"[*?\[\\]", rule.pattern)[0] for rule in rules if not rule.excludes)
+    return any(start.startswith(f"{folder}/") or f"{folder}/".startswith(start) for start in starts)
+
+
+@dataclass(frozen=True)
+class Context:
+    """A folder, and the content of its Dockerfile, which the archive has as `dockerfile`. Methods raise OSError."""
+
+    folder: str
+    dockerfile: str
+    recipe: bytes
+    rules: Sequence[Rule]
+
+    @cached_property
+    def paths(self) -> list[str]:
+        """The files, links and folders to send, relative to the folder."""
+        return [path for path in self._walk("") if path != self.dockerfile]
+
+    def _walk(self, prefix: str) -> Iterator[str]:
+        for entry in sorted(os.scandir(os.path.join(self.folder, prefix)), key=lambda entry: entry.name):
+            path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
+            excluded = is_excluded(path, self.rules) and path != ".dockerignore"
+            if not excluded and (is_folder or entry.is_symlink() or entry.is_file()):
+                yield path
+            if is_folder and (not excluded or _may_return(path, self.rules)):
+                yield from self._walk(f"{path}/")
+
+    def digest(self) -> str:
+        """Hash everything that a build can see: names, modes and contents."""
+        total = hashlib.sha256(self.recipe)
+        for path in self.paths:
+            full = os.path.join(self.folder, path)
+            mode = os.lstat(full).st_mode
+            content = os.readlink(full) if stat.S_ISLNK(mode) else ""
+            if stat.S_ISREG(mode):
+                with open(full, "rb") as file:
+                    content = hashlib.file_digest(file, "sha256").hexdigest()
+            total.update(os.fsencode(f"\0{path}\0{mode}\0{content}"))
+        return total.hexdigest()
+
+    def pack(self, target: IO[bytes]) -> None:
+        """Write the context as a compressed tar archive."""
+        with tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as archive:
+            for path in self.paths:
+                archive.add(os.path.join(self.folder, path), path, recursive=False, filter=_owned_by_root)
+            entry = tarfile.TarInfo(self.dockerfile)
+            entry.size = len(self.recipe)
+            archive.addfile(entry, io.BytesIO(self.recipe))
+
+
+def _owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
+    return entry

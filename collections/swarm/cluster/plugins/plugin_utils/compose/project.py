@@ -1,0 +1,264 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Loads compose files into one project: what `docker compose config` prints, with the location of every value.
+
+Each file is parsed (yaml_text.py), checked (shapes.py), completed by `extends` and `include`, and merged over the
+earlier ones (merging.py). Then profiles select the services, and env files become part of their environment.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import ChainMap
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose import variables as env
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.keys import FILE, SERVICE
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.merging import (
+    last_per_published_port,
+    merge,
+    settled,
+)
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import (
+    ComposeError,
+    Findings,
+    Node,
+    suggestion,
+)
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.shapes import Checker
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.yaml_text import DEEPEST, parse
+
+KINDS = ("services", "networks", "volumes", "secrets", "configs")
+MOST_FILES = 1000
+"""Limit for the files that one project loads. A file counts each time that it is included."""
+Source = str | Mapping[str, Any]
+"""The path of a compose file, or an inline definition."""
+
+
+def read_local(path: str) -> bytes:
+    """Read a file of this machine."""
+    with open(path, "rb") as file:
+        return file.read()
+
+
+@dataclass(frozen=True)
+class Request:
+    """What to load. Relative paths start at `folder`. `read` returns a file's content or raises OSError.
+
+    With `stack_file`, the files mean what they mean to `docker stack deploy`. Otherwise they mean what they mean to
+    `docker compose`.
+    """
+
+    sources: Sequence[Source]
+    folder: str
+    name: str = ""
+    variables: Mapping[str, str] = field(default_factory=dict)
+    profiles: Sequence[str] = ()
+    stack_file: bool = False
+    read: Callable[[str], bytes] = read_local
+
+    def shown(self, path: str) -> str:
+        """Shorten a path for messages."""
+        return path.removeprefix(self.folder.rstrip("/") + "/")
+
+    def content(self, path: Node) -> bytes:
+        """Read the file that a value names. Raises ComposeError."""
+        try:
+            return self.read(path.value)
+        except OSError as error:
+            raise path.error(f"cannot read {path.value}: {error.strerror or error}") from None
+
+
+@dataclass(frozen=True)
+class Project:
+    """A loaded project. `document` has only the active services; `inactive` names those of other profiles."""
+
+    name: str
+    document: Node
+    inactive: list[str]
+    request: Request
+    findings: Findings
+
+
+def load(request: Request, findings: Findings) -> Project:
+    """Load a project. Raises ComposeError with all errors that it found."""
+    loader = _Loader(request, findings)
+    parsed = [document for source in request.sources for document in loader.parse(source)]
+    name = request.name or _name(parsed, request)
+    if not request.stack_file:
+        request = replace(request, variables={"COMPOSE_PROJECT_NAME": name, **request.variables})
+    document = loader.merged(parsed, Checker(request.folder, request.variables, findings, request.stack_file), ())
+    findings.stop_if_refused()
+    services, inactive = {}, []
+    for key, service in document["services"].items():
+        profiles = service.get("profiles")
+        if profiles and not {"*", *profiles} & set(request.profiles):
+            inactive.append(key)
+            continue
+        with findings.collecting():
+            service = last_per_published_port(service) if request.stack_file else service
+            services[key] = _with_files(service, request, loader.variables_of.get(key, request.variables), findings)
+    findings.stop_if_refused()
+    document = document.holding({**document.value, "services": document["services"].holding(services)})
+    return Project(name, document, inactive, request, findings)
+
+
+def _name(documents: Sequence[Node], request: Request) -> str:
+    """Return the last `name` in the files, or else the folder's name."""
+    name = os.path.basename(request.folder)
+    for node in (document["name"] for document in documents):
+        try:
+            name = env.substitute(node.text, request.variables, lambda _name: None) or name
+        except ValueError as error:
+            raise node.error(str(error)) from None
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-")
+
+
+def _with_files(service: Node, request: Request, variables: Mapping[str, str], findings: Findings) -> Node:
+    """Merge a service's env files and label files into its `environment` and `labels`."""
+    found: dict[str, str] = {}
+    for entry in service["env_file"]:
+        if not entry["path"]:
+            raise entry.error("the entry needs a path")
+        try:
+            data = request.content(entry["path"])
+        except ComposeError:
+            if entry.get("required", True):
+                raise
+            continue
+        file = request.shown(entry.get("path"))
+        if request.stack_file or entry["format"]:
+            found.update(env.raw_env_file(data, file, variables))
+        else:
+            found.update(env.env_file(data, file, ChainMap(dict(variables), found), findings.warnings))
+    own = {name: variables.get(name) if node.value is None else node for name, node in service["environment"].items()}
+    labels: dict[str, str] = {}
+    for path in service["label_file"]:
+        labels.update(env.env_file(request.content(path), request.shown(path.value), labels, findings.warnings))
+    entries = {name: node for name, node in service.items() if name not in ("env_file", "label_file")}
+    entries["environment"] = service["environment"].wrap({**found, **own})
+    entries["labels"] = service["labels"].wrap({**labels, **dict(service["labels"].items())})
+    return service.holding(entries)
+
+
+class _Loader:
+    """Reads files, and follows their `extends` and `include`."""
+
+    def __init__(self, request: Request, findings: Findings) -> None:
+        self._request, self._findings = request, findings
+        self._files = 0
+        self._bases: dict[tuple[str, int], Node] = {}
+        self._checkers: list[Checker] = []  # keeps the ids in `_bases` unique
+        self.variables_of: dict[str, Mapping[str, str]] = {}
+        """The variables of each included service, which has its own `.env`."""
+
+    def parse(self, source: Source | Node) -> list[Node]:
+        """Return the documents of a source, or of the file that a value names."""
+        if isinstance(source, Mapping):
+            return [Node(None, "definition").wrap(dict(source))]
+        path = source if isinstance(source, Node) else Node(source, "")
+        self._files += 1
+        if self._files > MOST_FILES:
+            raise path.error(f"the project loads more than the limit of {MOST_FILES} files")
+        repeated = self._findings.warn if self._request.stack_file else self._findings.refuse
+        documents = parse(self._request.content(path), self._request.shown(path.value), repeated)
+        return [document for document in documents if document.value is not None]
+
+    def merged(self, documents: Sequence[Node], checker: Checker, including: tuple[str, ...]) -> Node:
+        """Check, complete and merge parsed documents. `including` holds the files that led here."""
+        result = Node({}, documents[0].file if documents else "the compose file", 1 if documents else 0)
+        for parsed in documents:
+            document = checker.document(parsed, FILE)
+            self._findings.stop_if_refused()
+            services = {name: self._extended(document, name, checker, ()) for name, _ in document["services"].items()}
+            document = document.holding({**document.value, "services": document["services"].holding(services)})
+            for entry in document["include"]:
+                result = _joined(result, self._included(entry, checker, including))
+            result = merge(result, document, FILE)
+        return settled(result)
+
+    def _extended(self, document: Node, name: str, checker: Checker, way: tuple[tuple[str, str], ...]) -> Node:
+        service = document["services"][name]
+        extends = service["extends"]
+        if not extends:
+            return service
+        if (document.file, name) in way or len(way) > DEEPEST:
+            raise extends.error(f"services extend each other in a cycle, or more than {DEEPEST} times in a row")
+        way = (*way, (document.file, name))
+        if extends["file"]:
+            document = self._base_file(extends["file"], checker)
+        base = extends.get("service", "")
+        if not document["services"].has(base):
+            known = [name for name, _node in document["services"].items()]
+            raise extends.error(f"{document.file} has no service {base!r}{suggestion(base, known)}")
+        own = service.holding({key: node for key, node in service.items() if key != "extends"})
+        return own.holding(merge(settled(self._extended(document, base, checker, way)), own, SERVICE).value)
+
+    def _base_file(self, path: Node, checker: Checker) -> Node:
+        key = path.value, id(checker)
+        if key not in self._bases:
+            self._checkers.append(checker)
+            there = replace(checker, folder=os.path.dirname(path.value))
+            documents = [there.document(parsed, FILE) for parsed in self.parse(path)]
+            self._findings.stop_if_refused()
+            self._bases[key] = documents[0] if documents else Node({}, path.value)
+        return self._bases[key]
+
+    def _included(self, entry: Node, checker: Checker, including: tuple[str, ...]) -> Node:
+        paths = list(entry["path"])
+        if not paths:
+            raise entry.error("the entry needs a path")
+        if paths[0].value in including or len(including) > DEEPEST:
+            raise paths[0].error(f"files include each other in a cycle, or more than {DEEPEST} levels deep")
+        folder = entry.get("project_directory") or os.path.dirname(paths[0].value)
+        variables = with_env_files(self._request, list(entry["env_file"]), folder, checker.variables, self._findings)
+        parsed = [document for path in paths for document in self.parse(path)]
+        found = self.merged(parsed, replace(checker, folder=folder, variables=variables), (*including, paths[0].value))
+        services = {name: with_context(service, folder) for name, service in found["services"].items()}
+        for name in services:
+            self.variables_of.setdefault(name, variables)
+        return found.holding({**found.value, "services": found["services"].holding(services)})
+
+
+def with_context(service: Node, folder: str) -> Node:
+    """Give a `build` without a context the project's folder."""
+    build = service["build"]
+    if build.value is None or build["context"]:
+        return service
+    return service.holding({**service.value, "build": build.wrap({**build.value, "context": folder})})
+
+
+def _joined(document: Node, included: Node) -> Node:
+    """Add the objects of an included project. The same name may come twice only with the same content."""
+    entries = dict(document.value)
+    for kind in KINDS:
+        objects = dict(document[kind].items())
+        for name, node in included[kind].items():
+            if name in objects and (objects[name].plain() or {}) != (node.plain() or {}):
+                raise node.error(f"{objects[name].place} defines it differently; rename one of them")
+            objects[name] = node
+        entries[kind] = included[kind].holding(objects)
+    return document.holding(entries)
+
+
+def with_env_files(
+    request: Request, paths: Sequence[Node], folder: str, variables: Mapping[str, str], findings: Findings
+) -> dict[str, str]:
+    """Return `variables` over those of the env files. Without `paths`, that is the folder's `.env` if there is one."""
+    files = [(path.value, request.content(path)) for path in paths]
+    default = os.path.join(folder, ".env")
+    if not paths:
+        try:
+            files = [(default, request.read(default))]
+        except (FileNotFoundError, IsADirectoryError):  # a folder of that name is a Python environment
+            pass
+        except OSError as error:
+            raise ComposeError(f"cannot read {default}: {error.strerror}") from None
+    found: dict[str, str] = {}
+    for path, data in files:
+        found.update(env.env_file(data, request.shown(path), {**found, **variables}, findings.warnings))
+    return {**found, **variables}

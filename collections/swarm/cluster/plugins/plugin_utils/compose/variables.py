@@ -1,0 +1,133 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Substitutes variables, and parses the files that define them."""
+
+from __future__ import annotations
+
+import re
+from collections import ChainMap
+from collections.abc import Callable, Mapping
+
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.yaml_text import DEEPEST, MOST_CHARACTERS, decode
+
+_VARIABLE = re.compile(
+    r"\$(?:(?P<escaped>\$)|(?P<named>[_a-zA-Z][_a-zA-Z0-9]*)|"
+    r"\{(?:(?P<braced>[_a-zA-Z][_a-zA-Z0-9]*)(?:\}|(?P<operator>:?[-?+])(?=[^}]*\})))?)"
+)
+_ENTRY = re.compile(r"(?:export[ \t]+)?(?P<name>[\w.\[\]-]+)[ \t]*(?:(?P<sign>[=:])[^\S\n]*|(?=\n|\Z))")
+_SKIPPED = re.compile(r"(?:\s+|#.*)*")
+_QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]|\\.)*){quote}", re.DOTALL) for quote in "'\""}
+_ESCAPES = {
+    "n": "\n",
+    "r": "\r",
+    "t": "\t",
+    "a": "\a",
+    "b": "\b",
+    "f": "\f",
+    "v": "\v",
+    "\\": "\\",
+    '"': '"',
+    "$": "$$",
+}
+
+Unset = Callable[[str], None]
+"""Gets the name of a variable that is used but has no value."""
+
+
+def substitute(text: str, variables: Mapping[str, str], unset: Unset, depth: int = 0) -> str:
+    """Substitute $NAME, ${NAME}, ${NAME:-default}, ${NAME:?message} and ${NAME:+other}. Raises ValueError."""
+    if depth > DEEPEST:
+        raise ValueError(f"variables are nested deeper than the limit of {DEEPEST} levels")
+    result, position = "", 0
+    while match := _VARIABLE.search(text, position):
+        result += text[position : match.start()]
+        name, operator, position, word = match["named"] or match["braced"], match["operator"] or "", match.end(), ""
+        if match["escaped"]:
+            result += "$"
+            continue
+        if name is None:
+            raise ValueError("${ must be followed by a name and }; write $$ for a dollar sign")
+        if operator:
+            end = _closing_brace(text, position)
+            word, position = text[position:end], end + 1
+        value = variables.get(name)
+        missing = value is None or (operator.startswith(":") and not value)
+        if operator.endswith("?") and missing:
+            raise ValueError(f"{name} is not set: {substitute(word, variables, unset, depth + 1) or 'it is required'}")
+        if operator.endswith("-" if missing else "+"):
+            value = substitute(word, variables, unset, depth + 1)
+        elif missing and not operator:
+            unset(name)
+        result += value or ""
+        if len(result) > MOST_CHARACTERS:
+            raise ValueError(f"with its variables, the value exceeds the limit of {MOST_CHARACTERS >> 20} MiB")
+    return result + text[position:]
+
+
+def _closing_brace(text: str, start: int) -> int:
+    """The index of the brace that closes the one before `start`. If braces are unbalanced, the next closing brace."""
+    depth = 1
+    for index in range(start, len(text)):
+        depth += {"{": 1, "}": -1}.get(text[index], 0)
+        if not depth:
+            return index
+    return text.index("}", start)
+
+
+def raw_env_file(data: bytes, file: str, variables: Mapping[str, str]) -> dict[str, str]:
+    """Parse an env file as `docker run` and `docker stack deploy` do: quotes and $ are part of the value."""
+    found = {}
+    for line in decode(data, file).split("\n"):
+        name, sign, value = re.sub(r"^export\s+", "", line.strip()).partition("=")
+        name = name.rstrip()
+        if name and not name.startswith("#") and (sign or name in variables):
+            found[name] = value if sign else variables[name]
+    return found
+
+
+def env_file(data: bytes, file: str, variables: Mapping[str, str], warnings: list[str]) -> dict[str, str]:
+    """Parse an env file as Compose does, with quotes, comments and variables. Errors never quote a value."""
+    text = decode(data, file)
+    found: dict[str, str] = {}
+    known = ChainMap(dict(variables), found)
+    position, line, counted = 0, 1, 0
+
+    def unset(name: str) -> None:
+        warnings.append(f"{file}:{line}: the variable {name} is not set and counts as empty; write $$ for a $")
+
+    while (position := _after_comments(text, position)) < len(text):
+        line, counted = line + text.count("\n", counted, position), position
+        entry = _ENTRY.match(text, position)
+        if entry is None:
+            raise ComposeError(f"{file}:{line}: the line is not NAME=VALUE")
+        name, position = entry["name"], entry.end()
+        try:
+            if entry["sign"]:
+                found[name], position = _value(text, position, known, unset)
+            elif name in variables:
+                found[name] = variables[name]
+        except ValueError as error:
+            raise ComposeError(f"{file}:{line}: {name}: {error}") from None
+    return found
+
+
+def _after_comments(text: str, position: int) -> int:
+    skipped = _SKIPPED.match(text, position)
+    return skipped.end() if skipped else position
+
+
+def _value(text: str, start: int, variables: Mapping[str, str], unset: Unset) -> tuple[str, int]:
+    """Return the value that starts at `start`, and where it ends."""
+    quote = text[start : start + 1]
+    if quote not in _QUOTED:
+        end = len(text) if (end := text.find("\n", start)) < 0 else end
+        return substitute(text[start:end].partition(" #")[0].rstrip(), variables, unset), end
+    quoted = _QUOTED[quote].match(text, start)
+    if quoted is None:
+        raise ValueError(f"the closing {quote} is missing")
+    if quote == "'":
+        return quoted[1].replace("\\'", "'"), quoted.end()
+    unescaped = re.sub(r"\\(.)", lambda escape: _ESCAPES.get(escape[1], escape[0]), quoted[1])
+    return substitute(unescaped, variables, unset), quoted.end()

@@ -1,0 +1,1 @@
+"""The command `swarm`, which runs on a controller or a laptop."""

@@ -1,0 +1,95 @@
+"""Prints for a terminal, with colours and progress that updates in place, or else as plain lines."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import time
+from collections.abc import Iterable
+from typing import TextIO
+
+from ansible_collections.swarm.cluster.plugins.module_utils import stack_progress as progress
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import Status
+
+BOLD, DIM, RED, GREEN, YELLOW = "1", "2", "31", "32", "33"
+_SIGNS = {"+": GREEN, "-": RED, "~": YELLOW}
+_MARKS = {progress.READY: ("✓", GREEN), progress.FAILED: ("✗", RED), progress.WAITING: ("·", DIM)}
+_SPINNER = "⠋⠙⠹⠸⠼⠴⠦⠧⠇⠏"
+_COLOURS = re.compile(r"\x1b\[[0-9;]*m")
+_CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+
+
+def harmless(text: str) -> str:
+    """Keep a task's log or a user's text from controlling the terminal."""
+    return _CONTROLS.sub(lambda found: f"\\x{ord(found[0]):02x}", _COLOURS.sub("", text))
+
+
+def _is_terminal(stream: TextIO) -> bool:
+    return stream.isatty() and os.environ.get("TERM") != "dumb"
+
+
+class Output:
+    """The command's standard output and standard error."""
+
+    def __init__(self, out: TextIO, errors: TextIO) -> None:
+        self._out, self._errors = out, errors
+        self._warned: set[str] = set()
+        self._last: dict[str, tuple[str, str]] = {}
+        self._drawn = 0
+        self._begun = 0.0
+        self._sections = 0
+
+    def _print(self, stream: TextIO, text: str, colour: str = "") -> None:
+        text = harmless(text).encode(stream.encoding, "replace").decode(stream.encoding)
+        coloured = colour and _is_terminal(stream) and not os.environ.get("NO_COLOR")
+        print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, file=stream, flush=True)
+
+    def heading(self, text: str) -> None:
+        """Start a section."""
+        self._print(self._out, f"\n{text}" if self._sections else text, BOLD)
+        self._sections += 1
+
+    def diff(self, lines: Iterable[str]) -> None:
+        """Print lines in the colours of their signs."""
+        for line in lines:
+            self._print(self._out, line, _SIGNS.get(line[:1], ""))
+
+    def warn(self, warnings: Iterable[str]) -> None:
+        """Print the warnings that are new."""
+        for warning in warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self._print(self._errors, f"warning: {warning}", YELLOW)
+
+    def error(self, text: str) -> None:
+        """Print why the command failed."""
+        first, *rest = text.split("\n")
+        self._print(self._errors, f"\nerror: {first}" if self._sections else f"error: {first}", RED)
+        for line in rest:
+            self._print(self._errors, f"       {line}")
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        """Show the services. Without a terminal, or in one that is too low for them, print only what changed."""
+        if not self._begun:
+            self._begun = time.monotonic()
+            self.heading("Services")
+        seconds, size = time.monotonic() - self._begun, shutil.get_terminal_size()
+        width = max(map(len, statuses))
+        if _is_terminal(self._out) and len(statuses) < size.lines:
+            self._redraw(statuses, width, seconds, size.columns)
+            return
+        for name, status in statuses.items():
+            step = status.state, re.sub(r"[0-9.]+ [kMG]B", "", status.text)  # a download's progress is no news
+            if self._last.get(name) != step:
+                self._last[name] = step
+                self._print(self._out, f"{seconds:6.1f}s  {name:{width}}  {status.state:7}  {status.text}")
+
+    def _redraw(self, statuses: dict[str, Status], width: int, seconds: float, columns: int) -> None:
+        self._out.write(f"\x1b[{self._drawn}F" if self._drawn else "")
+        for name, status in statuses.items():
+            mark, colour = _MARKS.get(status.state, (_SPINNER[int(seconds * 6) % len(_SPINNER)], ""))
+            line = f"{mark} {name:{width}}  {' '.join(harmless(status.text).split())}"
+            self._out.write("\x1b[2K")
+            self._print(self._out, line if len(line) < columns else f"{line[: columns - 2]}…", colour)
+        self._drawn = len(statuses)

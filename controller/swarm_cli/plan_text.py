@@ -1,0 +1,76 @@
+"""Formats a deployment's plan as a diff, and its addresses as a table. No I/O."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+Json = dict[str, Any]
+_ACTION = re.compile(r"(?P<verb>.*?)(?: of)? (?P<subject>(?:service|network|secret|config|image) \S.*)")
+_SIGNS = {"created": "+", "built": "+", "removed": "-"}
+_NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
+_OWN_LABELS = ("swarm.publish.", "swarm.task.")
+_WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
+_MOST_PORTS = 20
+
+
+def plan_lines(actions: list[str], before: Json, after: Json) -> list[str]:
+    """Return one line for each object, and below a service its changes. Values of variables are never shown."""
+    lines = []
+    for action in actions:
+        match = _ACTION.fullmatch(action)
+        verb, subject = (match["verb"], match["subject"]) if match else ("", action)
+        sign = _SIGNS.get(verb, "~")
+        note = "build" if verb == "built" else "try again" if verb.startswith(("repeated", "resumed")) else ""
+        if verb == "created" and subject.startswith("service") and after[subject]["mode"] != "replicated":
+            note = after[subject]["mode"]
+        lines.append(f"{sign} {subject}" + (f" ({note})" if note else ""))
+        if subject.startswith("service") and verb == "created":
+            new = after[subject]
+            lines += [f"+     {key}: {_shown(new[key])}" for key in _NEW_SERVICE if new.get(key)]
+            lines += [f"+     {name}: {text}" for name, text in new["labels"].items() if name.startswith(_OWN_LABELS)]
+        elif verb.startswith("changed"):
+            for key, value in after[subject].items():
+                lines += _changes(key, before[subject].get(key), value)
+    return lines or ["  no changes"]
+
+
+def _changes(key: str, old: Any, new: Any) -> Iterator[str]:
+    if key == "env":
+        was, now = (dict(entry.partition("=")[::2] for entry in side or []) for side in (old, new))
+        for name in sorted({*was, *now}):
+            if was.get(name) != now.get(name):
+                yield f"{'+' if name not in was else '-' if name not in now else '~'}     env: {name}"
+        return
+    if isinstance(new, dict) and key.endswith(("labels", "sysctls", "options")):
+        old, new = ([f"{name}={value}" for name, value in (side or {}).items()] for side in (old, new))
+    if isinstance(new, list) and key not in ("command", "args", "healthcheck.test") and old != new:
+        yield from (f"-     {key}: {_shown(item)}" for item in old or [] if item not in new)
+        yield from (f"+     {key}: {_shown(item)}" for item in new if item not in (old or []))
+        return
+    yield from (
+        f"{sign}     {key}: {_shown(side)}" for sign, side in (("-", old), ("+", new)) if side not in (None, "")
+    )
+
+
+def _shown(value: Any) -> str:
+    if isinstance(value, list):
+        return ", ".join(map(_shown, value))
+    return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value) if isinstance(value, str) else json.dumps(value)
+
+
+def address_lines(addresses: list[Json], stack: str) -> list[str]:
+    """Return one line for each published port."""
+    names = [entry["service"].removeprefix(f"{stack}_") for entry in addresses]
+    lines = []
+    for name, entry in zip(names, addresses, strict=True):
+        first, *others = entry["hosts"] or ["?"]
+        is_tcp = entry["protocol"] == "tcp"
+        address = f"{_WEB_PORTS.get(entry['target'], '') if is_tcp else ''}{first}:{entry['port']}"
+        note = " (only from the hosts themselves)" if first.startswith("127.") else " (and on every other host)"
+        note = note if others or first.startswith("127.") else ""
+        lines.append(f"  {name:{max(map(len, names))}}  {address}{'' if is_tcp else '/' + entry['protocol']}{note}")
+    more = [f"  and {len(lines) - _MOST_PORTS} more ports"] if len(lines) > _MOST_PORTS else []
+    return [*lines[:_MOST_PORTS], *more] or ["  it publishes no ports"]

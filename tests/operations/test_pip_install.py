@@ -55,5 +55,6 @@ def test_the_installed_playbook_forms_a_cluster_from_any_folder(lab, environment
     first = lab.host("host1")
     assert [node["Status"] for node in nodes(first)] == ["Ready"] * len(lab.hosts)
     assert lab.host("host3").exec("swarmctl --version").out == f"swarmctl {swarm_agent.__version__}"
+    assert "deploy" in run([str(environment / "bin" / "swarm"), "--help"], cwd=work).out
     assert contents(environment) == before and list(cache.glob("swarm-agent-*.tar.gz"))
     outside(lab)

@@ -22,7 +22,7 @@ repos:
         name: types of the collections
         entry: .venv/bin/mypy --config-file collections/mypy.ini
         language: system
-        files: ^collections/.*\.py$
+        files: ^(collections|controller)/.*\.py$
         pass_filenames: false
       - id: lint-imports
         name: layers

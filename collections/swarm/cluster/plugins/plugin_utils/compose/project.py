@@ -174,7 +174,8 @@ class _Loader:
         for parsed in documents:
             document = checker.document(parsed, FILE)
             self._findings.stop_if_refused()
-            services = {name: self._extended(document, name, checker, ()) for name, _ in document["services"].items()}
+            names = dict(document["services"].items())
+            services = {name: self._extended(document, name, checker, ()) for name in names}
             document = document.holding({**document.value, "services": document["services"].holding(services)})
             for entry in document["include"]:
                 result = _joined(result, self._included(entry, checker, including))

@@ -22,6 +22,10 @@ _FLAGS = {
 }
 
 
+def _is_integer(node: Node) -> bool:
+    return isinstance(node.value, int) and not isinstance(node.value, bool)
+
+
 def text(node: Node) -> str:
     """Return a scalar as it was written."""
     if isinstance(node.value, (dict, list)):
@@ -75,7 +79,7 @@ def number(node: Node) -> float | None:
 
 def size(node: Node) -> int | None:
     """Parse a size into bytes. -1 means no limit."""
-    if type(node.value) is int or text(node) == "-1":
+    if _is_integer(node) or text(node) == "-1":
         return int(node.value)
     return values.size(text(node)) if text(node) else None
 
@@ -87,8 +91,8 @@ def duration(node: Node) -> str | None:
 
 def mode(node: Node) -> int | None:
     """Parse a file mode. YAML has read an unquoted 0440 as octal already; a string holds octal digits."""
-    if type(node.value) is int:
-        return node.value
+    if _is_integer(node):
+        return int(node.value)
     if not re.fullmatch(r"((0o)?[0-7]{1,5})?", text(node)):
         raise ValueError(f"{text(node)!r} is not a file mode such as 0440")
     return int(text(node), 8) if text(node) else None

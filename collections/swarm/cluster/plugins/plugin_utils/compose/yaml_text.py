@@ -10,6 +10,7 @@ PyYAML's own loader implements YAML 1.1, so only its parser is used.
 from __future__ import annotations
 
 import codecs
+import itertools
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -129,8 +130,7 @@ class _Builder:
         return here.holding(self._mapping(here, depth))
 
     def _until_end(self) -> Iterator[Any]:
-        while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
-            yield event
+        return itertools.takewhile(lambda event: not isinstance(event, yaml.CollectionEndEvent), self._events)
 
     def _mapping(self, here: Node, depth: int) -> dict[str, Node]:
         own: dict[str, Node] = {}

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import registry, tiny
 from tests.support.clusterkit import BRIEFLY, cluster, running, task_containers, tasks, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -174,7 +175,9 @@ def containerd_store(first: Host, lab: Lab) -> Iterator[None]:
     configure({})
 
 
-def test_builds_reach_hosts_with_either_image_store(first: Host, lab: Lab, containerd_store: None) -> None:
+def test_builds_reach_hosts_with_either_image_store(
+    first: Host, lab: Lab, containerd_store: None, tmp_path: Path
+) -> None:
     assert "io.containerd.snapshotter" in first.engine("info").out
     lab.images("alpine", on=["host1"])
     for content, command in (
@@ -199,3 +202,21 @@ def test_builds_reach_hosts_with_either_image_store(first: Host, lab: Lab, conta
     first.docker("service update --update-parallelism 0 --image stores:3 stores", timeout=120)
     assert int(second.exec(counter).out) - before < 10_000_000
     assert images_of(second, "stores") == images_of(first, "stores")
+
+    # A pulled image is pinned to its id too. When its only holder has removed it, the registry must supply it.
+    with registry.private(lab.home):
+        [archive] = tiny.build(lab.home, lab.home.load().image, ["redis:3.0.6"])
+        pulled = registry.push(lab.home, archive, "pulled:1")
+        login = f"--config {registry.docker_config(tmp_path)}"
+        first.docker(f"{login} pull {pulled}")
+        first.docker("service rm stores")
+        create = (
+            f"{login} service create {BRIEFLY} --with-registry-auth --name stores --constraint node.hostname==host2"
+        )
+        first.docker(f"{create} {pulled}", timeout=120)
+        first.docker("service rm stores")
+        for host in (first, second):
+            eventually(lambda host=host: not host.engine("ps -aq --filter label=com.docker.swarm.task").out)
+            host.engine("image prune --all --force")
+        first.docker(f"{create} {pulled}", timeout=120)
+        assert [task["error"] for task in tasks(first, "stores")] == [""]

@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent import __version__
 from swarm_agent.model.levels import CURRENT
-from tests.support.clusterkit import cluster, create, nodes, outside, running, tasks, with_agents
+from tests.support.clusterkit import cluster, nodes, outside, running, tasks, with_agents
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -25,6 +25,16 @@ def first(lab):
     eventually(lambda: all("Swarm: active" in host.docker("info", check=False).out for host in lab), timeout=60)
     lab.host("host2").exec("rm", "-f", HEALTHY)
     outside(lab)
+
+
+def image(first):
+    """The image that every host has, pinned to its id, so that no host asks a registry."""
+    return "alpine@" + first.engine("image inspect --format {{.Id}} alpine").out
+
+
+def create(first, name, options):
+    quick = "--no-resolve-image --update-monitor 1s --stop-grace-period 0s"
+    first.docker(f"service create --name {name} {quick} {options} {image(first)} sleep 1d", timeout=120)
 
 
 def deploy(first, folder, version, migration):
@@ -51,7 +61,7 @@ def deploy(first, folder, version, migration):
             "labels": {"swarm.task.depends_on": "db:healthy,migrate:completed"},
         },
     }
-    common = {"image": "alpine", "command": ["sleep", "1d"], "stop_grace_period": "1s"}
+    common = {"image": image(first), "command": ["sleep", "1d"], "stop_grace_period": "1s"}
     services = {name: {**common, **own} for name, own in {"db": db, "migrate": migrate, "web": web}.items()}
     (folder / "shop.yml").write_text(json.dumps({"version": "3.9", "services": services}))
     first.docker("stack", "deploy", "--resolve-image", "never", "-c", str(folder / "shop.yml"), "shop")
@@ -106,8 +116,7 @@ def test_a_stack_starts_in_order_and_its_old_version_outlives_a_failed_migration
 
 
 def test_a_start_first_update_does_not_wait_for_its_own_port(first):
-    port = "mode=host,published=8099,target=80"
-    create(first, "edge", "--mode", "global", "-p", port, "--update-order", "start-first", "--stop-grace-period", "0s")
+    create(first, "edge", "--mode global -p mode=host,published=8099,target=80 --update-order start-first")
     first.docker("service update --force --update-parallelism 0 edge", timeout=120)
     eventually(lambda: update_message(first, "edge").startswith("update completed"))
     assert "stop-first, because the old task holds host port 8099/tcp" in first.exec(CTL, "status").out
@@ -115,7 +124,7 @@ def test_a_start_first_update_does_not_wait_for_its_own_port(first):
 
 
 def test_the_limit_of_tasks_is_refused_at_once_and_can_be_changed(first):
-    create(first, "web", "--detach", "--replicas", "0")
+    create(first, "web", "--detach --replicas 0")
     assert "but the limit is 100,000" in first.docker("service scale web=5000000", check=False).err
     assert first.exec(CTL, "limits", "tasks", "250000").lines[1].split() == ["tasks", "250000", "100000"]
     assert "but the limit is 250,000" in first.docker("service scale web=5000000", check=False).err

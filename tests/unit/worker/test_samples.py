@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -72,3 +73,13 @@ def test_tasks_have_series_while_they_run(monkeypatch: pytest.MonkeyPatch) -> No
     tasks.clear()
     taken.take(30, tasks)
     assert taken.answer()["tasks"] == {}
+
+
+def test_the_disk_figure_is_that_of_the_engines_data_root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        os, "statvfs", lambda path: SimpleNamespace(f_blocks=100, f_bavail=25 if path == tmp_path else 99)
+    )
+    taken = Samples(list, lambda: tmp_path)
+    taken.take(0, [])
+    taken.take(10, [])
+    assert taken.answer()["host"]["disk"] == [75]

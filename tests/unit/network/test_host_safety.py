@@ -34,7 +34,11 @@ DNS = HostUse(RESOLVER, "10.0.0.2")
     ("use", "built", "refused"),
     [
         (HostUse(ROUTE, "10.0.0.0/16"), [], []),
-        (HostUse(GATEWAY, "10.0.0.1"), [BRIDGE], [INGRESS.id]),
+        (HostUse(GATEWAY, "10.0.0.1"), [], [INGRESS.id]),
+        (HostUse(GATEWAY, "10.0.0.1"), [BRIDGE], []),
+        (HostUse(GATEWAY, "10.0.0.2"), [BRIDGE], [INGRESS.id]),  # the bridge's own address
+        (HostUse(GATEWAY, "10.0.2.1"), ["swb-dual"], ["dual"]),
+        (HostUse(ADDRESS, "10.0.0.7"), [BRIDGE], [INGRESS.id]),
         (HostUse(ADDRESS, "fd00:2::7"), [], ["dual"]),
         (HostUse(RESOLVER, "10.0.2.53"), ["swb-dual"], ["dual"]),
         (DNS, [], [INGRESS.id]),
@@ -57,7 +61,11 @@ def test_a_member_that_seems_dead_still_counts_and_a_host_name_is_ignored():
 
 def test_before_the_first_manager_answers_only_networks_that_cut_the_host_off_are_removed():
     networks = {str(n): EngineNetwork(str(n), "", "", f"10.0.{n}.0/24", "", "", 1450) for n in range(4)}
-    assert list(cutting_off(networks, [DNS, HostUse(ADDRESS, "10.0.1.4")], {"10.0.2.4": "a manager"})) == ["1", "2"]
+    assert list(
+        cutting_off(
+            networks, [DNS, HostUse(GATEWAY, "10.0.0.1"), HostUse(ADDRESS, "10.0.1.4")], {"10.0.2.4": "a manager"}
+        )
+    ) == ["1", "2"]
 
 
 @pytest.mark.parametrize(("theirs", "ours"), [([], 1074), ([32764, 32765], 1074), ([1072, 1073], 1067), ([0, 3], 1074)])

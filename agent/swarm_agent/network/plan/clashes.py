@@ -11,8 +11,9 @@ import ipaddress
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from swarm_agent.model.addresses import ip_of
 from swarm_agent.model.dualstack import dual_stack
-from swarm_agent.model.host_use import MEMBER, RESOLVER, HostUse, overlaps, span
+from swarm_agent.model.host_use import GATEWAY, MEMBER, RESOLVER, HostUse, overlaps, span
 
 from .names import bridge_name
 from .state import EngineNetwork
@@ -24,8 +25,9 @@ _WAY_OUT = "remove the network and create it with another --subnet"
 def clashes(tables: NetworkTables, uses: Sequence[HostUse], built: Container[str]) -> tuple[dict[str, str], list[str]]:
     """Why the host must not have a network, by its id; and the clashes that are tolerated, for the log.
 
-    `built`: the bridges that the host has. An ingress network that it already has may hide a DNS server. Releases
-    before 0.5 put it on 10.0.0.0/24, where many clouds have theirs, and all published ports depend on it.
+    `built`: the bridges that the host has. An ingress network that it already has stays unless it cuts the host off.
+    Releases before 0.5 put it on 10.0.0.0/24, where many clouds have their DNS server and gateway,
+    and all published ports depend on it.
     """
     members = {address: f"node {node_id}" for node_id, address in tables.hosts.items()} | dict(tables.members)
     vital = _vital(uses, members)
@@ -35,7 +37,7 @@ def clashes(tables: NetworkTables, uses: Sequence[HostUse], built: Container[str
             continue
         dual = dual_stack(network)
         found = _covered([tables.own[network.id], dual.subnet6 if dual else ""], vital)
-        severe = [(subnet, use) for subnet, use in found if use.kind != RESOLVER]
+        severe = [(subnet, use) for subnet, use in found if _is_severe(use, ip_of(tables.own[network.id]))]
         if found and not severe and network.spec.ingress and bridge_name(network.id) in built:
             tolerated.append(f"network {network.spec.name} ({network.id}) stays, but {_reason(*found[0])}")
         elif found:
@@ -47,9 +49,21 @@ def cutting_off(
     networks: Mapping[str, EngineNetwork], uses: Sequence[HostUse], members: Mapping[str, str]
 ) -> dict[str, str]:
     """Those of the engine's networks that keep the host from reaching the managers, each with the reason."""
-    vital = [use for use in _vital(uses, members) if use.kind != RESOLVER]
-    found = {key: _covered([network.subnet, network.subnet6], vital) for key, network in networks.items()}
-    return {key: _reason(*covered[0]) for key, covered in found.items() if covered}
+    vital = _vital(uses, members)
+    reasons: dict[str, str] = {}
+    for key, network in networks.items():
+        for subnet, use in _covered([network.subnet, network.subnet6], vital):
+            if _is_severe(use, network.gateway):
+                reasons.setdefault(key, _reason(subnet, use))
+    return reasons
+
+
+def _is_severe(use: HostUse, own: str) -> bool:
+    """Whether covering this cuts the host off from the cluster. `own`: the address of the host's bridge.
+
+    A route names its link, so it still reaches a covered gateway, unless the host has taken that very address.
+    """
+    return use.kind != RESOLVER and (use.kind != GATEWAY or use.subnet == own)
 
 
 def _vital(uses: Iterable[HostUse], members: Mapping[str, str]) -> list[HostUse]:

@@ -31,6 +31,9 @@ ROWS = (
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
+    # Long runs on random input.
+    ("tests/unit/api/test_fuzz_door.py", "test"),
+    ("tests/unit/network/test_plan_properties.py", "test"),
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
     # The main journeys.

@@ -21,10 +21,16 @@ from tests.support.network_others import firewall_cmd, firewalld
 from tests.support.waiting import eventually
 
 VIP = "10.0.1.200"
+# The operator trusts the other hosts, and the engine puts its bridges into a zone that accepts everything.
+TRUSTED = '<source address="10.99.0.0/30"/><interface name="swb-net1"/>'
+
+
+def table(host: Host) -> str:
+    return host.run("nft list table inet firewalld", check=False)
 
 
 def is_trusted(host: Host) -> bool:
-    return "swmesh" in host.run("nft list table inet firewalld", check=False)
+    return "swmesh" in table(host)
 
 
 @pytest.mark.parametrize("balancer", BALANCERS)
@@ -41,11 +47,7 @@ def test_published_ports_need_no_rule_in_firewalld(balancer: str) -> None:
         assert say(held, None) == "c2 10.99.0.100"
 
         for host in bed.hosts:
-            stack.enter_context(firewalld(host))
-            # The operator trusts the other hosts, and the engine puts its bridges into a zone that accepts everything.
-            firewall_cmd(host, "--permanent --zone=trusted --add-source=10.99.0.0/30")
-            firewall_cmd(host, "--permanent --zone=trusted --add-interface=swb-net1")
-            firewall_cmd(host, "--reload")  # forgets what the agent has added
+            stack.enter_context(firewalld(host, TRUSTED))
         eventually(lambda: all(map(is_trusted, bed.hosts)))
         bed.update()
 
@@ -56,8 +58,14 @@ def test_published_ports_need_no_rule_in_firewalld(balancer: str) -> None:
         assert call(bed, source, VIP, 80) == ["c2 10.0.1.11"]
         assert say(held, "still there") == "still there"
         assert "No route to host" in call(bed, bed.client, "10.99.0.1", 8081)[0]  # firewalld rejects other ports
-        assert bed.hosts[0].command("remove") == "removed"
-        assert not is_trusted(bed.hosts[0])
+        # A reload forgets what the agent has added. An emulated processor finishes it after the command gives up.
+        firewall_cmd(bed.hosts[1], "--add-port=8081/tcp", check=False)
+        eventually(lambda: "dport 8081" in table(bed.hosts[1]))
+        firewall_cmd(bed.hosts[1], "--reload", check=False)
+        eventually(lambda: "dport 8081" not in (rules := table(bed.hosts[1])) and "swmesh" in rules)
+        eventually(lambda: call(bed, bed.client, "10.99.0.1") == ["c2 10.99.0.100"])
+        bed.hosts[0].command("remove")
+        eventually(lambda: not is_trusted(bed.hosts[0]))
 
 
 def test_the_neighbour_tables_limits_are_raised_and_never_lowered() -> None:

@@ -77,8 +77,11 @@ def firewall_cmd(host: Host, arguments: str, *, check: bool = True) -> str:
 
 
 @contextmanager
-def firewalld(host: Host) -> Iterator[None]:
-    """Run firewalld in the host's namespace, with its default settings and a system bus of its own."""
+def firewalld(host: Host, trusted: str) -> Iterator[None]:
+    """Run firewalld in the host's namespace, with a system bus of its own. `trusted`: the content of that zone.
+
+    It takes a while to start, so the caller waits for its table.
+    """
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
 
         def start(*command: str) -> None:
@@ -89,8 +92,9 @@ def firewalld(host: Host) -> Iterator[None]:
 
         Path(folder, "bus.conf").write_text(_BUS.format(path=host.bus))
         Path(folder, "firewalld.conf").write_text("DefaultZone=public\nFirewallBackend=nftables\n")
+        Path(folder, "zones").mkdir()
+        Path(folder, "zones/trusted.xml").write_text(f'<zone target="ACCEPT">{trusted}</zone>')
         start("dbus-daemon", "--nofork", "--nopidfile", f"--config-file={folder}/bus.conf")
         eventually(host.bus.exists)
         start("firewalld", "--nofork", "--nopid", f"--system-config={folder}", f"--log-file={folder}/log")
-        eventually(lambda: firewall_cmd(host, "--state", check=False) == "running", timeout=60)
         yield

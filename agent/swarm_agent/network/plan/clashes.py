@@ -26,8 +26,8 @@ def clashes(tables: NetworkTables, uses: Sequence[HostUse], built: Container[str
     """Why the host must not have a network, by its id; and the clashes that are tolerated, for the log.
 
     `built`: the bridges that the host has. An ingress network that it already has stays unless it cuts the host off.
-    Releases before 0.5 put it on 10.0.0.0/24, where many clouds have their DNS server and gateway,
-    and all published ports depend on it.
+    Releases before 0.5 put it on 10.0.0.0/24, where many clouds have their DNS server and gateway, and all published
+    ports depend on it.
     """
     members = {address: f"node {node_id}" for node_id, address in tables.hosts.items()} | dict(tables.members)
     vital = _vital(uses, members)

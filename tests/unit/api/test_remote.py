@@ -197,8 +197,8 @@ async def test_an_exec_that_was_made_before_a_restart_is_found(door, engines):
 
 async def test_list_create_and_prune_go_to_the_local_engine(door, engines):
     engines[0].containers = ("json", "create", "prune")
-    for method, path, body in (("GET", "json", None), ("POST", "create", {"Image": "app"}), ("POST", "prune", None)):
-        assert (await door.call(method, f"/containers/{path}", body))[0] == 200
+    for method, path in (("GET", "json"), ("POST", "create"), ("POST", "prune")):
+        assert (await door.call(method, f"/v1.47/containers/{path}"))[0] == 200
     assert engines[1].seen == []
 
 

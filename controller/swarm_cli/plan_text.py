@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any
 
 Json = dict[str, Any]
-_ACTION = re.compile(r"(?P<verb>.*?)(?: of)? (?P<subject>(?:service|network|secret|config|image) \S.*)")
+_ACTION = re.compile(r"(?P<verb>.* of|\w+) (?P<subject>(?:service|network|secret|config|image) \S.*)")
 _SIGNS = {"created": "+", "built": "+", "removed": "-"}
 _NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
 _OWN_LABELS = ("swarm.publish.", "swarm.task.")

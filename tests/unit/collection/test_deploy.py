@@ -151,6 +151,19 @@ async def test_the_plan_is_a_diff_without_secrets(swarm, stack, command, project
     assert len((await swarm.call("GET", "/secrets"))[1]) == 5
 
 
+async def test_the_plan_shows_each_kind_of_change(swarm, stack, command, project):
+    await stack()
+    added = (
+        "image: web:2\n    labels: {a: b}\n    command: run\n    mem_limit: 1g\n    init: true\n    ulimits: {nproc: 5}"
+    )
+    changed = PROJECT.replace("image: web:1", added).replace("image: db:1", "image: db:2").replace("agent:\n", "a2:\n")
+    (project / "compose.yaml").write_text(changed)
+    code, output = await command("--dry-run", "--prune")
+    wanted = ["~ service shop_db", "-     image: db:1", "+     image: db:2", "+     container_labels: a=b"]
+    wanted += ["+     args: run", "+     limits.memory: 1G", "+ service shop_a2", "- service shop_agent"]
+    assert code == 0 and [line for line in wanted if line not in output.splitlines()] == [], output
+
+
 async def test_what_cannot_work_is_found_before_any_change(swarm, command, project):
     (project / "compose.yaml").write_text(PROJECT.replace("e: {file: s}", "e: {external: true}"))
     code, output = await command()

@@ -1,0 +1,4 @@
+FROM postgres:15
+COPY . /app
+STOPSIGNAL SIGTERM
+CMD ["sh", "/app/serve"]

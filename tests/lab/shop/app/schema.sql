@@ -1,0 +1,2 @@
+create table if not exists migrations (version int primary key);
+insert into migrations values (1) on conflict do nothing;

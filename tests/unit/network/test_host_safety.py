@@ -89,6 +89,7 @@ def test_beside_firewalld_ports_use_dnat_and_keep_their_ipvs_services():
     facts = replace(FACTS, balancer="ipvs")
     usual, beside = plan(TABLES, facts), plan(TABLES, replace(facts, firewalld=True))
     assert beside.chains["mangle", "SWARM-PUBLISH"] == () and beside.destinations == usual.destinations
+    assert beside.chains["nat", "SWARM-LOOPBACK"] == ()  # its rules would send 127.0.0.1 to a task without a mark
     assert "DNAT --to-destination 10.0.0.5:80" in beside.chains["nat", "SWARM-P-tcp-8080"][-1]
 
 

@@ -103,7 +103,7 @@ def add_frontends(
     state.append("nat", "SWARM-PRE", f"-d 127.0.0.0/8 -j {LOOPBACK_CHAIN}", _ANSWER_PING)
     _add_ports(state, ports)
     if firewalld:
-        state.chains["mangle", PUBLISH_CHAIN] = ()
+        state.chains["mangle", PUBLISH_CHAIN] = state.chains["nat", LOOPBACK_CHAIN] = ()  # the latter needs the marks
         add_ports(state, ports)
     _add_vips(state, vips)
     state.jumps.add(Jump("filter", "INPUT", "SWARM-INPUT", match=_MAYBE_OURS))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ansible_collections.swarm.lab.plugins.module_utils import hosts
 
 from tests.support.clusterkit import nodes, running
 from tests.support.labkit import ROOT, Host, Lab, run
@@ -39,16 +41,22 @@ class Operator:
     workers: list[str] = field(default_factory=list)
 
     def write_inventory(self) -> None:
-        ssh = f"-o IdentitiesOnly=yes -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile={self.folder / 'known'}"
         groups = {
-            group: {"hosts": {name: {"ansible_host": public(self.lab.host(name))} for name in names}}
+            group: {"hosts": {name: self._reach(self.lab.host(name)) for name in names}}
             for group, names in (("managers", self.managers), ("workers", self.workers))
         }
         variables = {
-            "ansible_user": "deploy", "ansible_become_password": PASSWORD, "ansible_ssh_common_args": ssh,
+            "ansible_user": "deploy", "ansible_become_password": PASSWORD,
             "ansible_ssh_private_key_file": str(self.lab.home.key),
         }  # fmt: skip
         (self.folder / "hosts.json").write_text(json.dumps({"all": {"vars": variables, "children": groups}}))
+
+    def _reach(self, host: Host) -> dict[str, str]:
+        """ssh connects from inside the host, so that this machine needs no route to the public addresses."""
+        proxy = shlex.join(hosts.command_in(self.lab.home, host.name, ["busybox", "nc", "%h", "%p"]))
+        options = ("IdentitiesOnly=yes", "StrictHostKeyChecking=accept-new", f"UserKnownHostsFile={self.folder}/known")
+        arguments = " ".join(f"-o {shlex.quote(option)}" for option in (*options, f"ProxyCommand={proxy}"))
+        return {"ansible_host": public(host), "ansible_ssh_common_args": arguments}
 
     def play(self, name: str, *options: str, code: int = 0) -> str:
         """Run a playbook of the collection, as an operator would from that folder."""
@@ -95,19 +103,21 @@ def operator(lab: Lab, tmp_path: Path) -> Iterator[Operator]:
     """An operator with six prepared hosts (three are added later) and the collection in an empty folder."""
     lab = Lab.up(6)
     bare(lab)
-    bridge = run(["ip", "-json", "route", "get", lab.host("host1").address]).json[0]["dev"]
-    run(["ip", "address", "replace", f"{PUBLIC}.1/24", "dev", bridge])
     for host in lab:
         furnish(lab, host)
     platform = ["--python", python_of(lab.host("host1")), "--machine", os.uname().machine]
     command = [sys.executable, "collections/package.py", "--output", str(tmp_path), *platform]
     tarball = run(command, cwd=ROOT, timeout=300).out
     galaxy = str(ROOT / ".venv" / "bin" / "ansible-galaxy")
-    run([galaxy, "collection", "install", "--offline", tarball, "-p", str(tmp_path)], cwd=tmp_path, timeout=120)
+    # Without --force, it takes the checkout on Python's path for the same version, and installs nothing.
+    run(
+        [galaxy, "collection", "install", "--force", "--offline", tarball, "-p", str(tmp_path)],
+        cwd=tmp_path,
+        timeout=120,
+    )
     page = (ROOT / "docs" / "guide" / "hosts.md").read_text()
     (tmp_path / "ansible.cfg").write_text(page.partition("```ini\n")[2].partition("```")[0])
     yield Operator(tmp_path, lab, ["host1", "host2", "host3"])
-    run(["ip", "address", "del", f"{PUBLIC}.1/24", "dev", bridge])
     lab.restore()
     bare(lab)  # otherwise later tests find a cluster whose deleted hosts are going down
     for host in lab:
@@ -121,7 +131,8 @@ def bare(lab: Lab) -> None:
     for host in lab:
         host.exec(
             "docker --host unix:///run/swarm-agent/docker.sock swarm leave --force;"
-            "systemctl disable --now swarm-agent; rm -rf /opt/swarm-agent /var/lib/swarm-agent /etc/swarm-agent",
+            "systemctl disable --now swarm-agent.socket; systemctl disable --now swarm-agent;"
+            "rm -rf /opt/swarm-agent /var/lib/swarm-agent /etc/swarm-agent",
             check=False, timeout=120,
         )  # fmt: skip
 

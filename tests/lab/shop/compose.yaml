@@ -1,4 +1,4 @@
-# An ordinary project for `docker compose up`. test_deploy.py and tests/bench/deploy.py deploy it unchanged.
+# An ordinary project for `docker compose up`. test_deploy.py deploys it unchanged.
 x-app: &app
   build: ./app
   environment:

@@ -13,7 +13,6 @@ from tests.docs_commands import of_page
 from tests.support.clusterkit import cluster, http, outside, running, with_agents
 from tests.support.labkit import ROOT, Host, Lab, run
 from tests.support.playbooks import play
-from tests.support.upgrading import Load, containers, next_version
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
@@ -93,21 +92,6 @@ def test_commands_of_troubleshooting(first: Host) -> None:
     assert len(typed) >= 6
     for command in typed:
         first.exec(command.replace("SERVICE", "shop_web").replace("PORT", "8087"))
-
-
-def test_an_upgrade_of_the_agent_under_load(first: Host, lab: Lab, tmp_path: Path) -> None:
-    """No request fails, no container is restarted, and a second run has nothing to do."""
-    archive = next_version(tmp_path, first)
-    eventually(lambda: len(running(first, "shop_web")) == 1)
-    before = containers(lab)
-    with Load(lab, 8087) as load:
-        done = verb("upgrade", "-e", f"swarm_agent_archive={archive}")
-    assert changes(done) == 3, done
-    assert before and containers(lab) == before
-    assert load.asked > 10 and load.failures == []
-    name = Path(archive).name.removesuffix(".tar.gz")
-    assert {host.exec("basename $(readlink /opt/swarm-agent/current)").out for host in lab} == {name}
-    assert changes(verb("upgrade", "-e", f"swarm_agent_archive={archive}")) == 0
 
 
 def test_draining_and_reactivating_a_node(first: Host, lab: Lab) -> None:

@@ -1,0 +1,243 @@
+"""A release installs and fills a cluster with autolock. This checkout upgrades it, and then restores its backup.
+
+Both use the same inventory and command lines, in the release's names. The tests share one cluster and run in order.
+`UPGRADE_FROM=COMMIT pytest tests/operations/test_upgrade_from_release.py` starts from any release.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from swarm_agent.model import levels
+from tests.support.checkouts import Checkout
+from tests.support.clusterkit import http, nodes, outside, running, with_agents
+from tests.support.labkit import Host, Lab
+from tests.support.playbooks import Played, play
+from tests.support.upgrading import Load, containers
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
+
+STARTS = [
+    pytest.param(("9ae54e9f", 3), id="0.4"),
+    pytest.param(("9ae54e9f", 1), id="0.4-one-manager", marks=pytest.mark.release),
+    pytest.param(("c8b5bad", 3), id="0.3", marks=pytest.mark.release),
+]
+"""The commit of a release, and how many of the three hosts are managers."""
+if commit := os.environ.get("UPGRADE_FROM"):
+    STARTS = [pytest.param((commit, 3), id=commit)]
+
+PORT = 8087
+SOCKET = "/run/swarm-agent/docker.sock"
+BRIEF = {"monitor": "500ms"}
+WEB = {"image": "whoami", "ports": [f"{PORT}:80"], "deploy": {"replicas": 3, "update_config": BRIEF}}
+DECLARED = {
+    "services_networks": [{"name": "back", "attachable": True}],
+    "services_secrets": [{"name": "key", "data": "s3cret"}],
+    "services_configs": [{"name": "settings", "data": "colour=blue"}],
+    "services_stacks": [{"name": "shop", "definition": {"services": {"web": WEB}}}],
+    "services_declared": [
+        {
+            "name": "worker", "image": "alpine", "args": ["sleep", "1d"], "networks": [{"name": "back"}],
+            "secrets": [{"name": "key"}], "configs": [{"name": "settings"}], "update_config": BRIEF,
+        },
+        {"name": "api", "image": "whoami", "mode": "global", "networks": [{"name": "back"}], "update_config": BRIEF},
+    ],
+}  # fmt: skip
+
+
+@dataclass
+class Site:
+    """An operator's hosts and files, and what the release left."""
+
+    lab: Lab
+    release: Checkout
+    folder: Path
+    version: str = ""
+    objects: Any = None
+
+    @property
+    def first(self) -> Host:
+        return self.lab.host("host1")
+
+    def extra(self, **values: Any) -> tuple[str, str]:
+        return "-e", json.dumps(self.release.variables(**values))
+
+    @property
+    def backup(self) -> tuple[str, str]:
+        return self.extra(backup_file=str(self.folder / "saved.snapshot"), backup_key_file=str(self.folder / "key"))
+
+    def old(self, *arguments: str) -> Played:
+        return self.release.play(self.folder / "hosts.yml", *arguments)
+
+    def new(self, *arguments: str, check: bool = True) -> Played:
+        return Checkout().play(self.folder / "hosts.yml", *arguments, check=check)
+
+
+def inventory(lab: Lab, release: Checkout, managers: int) -> dict[str, Any]:
+    shared = yaml.safe_load(lab.home.inventory.read_text())["all"]["vars"]
+    shared |= release.variables(
+        engine_daemon_options=shared.pop("swarm_engine_daemon_options"),
+        agent_settings={"metrics_addr": "127.0.0.1:9323", "dns_port": 7954},
+        # The default pool of these releases covers the lab hosts' resolver, and new members refuse such a cluster.
+        cluster_address_pools=["10.200.0.0/16"],
+        # An agent has three heartbeats to restart. A busy machine needs more than the default.
+        cluster_settings={"autolock": True, "heartbeat": "60s", "task_history_limit": 3, "labels": {"site": "north"}},
+    )
+    hosts = [
+        (host.name, {"ansible_host": host.address, **release.variables(cluster_node_labels={"rack": host.name})})
+        for host in lab
+    ]
+    groups = {"managers": {"hosts": dict(hosts[:managers])}, "workers": {"hosts": dict(hosts[managers:])}}
+    return {"all": {"vars": shared, "children": groups}}
+
+
+def get(host: Host, path: str) -> Any:
+    return host.exec("curl", "--silent", "--fail", "--unix-socket", SOCKET, f"http://agent{path}").json
+
+
+def declared(host: Host) -> dict[str, Any]:
+    """What users declared and the addresses that the cluster chose for it, by id."""
+    found = {item["ID"]: item["Spec"] for kind in ("secrets", "configs") for item in get(host, f"/{kind}")}
+    found |= {item["ID"]: (item["Spec"], item["Endpoint"]) for item in get(host, "/services")}
+    overlays = [item for item in get(host, "/networks") if item["Driver"] == "overlay"]
+    found |= {item["Id"]: [item[key] for key in ("Name", "IPAM", "Attachable", "Labels")] for item in overlays}
+    swarm = get(host, "/swarm")
+    return found | {"swarm": [swarm[key] for key in ("ID", "Spec", "JoinTokens", "TLSInfo")]}
+
+
+def settings(site: Site) -> dict[str, Any]:
+    """The nodes' specs, the unlock key and the hosts' files without their comments."""
+    found = {node["ID"]: node["Spec"] for node in get(site.first, "/nodes")}
+    files = "grep --no-filename --invert-match '^#' /etc/swarm-agent/agent.toml /etc/docker/daemon.json"
+    return found | {host.name: host.exec(files).out for host in site.lab} | get(site.first, "/swarm/unlockkey")
+
+
+def versions(lab: Lab) -> set[str]:
+    return {host.exec("basename $(readlink /opt/swarm-agent/current)").out for host in lab}
+
+
+def processes(lab: Lab) -> list[str]:
+    return [host.exec("systemctl show --property MainPID --value swarm-agent").out for host in lab]
+
+
+def check_worker(site: Site) -> None:
+    """The task of `worker` has its secret and config, and reaches another service by name."""
+    [task] = eventually(lambda: running(site.first, "worker"), timeout=120)
+    script = "cat /run/secrets/key /settings && wget -q -O /dev/null http://api/"
+    eventually(lambda: site.first.docker("exec", task["id"], "sh", "-c", script).out == "s3cretcolour=blue")
+
+
+@pytest.fixture(scope="module", params=STARTS)
+def site(request: pytest.FixtureRequest, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    """The release's cluster and backup. host3 goes back to the release from this checkout's agent."""
+    commit, managers = request.param
+    site = Site(lab, Checkout.of(commit, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
+    (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release, managers)))
+    (site.folder / "key").write_text("a passphrase")
+    outside(with_agents(lab))
+    try:
+        play("playbooks/reset.yml", "--limit", "host1,host2", "-e", "swarm_reset_confirm=yes")
+        assert site.first.exec(f"ls -d /etc/systemd/system/swarm-agent* {SOCKET}", check=False).out == ""
+        site.old("site.yml")
+        site.old("playbooks/services.yml", *site.extra(**DECLARED))
+        site.old("playbooks/backup.yml", *site.backup)
+        [site.version], site.objects = versions(lab), declared(site.first)
+        yield site
+    finally:
+        clean_up(site)
+
+
+def clean_up(site: Site) -> None:
+    """Leave the hosts in no cluster, with this checkout's agent and no settings."""
+    for host in site.lab:
+        host.engine("rm --force plain", check=False)
+        host.exec(f"docker --host unix://{SOCKET} swarm leave --force", check=False, timeout=120)
+    if any(host.exec("grep --quiet dns_port /etc/swarm-agent/agent.toml", check=False).code != 1 for host in site.lab):
+        play("site.yml", "--skip-tags", "cluster")
+    outside(site.lab)
+
+
+@pytest.mark.release
+def test_an_upgraded_host_can_go_back_while_others_are_old(site):
+    before = containers(site.lab)
+    site.new("site.yml", "--limit", "host3", "--tags", "agent")
+    assert len(versions(site.lab)) == 2
+    archive = site.extra(agent_archive=f".cache/{site.version}.tar.gz")
+    site.new("playbooks/upgrade.yml", *archive)
+    assert versions(site.lab) == {site.version} and containers(site.lab) == before
+
+
+def test_the_upgrade_loses_no_request_no_container_and_no_setting(site):
+    lab, second = site.lab, site.lab.host("host2")
+    second.docker("run --detach --name plain --network back alpine sleep 1d")
+    for host in lab:
+        eventually(lambda host=host: http(host, PORT))
+    before, kept = containers(lab), settings(site)
+    assert len(before) == 7 and kept["UnlockKey"] and "dns_port = 7954" in kept["host3"]
+
+    with Load(lab, PORT) as load:
+        done = site.new("playbooks/upgrade.yml", "-vvv", "--diff")
+        eventually(lambda: get(site.first, "/swarm-agent/v1/level")["Cluster"] == levels.CURRENT)
+        check_worker(site)
+
+    assert load.failures == [], f"of {load.asked}"
+    assert containers(lab) == before
+    assert (declared(site.first), settings(site)) == (site.objects, kept)
+    assert len(versions(lab) - {site.version}) == 1 and done.changed == {host.name: 1 for host in lab}
+    assert kept["UnlockKey"] not in done.stdout
+    for host in lab:
+        assert kept["UnlockKey"] not in host.exec("journalctl --no-pager").out
+        assert host.exec("systemctl is-active swarm-agent.socket").out == "active"
+    eventually(lambda: second.engine("exec plain wget -q -O - http://api/").out)
+    second.docker("rm --force plain")
+
+
+def test_the_same_command_lines_then_change_nothing(site):
+    assert set(site.new("playbooks/upgrade.yml").changed.values()) == {0}
+    again = site.new("playbooks/services.yml", "--diff", *site.extra(**DECLARED))
+    assert set(again.changed.values()) == {0}, again.stdout
+
+
+def test_the_release_is_now_too_old_to_install(site):
+    before = versions(site.lab), processes(site.lab)
+    refused = site.new("site.yml", *site.extra(agent_archive=f".cache/{site.version}.tar.gz"), check=False)
+    assert refused.returncode != 0 and f"but the cluster has level {levels.CURRENT}" in " ".join(refused.stdout.split())
+    assert set(refused.changed.values()) == {0} and (versions(site.lab), processes(site.lab)) == before
+
+
+@pytest.mark.release
+def test_locked_managers_need_the_key(site):
+    key = get(site.first, "/swarm/unlockkey")["UnlockKey"]
+    managers = [site.lab.host(node["Hostname"]) for node in nodes(site.first) if node["ManagerStatus"]]
+    for host in managers[-2:]:
+        host.exec("systemctl restart swarm-agent", timeout=120)
+    if len(managers) == 3:  # the first one runs, but has no quorum
+        before = processes(site.lab)
+        refused = site.new("site.yml", "--limit", "host1", *site.extra(agent_settings={}), check=False)
+        assert "a restart would lock this manager" in " ".join(refused.stdout.split()), refused.stdout
+        assert set(refused.changed.values()) == {0} and processes(site.lab) == before
+    done = site.new("site.yml", "-vvv", "-e", f"swarm_unlock_key={key}")
+    assert key not in done.stdout
+    assert {get(host, "/info")["Swarm"]["LocalNodeState"] for host in managers} == {"active"}
+
+
+def test_the_backup_of_the_release_is_restored(site):
+    outside(site.lab)
+    site.new("playbooks/restore.yml", *site.backup)
+    assert declared(site.first) == site.objects
+    # Other settings make site.yml restart the restored manager, which has autolock.
+    before = processes(site.lab)
+    site.new("site.yml", *site.extra(agent_settings={}))
+    assert set(processes(site.lab)).isdisjoint(before)
+    check_worker(site)
+    for host in site.lab:
+        eventually(lambda host=host: http(host, PORT), timeout=120)

@@ -23,10 +23,12 @@ from swarm_agent.identity.addresses import Resolved
 from swarm_agent.identity.state import state_at
 from swarm_agent.management.management_client import request_admission
 from swarm_agent.model.objects import NodeDescription, Task, TaskStatus
-from swarm_agent.model.session import Assignments, DataPath, FromNode, ManagerPeer, TaskStatusUpdate
+from swarm_agent.model.session import Assignments, DataPath, FromNode, ManagerPeer, TaskStatusUpdate, ToNode
 from swarm_agent.model.specs import Platform, Resources
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.node.description import AGENT
+from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
 from swarm_agent.pki import tls
 
@@ -51,6 +53,7 @@ class Worker:
     def __init__(self, name: str) -> None:
         self._name = name
         self._said: dict[str, TaskState] = {}
+        self._news = NodeNews()
         self.session: Session | None = None
 
     async def join(self, token: str) -> None:
@@ -60,20 +63,20 @@ class Worker:
             hostname=self._name,
             platform=Platform(architecture="x86_64", os="linux"),
             resources=Resources(nano_cpus=64 * 10**9, memory_bytes=256 * 2**30),
+            agent=AGENT,
         )
         where = Resolved("127.0.0.1", 2377, "127.0.0.1", 2377, "127.0.0.1")
         node = SimpleNamespace(
             state=state_at(where, certificate.identity, ManagerPeer("", leader)),
             certificates=SimpleNamespace(client_context=lambda: context),
-            description=description,
-            data_plane=SimpleNamespace(
-                data_path=DataPath("127.0.0.1"), address_of=lambda node_id: "", liveness=lambda node_id: None
-            ),
             leader_by_raft=lambda: "",
-            welcome=lambda message: None,
-            assign=self._assigned,
+            process=self._name,
         )
-        self.session = Session(node, random.Random(self._name))
+        plane = SimpleNamespace(
+            data_path=DataPath("127.0.0.1"), address_of=lambda node_id: "", liveness=lambda node_id: None
+        )
+        describer = SimpleNamespace(description=description, host_uses=[])
+        self.session = Session(node, plane, describer, self._news, self._receive, random.Random(self._name))
         self._running = asyncio.create_task(self.session.run())
         await self.session.connected.wait()
 
@@ -81,7 +84,9 @@ class Worker:
         assert self.session is not None
         self.session.dead = True
 
-    def _assigned(self, message: Assignments) -> None:
+    def _receive(self, message: ToNode, sender: str) -> None:
+        if not isinstance(message, Assignments):
+            return
         for task in message.tasks:
             if task.desired_state.is_terminal:
                 self._say(task.id, TaskState.SHUTDOWN)
@@ -100,8 +105,7 @@ class Worker:
         if before is None or before.rank < state.rank:
             self._said[task_id] = state
             status = TaskStatus(timestamp=rfc3339(time.time_ns()), state=state, message=str(state))
-            assert self.session is not None
-            self.session.report([TaskStatusUpdate(task_id, status)])
+            self._news.report([TaskStatusUpdate(task_id, status)])
 
 
 async def main() -> None:

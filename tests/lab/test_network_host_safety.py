@@ -99,7 +99,8 @@ def test_a_lower_mtu_reaches_existing_networks_and_their_containers(bed: Bed) ->
             (bed.prefix + name, "eth0"),
             *((bed.containers[name].namespace, one) for one in ("swb-net1", "swv-net1")),
         ]
-        return [run(f"ip -n {namespace} -o link show {link}").split()[4] for namespace, link in links]
+        # A VXLAN link is missing while it is replaced. `eventually` takes the IndexError for "not yet".
+        return [run(f"ip -n {namespace} -o link show {link}", check=False).split()[4] for namespace, link in links]
 
     source = bed.container(bed.hosts[0], "d1", 61, ["net1"])
     bed.container(bed.hosts[1], "d2", 62, ["net1"])

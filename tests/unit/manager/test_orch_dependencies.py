@@ -229,6 +229,19 @@ async def test_a_stack_may_update_the_job_after_the_service(w):
 
 
 @simulated
+async def test_the_run_of_a_deployment_just_before_does_not_count_for_the_next_one(w):
+    job = await w.create("exits:1", name="shop_migrate", mode=JOB, template=ONCE, labels={STACK: "shop"})
+    web = await w.create("good", 3, labels=needs("migrate:completed", "shop"))
+    await w.until(lambda: len(w.running(web)) == 3, 5)
+    before = ids(w, web)
+    await w.set_image(web, "good:2")
+    await asyncio.sleep(1)
+    await w.set_image(job, "dies:1")
+    await updated(w, web, "paused")
+    assert ids(w, web) == before
+
+
+@simulated
 async def test_a_stack_service_that_changes_alone_waits_only_for_the_grace_period(w):
     job, web = await migrated(w, stack="shop")
     await w.set_image(web, "good:2")

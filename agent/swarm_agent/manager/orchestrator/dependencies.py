@@ -23,7 +23,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.store.view import Reader
 
 from .attempts import should_restart
-from .tasks import SlotKey, age_order, by_slot, changed_ns, is_dirty, iteration_of, may_run_on
+from .tasks import SlotKey, age_order, by_slot, changed_ns, created_ns, is_dirty, iteration_of, may_run_on
 
 DEPLOY_GRACE = 10 * SECOND
 """`docker stack deploy` updates a stack's services one by one, in random order. So a changed service gives the jobs of
@@ -139,7 +139,9 @@ class Gate:
             return wait
         if wait is not None:
             return replace(wait, failed=False, until=changed + DEPLOY_GRACE)
-        if max(map(changed_ns, run)) >= changed - DEPLOY_GRACE:
+        # If the running version started after this run, the run belongs to an earlier deployment, however recent.
+        earlier = max((changed_ns(task) for task in self._tasks if _passed(task) and is_live(task)), default=0)
+        if min(map(created_ns, run)) > earlier and max(map(changed_ns, run)) >= changed - DEPLOY_GRACE:
             return None  # the run belongs to this deployment
         return Wait(f"a new run of job {name}", f"at most {DEPLOY_GRACE // SECOND} s", until=changed + DEPLOY_GRACE)
 

@@ -18,8 +18,9 @@ UV     := 0.13.15
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
 IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
-# Overloaded hosts can lose requests, so the load test runs alone.
+# Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
+UPGRADE := tests/operations/test_upgrade_from_release.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
 
@@ -94,8 +95,8 @@ lane-journeys:
 	$(AS_ROOT) tests/lab/lab down
 
 lane-lab: hosts
-	$(IN_LABS) --suite deep --ignore $(LOAD)
-	$(PYTEST) $(LOAD)
+	$(IN_LABS) --suite deep --ignore $(LOAD) --ignore $(UPGRADE)
+	$(PYTEST) --suite deep $(LOAD) $(UPGRADE)
 	tests/lab/lab down
 
 # Nothing in this lane depends on timing, so it takes the processor time that the labs leave.
@@ -103,7 +104,8 @@ lane-static:
 	nice -n 19 $(MAKE) lint-ansible
 
 lane-release: hosts
-	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py
+	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE)
+	$(PYTEST) $(UPGRADE)
 
 lane-oldest: test-oldest
 	tests/lab/lab down
@@ -218,6 +220,9 @@ bench-profile: $(VENV)/.made ## where the agent's processor time goes, into docs
 
 bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrade under load take, as in docs/benchmarks/components.md
 	$(BIN)/python -m tests.bench.playbooks
+
+bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
+	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
 
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images

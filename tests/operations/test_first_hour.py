@@ -64,6 +64,7 @@ class Operator:
         program = str(ROOT / ".venv" / "bin" / "ansible-playbook")
         environment: dict[str, Any] = {name: value for name, value in os.environ.items() if "ANSIBLE" not in name}
         environment |= {"ANSIBLE_COLLECTIONS_PATH": str(self.folder), "PIP_NO_INDEX": "1", "HOME": str(self.folder)}
+        environment["ANSIBLE_SSH_CONTROL_PATH_DIR"] = str(Path.home() / ".ansible" / "cp")  # sockets need a short path
         done = subprocess.run(
             [program, "-i", "hosts.json", f"swarm.cluster.{name}", *options],
             cwd=self.folder, env=environment, capture_output=True, text=True, timeout=900,

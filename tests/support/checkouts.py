@@ -51,7 +51,7 @@ class Checkout:
             stderr=subprocess.STDOUT, text=True, timeout=PATIENCE, check=False,
         )  # fmt: skip
         recap = re.findall(r"^(\S+) +: ok=\d+ +changed=(\d+)", done.stdout, re.MULTILINE)
-        changed = {host: int(count) for host, count in recap}
+        changed = {host: int(count) for host, count in recap if host != "localhost"}
         played = Played(done.returncode, done.stdout, time.monotonic() - begun, changed, {}, arguments)
         PLAYED.append(played)
         assert not check or done.returncode == 0, f"$ ansible-playbook {' '.join(arguments)}\n{done.stdout[-8000:]}"

@@ -157,7 +157,8 @@ def test_from_the_tarball_to_an_upgrade(operator: Operator, tmp_path: Path) -> N
     del before["host1"]
     operator.managers.append("host4")
     operator.workers += ["host5", "host6"]
-    operator.play("add_nodes", code=UNREACHABLE)
+    added = operator.play("add_nodes", code=UNREACHABLE)
+    assert len(nodes(second)) == 6, added
     operator.play("remove_node", "-e", "swarm_node=host1")
     operator.managers.remove("host1")
     assert {node["Hostname"]: node["ManagerStatus"] != "" for node in nodes(second)} == {

@@ -2,6 +2,7 @@
 
 import json
 import tarfile
+from pathlib import Path
 
 import pytest
 from ansible.errors import AnsibleFilterError
@@ -57,3 +58,9 @@ def test_a_damaged_archive_is_named(tmp_path):
     (tmp_path / "broken.tar.gz").write_text("no archive")
     with pytest.raises(AnsibleFilterError, match=r"cannot read the agent's archive .*broken\.tar\.gz"):
         level_refusal({"member": {"feature_level": 3}}, str(tmp_path / "broken.tar.gz"))
+
+
+def test_the_level_of_the_tarball_is_that_of_its_archives(tmp_path):
+    built = Path(archive(tmp_path, levels.CURRENT))
+    (tmp_path / "archives.json").write_text(json.dumps({"3.13/x86_64": {"archive": built.name, "sha256": ""}}))
+    assert level_refusal({"member": {"feature_level": levels.CURRENT}}, str(tmp_path)) == ""

@@ -16,11 +16,15 @@ LEVELS = "swarm_agent/model/levels.py"
 """Has the line `CURRENT = N`, from release 0.5 on."""
 SIGNATURES = "swarm_agent/pki/row_signatures.py"
 """Exists from release 0.4 on."""
+SHIPPED = "archives.json"
+"""The collection's tarball has this list of built agents instead of the sources. All have the same level."""
 V0_3, V0_4 = 1, 2
 
 
 def of_agent(path: str) -> int:
     """The level of an agent's archive, or of the folder that holds its package. Raises OSError and TarError."""
+    if shipped := _text(os.path.join(path, SHIPPED)):
+        return of_agent(os.path.join(path, next(iter(json.loads(shipped).values()))["archive"]))
     if os.path.isdir(path):
         present = [name for name in (LEVELS, SIGNATURES) if os.path.exists(os.path.join(path, name))]
         return _level({name: _text(os.path.join(path, name)) for name in present})

@@ -15,6 +15,7 @@ CHURN_MINUTES ?= 60
 BEFORE ?= HEAD~1
 FUZZ_SECONDS ?= 120
 UV     := 0.13.15
+INVENTORY = inventories/lab$(if $(LAB_NAME),-$(LAB_NAME)).yml
 PYTEST := $(BIN)/pytest -q
 # Each process that needs hosts makes a lab of its own, and takes whole files, because their tests share a cluster.
 IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
@@ -43,9 +44,9 @@ $(VENV)/.made: pyproject.toml agent/pyproject.toml
 ##@ A cluster on this machine
 
 up: hosts ## three hosts on this machine, a cluster on them, a demo service on every host's port 8080
-	$(BIN)/ansible-playbook -i inventories/lab.yml site.yml
+	$(BIN)/ansible-playbook -i $(INVENTORY) site.yml
 	tests/lab/lab images
-	$(BIN)/ansible-playbook -i inventories/lab.yml playbooks/demo.yml
+	$(BIN)/ansible-playbook -i $(INVENTORY) playbooks/demo.yml
 
 hosts: $(VENV)/.made ## only the bare hosts of `up`, and this machine's engine
 	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE)

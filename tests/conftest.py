@@ -11,8 +11,9 @@ import pytest
 from tests.suites import SUITES, suite_of
 
 FIRST = (
-    "first_hour", "verbs", "lab", "site", "beyond", "linearizability", "pki", "tutorial", "community_docker",
-    "released_clients", "managers", "netcheck", "hostile_member", "failures", "moving",
+    "first_hour", "verbs", "lab", "site", "deploy", "beyond", "linearizability", "pki", "tutorial", "community_docker",
+    "real_stack", "repairs", "pip_install", "released_clients", "managers",
+    "netcheck", "hostile_member", "failures", "moving",
 )  # fmt: skip
 """Modules with hosts that take minutes. They start first, so that parallel labs finish at about the same time."""
 

@@ -94,8 +94,9 @@ def test_an_archive_without_bytecode_is_compiled_on_install(tmp_path: Path, monk
 def test_the_archive_contains_the_licences_of_the_agent_and_its_web_page(archive: Path) -> None:
     with tarfile.open(archive) as tar:
         own = {member.name: member for member in tar if member.name.startswith("swarm_agent")}
+        [licence] = [name for name in own if name.endswith(".dist-info/licenses/LICENSE")]
         for name, text in [
-            ("swarm_agent-0.dist-info/licenses/LICENSE", b"Apache License"),
+            (licence, b"Apache License"),
             ("swarm_agent/gateway/static/app.js", b"Permission is hereby granted"),
             ("swarm_agent/gateway/static/terminal.js", b"Permission is hereby granted"),
         ]:

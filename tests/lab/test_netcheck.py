@@ -10,7 +10,7 @@ import pytest
 from tests.support.labkit import Host, Lab
 from tests.support.playbooks import play
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]  # playbooks are slow beside three other labs
 
 PLAYBOOK = "playbooks/netcheck.yml"
 # Hosts start within moments of each other, on a busy machine within seconds.

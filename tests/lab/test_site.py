@@ -13,7 +13,7 @@ from tests.support.labkit import Lab, run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]  # playbooks are slow beside three other labs
 
 
 @pytest.fixture(scope="module")

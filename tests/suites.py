@@ -26,6 +26,9 @@ ROWS = (
     ("tests/engines/*", "release"),
     ("tests/operations/test_engine_upgrade.py", "release"),
     ("tests/lab/test_lab.py", "release"),
+    # These install Node.js and several clients.
+    ("tests/compat/test_released_clients.py", "release"),
+    ("tests/compat/test_page_build.py", "release"),
     # Unit tests that run whole playbooks or build packages.
     ("tests/unit/playbooks/*", "test"),
     ("tests/unit/collection/test_agent_archive.py", "test"),

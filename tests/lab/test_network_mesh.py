@@ -477,8 +477,9 @@ def test_a_stopping_task_leaves_no_closed_connections_for_the_engine_to_delete(b
     command = ["ip", "netns", "exec", bed.client, sys.executable, "-uc", hold]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
         assert client.stdout and client.stdout.readline()
-        call(bed, bed.client, host.address, count=3)
-        assert eventually(lambda: tracked() == ["ESTABLISHED", *["TIME_WAIT"] * 3])
+        call(bed, bed.client, host.address, count=5)
+        # Now and then the kernel ends a connection with a reset. Its entry is then in CLOSE, and expires in 10 s.
+        assert eventually(lambda: set(tracked()) - {"CLOSE"} == {"ESTABLISHED", "TIME_WAIT"})
         bed.rows[:] = [("h2", bed.row("c7", 77, active=False))]
         bed.update()
         assert tracked() == ["ESTABLISHED"]

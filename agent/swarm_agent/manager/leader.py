@@ -19,6 +19,7 @@ from swarm_agent.store.store import Store
 from .allocator.core import Allocator
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
+from .feeds import Feed
 from .gossip_keys import GossipKeys
 from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
@@ -34,6 +35,9 @@ log = logging.getLogger(__name__)
 
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
+
+FEEDS: list[Feed] = []
+"""What the hosts get besides Welcome and Assignments."""
 
 
 class Leader:
@@ -56,7 +60,7 @@ class Leader:
         keys_settled: KeysSettled = lambda keys, nodes: False,
     ) -> None:
         self._store, self._raft = store, raft
-        self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
+        self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             Orchestrator(store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected),

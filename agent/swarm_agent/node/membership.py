@@ -154,6 +154,8 @@ class Membership:
                 self.workload.images.order(message.reference)
             case NotWelcome(clone=True):
                 self._give_up_identity()
+            case _ if handle := self.workload.handlers.get(type(message)):
+                handle(message)
 
     def _welcome(self, message: Welcome) -> None:
         self.workload.welcome(message)

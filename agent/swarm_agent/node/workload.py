@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.container_names import configure_task
@@ -62,6 +62,7 @@ class Workload:
             agent_socket=settings.socket,
         )
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
+        self.handlers: dict[type[Any], Callable[[Any], None]] = {}  # for the messages of manager/feeds.py
         self.started = False
         self._leaving = False
         self._parts = AsyncExitStack()

@@ -80,6 +80,11 @@ def test_the_module_reference_is_current() -> None:
     assert done.returncode == 0, "write it anew: make reference"
 
 
+def test_the_references_of_commands_and_settings_are_current() -> None:
+    done = subprocess.run([sys.executable, str(ROOT / "docs" / "commands.py"), "--check"], check=False)
+    assert done.returncode == 0, "write them anew: make reference"
+
+
 def test_the_table_of_clients_lists_the_tested_versions() -> None:
     text = (ROOT / "docs" / "guide" / "compatibility.md").read_text()
     table = text.partition("| Client | Version |\n| --- | --- |\n")[2].partition("\n\n")[0]

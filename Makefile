@@ -183,12 +183,13 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 
 ##@ Generated files and packages
 
-reference: $(VENV)/.made ## regenerate the references of modules, variables, limits, compose keys and supported versions
+reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, compose keys and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py
 	$(BIN)/python docs/limits.py
 	$(BIN)/python docs/compose_keys.py
+	$(BIN)/python docs/commands.py
 
 engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
 	$(BIN)/python -m tests.engines.matrix

@@ -7,7 +7,9 @@ import { ago, counted, duration, local, shortImage } from "./format";
 import { type Line, followLogs, merged } from "./logs";
 import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
+import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
+import { OwnVolumes } from "./volumes";
 
 type Props = PageProps & { service: Service };
 
@@ -18,6 +20,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
   ]);
   const [shell, setShell] = useState<Task>();
   const problem = cluster.summary.problems.find((one) => one.id === service.id);
+  const volumes = Object.values(cluster.volumes).filter((volume) => volume.services.includes(service.id));
   const job = service.mode.endsWith("job");
   const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
   return (
@@ -44,6 +47,8 @@ export function ServicePage({ cluster, now, act, service }: Props) {
         )}
       </header>
       <Deployment detail={detail} service={service} act={act} now={now} />
+      <OwnRoutes service={service} cluster={cluster} now={now} />
+      <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <div>
           <Section title="Tasks">

@@ -7,7 +7,7 @@ The *generation* rises whenever the data gets a new home (move, restore, adoptio
 id and generation outside the data. The scheduler writes both into `Task.claims`, and the worker starts a task only if
 an open marker matches each claim and the engine has the volume.
 
-A host gets its complete `Orders` and sends its complete `Report`, which the leader stores as `HostVolumes`. A host
+A host gets its complete `VolumeOrders` and sends its complete `VolumeReport`, which the leader stores as `HostVolumes`. A host
 leaves alone whatever its orders do not name, so a leader with an outdated store destroys nothing.
 
 Paths are below /swarm-agent/v1/:
@@ -31,7 +31,9 @@ import re
 from collections.abc import Mapping
 from typing import ClassVar
 
+from . import levels
 from .base import Object, always
+from .message import SessionMessage
 from .objects import Stored, Task
 from .specs import Mount, ServiceSpec, TaskSpec
 from .times import SECOND
@@ -92,6 +94,8 @@ def name_of(mount: Mount, service: str, slot: int) -> str:
 
 def mounts_of(task: Task) -> dict[str, Mount]:
     """The task's volumes that can be managed, by name. Of two mounts of one volume, a writable one counts."""
+    if task.spec.container_spec is None or not task.spec.container_spec.mounts:
+        return {}
     mounts = sorted(local_mounts(task.spec), key=lambda mount: not mount.read_only)
     return {name: mount for mount in mounts if (name := name_of(mount, task.service_name, task.slot))}
 
@@ -147,40 +151,42 @@ class SetAside(Object, frozen=True):
     changed_at: str = ""
 
 
-class Phase(enum.StrEnum):
+class MovePhase(enum.StrEnum):
     """The steps of a move. The commit follows the last one."""
 
-    PREPARE = "prepare"  # the source measures the volume and lets the target read it
+    PREPARE = "prepare"  # the source measures the volume and checks that it can send it
     COPY = "copy"  # the target checks its free space and copies, while the tasks run
     STOP = "stop"  # the tasks stop; the source seals the volume as soon as no container uses it
     FINISH = "finish"  # the target copies the rest, verifies all of it and syncs its disk
 
 
-class Progress(Object, frozen=True):
-    """A host's part in the move of one volume. `done` is the last phase that it has completed: PREPARE or STOP on the
-    source, COPY or FINISH on the target. A host that restarts may report less and repeat the work."""
+class MoveProgress(Object, frozen=True):
+    """A host's part in the move of one volume. `done` is the last phase that it knows to be complete. The leader
+    believes PREPARE and STOP only from the source, and FINISH only from the target. A host that restarts may report
+    less and repeat the work."""
 
     name: str
     move_id: str
-    done: Phase | None = None
-    bytes: int = 0  # the source: the volume's size; the target: copied so far
+    done: MovePhase | None = None
+    size: int = 0  # the volume's, from the source
+    copied: int = 0  # bytes so far, from either side
     error: str = ""  # the leader aborts the move
 
 
-class Report(Object, frozen=True):
+class VolumeReport(SessionMessage, frozen=True, tag="volume-report"):
     """A host's complete state. It sends one after the first orders of each session, and then on each change. The leader
     writes each change to raft, so progress changes at most once a second, and sizes far less often."""
 
     volumes: list[Found] = []
     set_aside: list[SetAside] = []
-    moves: list[Progress] = []
+    moves: list[MoveProgress] = []
     surveyed: list[str] = []  # ids of the ordered surveys that `volumes` answers
 
 
 # --- what a host is told ---------------------------------------------------------------------------------------------
 
 
-class Origin(enum.StrEnum):
+class DataOrigin(enum.StrEnum):
     """Where the owner gets the data of a generation that is higher than its marker's."""
 
     NONE = ""  # it had them before, so it must never create them
@@ -188,6 +194,7 @@ class Origin(enum.StrEnum):
     ADOPT = "adopt"  # the engine's volume, which must exist
     EMPTY = "empty"  # a new volume; an existing one is set aside
     COPY = "copy"  # the staging folder or set-aside copy `copy_id`; an existing volume is set aside
+    RESTORE = "restore"  # like COPY, but `copy_id` is the folder of a restore job (backups.py)
 
 
 class Own(Object, frozen=True):
@@ -200,14 +207,14 @@ class Own(Object, frozen=True):
     name: str
     id: str
     generation: int
-    origin: Origin = Origin.NONE
+    origin: DataOrigin = DataOrigin.NONE
     copy_id: str = ""
     reopen: str = ""
     labels: dict[str, str] = {}  # for an engine volume that the host creates
 
 
 class Transfer(Object, frozen=True):
-    """One side of a move. The target connects to the source, which serves only the peer that its order names.
+    """One side of a move. Each side talks only to the peer that its order names.
 
     The target copies into the staging folder `copy_id`. It deletes a move's folder when neither a `Transfer` nor an
     `Own` names it.
@@ -218,7 +225,7 @@ class Transfer(Object, frozen=True):
     generation: int  # the source's
     move_id: str
     copy_id: str
-    phase: Phase
+    phase: MovePhase
     peer_id: str
     peer_hostname: str
     peer_address: str
@@ -248,7 +255,7 @@ class Survey(Object, frozen=True):
     name: str
 
 
-class Orders(Object, frozen=True):
+class VolumeOrders(SessionMessage, frozen=True, tag="volume-orders"):
     """A host's complete wanted state. The source of a move has both an `Own` and a `Transfer`."""
 
     own: list[Own] = []
@@ -258,11 +265,15 @@ class Orders(Object, frozen=True):
     discard: list[str] = []  # ids of set-aside copies to delete
     surveys: list[Survey] = []
 
+    @property
+    def needs(self) -> int:
+        return levels.V0_5
+
 
 # --- stored objects --------------------------------------------------------------------------------------------------
 
 
-class State(enum.StrEnum):
+class VolumeState(enum.StrEnum):
     SEARCHING = "searching"  # the hosts look for a volume of this name
     AMBIGUOUS = "ambiguous"  # a user must choose among several copies
     EXTERNAL = "external"  # the hosts define it with a driver or options, so the cluster leaves it alone
@@ -272,13 +283,13 @@ class State(enum.StrEnum):
     RELEASING = "releasing"
 
 
-class Move(Object, frozen=True):
+class VolumeMove(Object, frozen=True):
     """A move. Volumes that must stay together have the same id and phase, and are committed in one transaction."""
 
     id: str
     source: str  # node ids
     target: str
-    phase: Phase
+    phase: MovePhase
     started_at: str
     phase_at: str
     drain: bool = False  # a drain started it
@@ -301,16 +312,16 @@ class Volume(Stored, frozen=True):
     KIND: ClassVar[str] = "volume"
 
     name: str = ""
-    state: State = State.SEARCHING
+    state: VolumeState = VolumeState.SEARCHING
     node_id: str = ""  # the owner; it stays when the node is removed
     hostname: str = ""  # the owner's, for messages after its removal
     generation: int = 0
-    origin: Origin = Origin.NONE  # while ARRIVING
+    origin: DataOrigin = DataOrigin.NONE  # while ARRIVING
     copy_id: str = ""
     labels: dict[str, str] = {}  # of the engine's volume
     survey: str = ""  # while SEARCHING or AMBIGUOUS
-    move: Move | None = None
-    last_move: Move | None = None
+    move: VolumeMove | None = None
+    last_move: VolumeMove | None = None
     reopen: str = ""  # the last move that was aborted after the source was told to seal
     old_copies: list[OldCopy] = []
     hold: str = ""  # why no task may start, if the state and the move do not say it
@@ -319,8 +330,8 @@ class Volume(Stored, frozen=True):
     @property
     def is_usable(self) -> bool:
         """Whether tasks may start on the owner."""
-        closed = self.move is not None and self.move.phase in (Phase.STOP, Phase.FINISH)
-        return self.state is State.READY and not closed and not self.hold
+        closed = self.move is not None and self.move.phase in (MovePhase.STOP, MovePhase.FINISH)
+        return self.state is VolumeState.READY and not closed and not self.hold
 
 
 class HostVolumes(Stored, frozen=True):
@@ -328,7 +339,7 @@ class HostVolumes(Stored, frozen=True):
 
     KIND: ClassVar[str] = "host volumes"
 
-    report: Report = always(Report)
+    report: VolumeReport = always(VolumeReport)
 
 
 # --- the API ---------------------------------------------------------------------------------------------------------
@@ -362,7 +373,7 @@ class MoveInfo(Object, frozen=True):
 
 
 class VolumeInfo(Object, frozen=True):
-    """`state` is a `State`, "moving", "unavailable" (the owner is down or was removed) or "missing" (its data has
+    """`state` is a `VolumeState`, "moving", "unavailable" (the owner is down or was removed) or "missing" (its data has
     vanished). `problem` is for display, and is set only if a user should act."""
 
     id: str = always(str)

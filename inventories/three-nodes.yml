@@ -13,6 +13,7 @@ all:
     # swarm_agent_settings: {}
     # swarm_agent_page: ""
     # swarm_agent_archive: ""
+    # swarm_agent_tools: ["rsync", "restic", "ssh"]
     # swarm_unlock_key: ""
     # swarm_certificates_root_cert: ""
     # swarm_certificates_root_key: ""

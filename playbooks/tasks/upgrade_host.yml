@@ -35,7 +35,7 @@
   register: upgrade_drained
   when:
     - swarm_upgrade_drain | bool
-    - (agent_run.actions + upgrade_engine.actions | default([])) | length > 0
+    - (agent_run.actions | reject('match', 'installed the program') | list + upgrade_engine.actions | default([])) | length > 0
     - upgrade_before.nodes[0].Spec.Availability == 'active'
 
 - name: Upgrade the engine

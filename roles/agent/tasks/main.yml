@@ -34,6 +34,8 @@
     page_unit: "{{ agent_page_unit if swarm_agent_page else '' }}"
     context: "{{ swarm_engine_context }}"
     engine_root: "{{ swarm_engine_daemon_options['data-root'] | default(ansible_facts['swarm_host']['engine_root']) }}"
+    backup_folders: "{{ swarm_backup_folders }}"
+    tools: "{{ swarm_agent_tools }}"
     state_dir: "{{ swarm_certificates_state_dir | default(omit, true) }}"
     unlock_key: "{{ swarm_unlock_key | default(omit, true) }}"
     defer_restart: "{{ agent_defer_restart | default(false) }}"

@@ -44,13 +44,20 @@ agent_unit: |
   # sets the owners of secret files, and listens on port 53.
   CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SYS_ADMIN CAP_SYS_PTRACE
   CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE
+  # rsync and restic copy volumes with their setuid bits, file capabilities and device files.
+  CapabilityBoundingSet=CAP_DAC_READ_SEARCH CAP_FSETID CAP_SETFCAP CAP_MKNOD CAP_KILL
+  # The receiving rsync is confined to its folder.
+  CapabilityBoundingSet=CAP_SYS_CHROOT CAP_SETGID
   NoNewPrivileges=yes
   ProtectSystem=strict
   # A drop-in adds the engine's data root and the folders of the settings.
   ReadWritePaths=/run
   ProtectHome=yes
   PrivateTmp=yes
-  PrivateDevices=yes
+  # Device files may be created, but not opened.
+  DevicePolicy=closed
+  DeviceAllow=char-* m
+  DeviceAllow=block-* m
   ProtectClock=yes
   ProtectControlGroups=yes
   ProtectKernelLogs=yes
@@ -60,9 +67,8 @@ agent_unit: |
   RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
   RestrictNamespaces=net
   RestrictRealtime=yes
-  RestrictSUIDSGID=yes
   SystemCallArchitectures=native
-  SystemCallFilter=@system-service setns
+  SystemCallFilter=@system-service setns chroot
   SystemCallErrorNumber=EPERM
 
   [Install]

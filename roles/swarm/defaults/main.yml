@@ -23,6 +23,8 @@ swarm_agent_page: ""
 swarm_agent_archive: >-
   {{ agent_archive if q("ansible.builtin.varnames", "^agent_archive$")
      else "" }}
+swarm_agent_tools: ["rsync", "restic", "ssh"]
+swarm_backup_folders: ["/var/backups", "/mnt"]
 swarm_unlock_key: ""
 swarm_certificates_root_cert: >-
   {{ certificates_root_cert if q("ansible.builtin.varnames", "^certificates_root_cert$")

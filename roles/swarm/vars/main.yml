@@ -65,6 +65,21 @@ swarm_variables:
     description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
+  swarm_agent_tools:
+    description: >-
+      Programs to install for volumes: C(rsync) moves them, C(restic) backs them up, and C(ssh) reaches SFTP servers. A
+      host that cannot get one causes a warning.
+    type: list
+    elements: str
+    choices: [rsync, restic, ssh]
+    default: [rsync, restic, ssh]
+  swarm_backup_folders:
+    description: >-
+      Folders on the hosts below which backups of volumes may be stored. The agent's sandbox keeps other folders
+      read-only. Run C(site.yml) again after you create one.
+    type: list
+    elements: str
+    default: [/var/backups, /mnt]
   swarm_unlock_key:
     description: >-
       Unlock key for managers that are locked or have no quorum. Other managers provide it themselves. Keep it in a vault.

@@ -119,6 +119,22 @@ options:
       - The engine's data root. The agent may write there, even if O(unit) has a sandbox that hides the directory.
     type: path
     version_added: 0.5.0
+  backup_folders:
+    description:
+      - Folders in which the agent may write backups of volumes. A folder that does not exist is left out.
+    type: list
+    elements: path
+    default: []
+    version_added: 0.5.0
+  tools:
+    description:
+      - Programs for moving and backing up volumes, to install if they are missing. If the host cannot get one, the
+        module warns and continues. O(state=absent) does not remove them.
+    type: list
+    elements: str
+    choices: [rsync, restic, ssh]
+    default: []
+    version_added: 0.5.0
 seealso:
   - module: swarm.cluster.swarm_engine
   - module: swarm.cluster.swarm_cluster
@@ -172,7 +188,13 @@ import shutil
 from typing import NamedTuple
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, contexts, feature_level
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    agent_units,
+    autolock,
+    contexts,
+    data_tools,
+    feature_level,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
@@ -308,6 +330,9 @@ class Installation:
         self.config = TextFile(params["config"], settings, 0o600)
         own = [setting(module, name, "") for name in ("state_dir", "run_dir") if name in params["settings"]]
         writable = [folder for folder in (*own, params["engine_root"]) if folder]
+        if params["engine_root"] and os.path.islink(volumes := os.path.join(params["engine_root"], "volumes")):
+            writable.append(volumes)
+        writable += filter(os.path.isdir, params["backup_folders"])
         texts = agent_units.files(
             params["unit"], home.path, socket, setting(module, "socket_group", "docker"), writable
         )
@@ -400,10 +425,10 @@ class Installation:
 
 
 def install(module, job):
-    """Carry out an Installation and exit. Everything that can refuse comes before the first change to the agent."""
+    """Carry out an Installation and return its result. All that can refuse comes before any change to the agent."""
     params, result = module.params, job.result()
     if not result["changed"]:
-        module.exit_json(**result)
+        return result
     if not job.found.installed and not params["remote_archive"] and not module.check_mode:
         # Nothing has changed yet. The action plugin copies the archive and calls again.
         module.exit_json(**{**result, "changed": False, "needs_archive": True})
@@ -417,7 +442,7 @@ def install(module, job):
     if job.plan.restart and job.home.has(job.version):
         job.check_version()
     if module.check_mode:
-        module.exit_json(**result)
+        return result
     # A locked manager is no part of the quorum, and the others may need it for their own restarts.
     if params["defer_restart"] and before != INACTIVE and before[0] != "locked":
         module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
@@ -427,7 +452,7 @@ def install(module, job):
         module.fail_json(msg=str(error))
     wait_for_return(module, job.client, before)
     job.home.prune(params["keep"])
-    module.exit_json(**result)
+    return result
 
 
 def main():
@@ -449,6 +474,8 @@ def main():
             "wait_timeout": {"type": "int", "default": 120},
             "unlock_key": {"type": "str", "no_log": True},
             "engine_root": {"type": "path"},
+            "backup_folders": {"type": "list", "elements": "path", "default": []},
+            "tools": {"type": "list", "elements": "str", "choices": list(data_tools.TOOLS), "default": []},
         },
         required_if=[("state", "present", ("archive", "unit"))],
         supports_check_mode=True,
@@ -467,7 +494,9 @@ def main():
         settings = toml(module.params["settings"])
     except ValueError as error:
         module.fail_json(msg=str(error))
-    install(module, Installation(module, home, units, version, settings))
+    result = install(module, Installation(module, home, units, version, settings))
+    actions = [*result["actions"], *data_tools.ensure(module, module.params["tools"])]
+    module.exit_json(**{**result, "actions": actions, "changed": bool(actions)})
 
 
 if __name__ == "__main__":

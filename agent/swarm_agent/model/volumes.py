@@ -7,8 +7,8 @@ The *generation* rises whenever the data gets a new home (move, restore, adoptio
 id and generation outside the data. The scheduler writes both into `Task.claims`, and the worker starts a task only if
 an open marker matches each claim and the engine has the volume.
 
-A host gets its complete `VolumeOrders` and sends its complete `VolumeReport`, which the leader stores as `HostVolumes`. A host
-leaves alone whatever its orders do not name, so a leader with an outdated store destroys nothing.
+A host gets its complete `VolumeOrders` and sends its complete `VolumeReport`, which the leader stores as
+`HostVolumes`. A host leaves alone whatever its orders do not name, so a leader with an outdated store destroys nothing.
 
 Paths are below /swarm-agent/v1/:
 
@@ -340,6 +340,11 @@ class HostVolumes(Stored, frozen=True):
     KIND: ClassVar[str] = "host volumes"
 
     report: VolumeReport = always(VolumeReport)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        names = [it.name for it in self.report.volumes] + [it.name for it in self.report.set_aside]
+        return tuple(dict.fromkeys(names))
 
 
 # --- the API ---------------------------------------------------------------------------------------------------------

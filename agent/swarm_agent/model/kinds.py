@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
+from .volumes import HostVolumes, Volume, mounts_of
 
 Kind = type[Any]
 
@@ -60,11 +61,26 @@ KINDS: dict[Kind, Traits] = {
     ),
     Service: _named("name conflicts with an existing object: service {} already exists", network_id=_network_ids),
     Task: Traits(
-        indexes={"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)}
+        indexes={
+            "service_id": lambda task: _key(task.service_id),
+            "node_id": lambda task: _key(task.node_id),
+            "volume": lambda task: tuple(mounts_of(task)),
+        }
     ),
     Network: _named("network with name {} already exists"),
     Secret: _named("secret {} already exists"),
     Config: _named("config {} already exists"),
+    Volume: Traits(
+        indexes={
+            "volume": lambda volume: (volume.name,),
+            "node_id": lambda volume: _key(volume.node_id) + _key(volume.move.target if volume.move else ""),
+            "state": lambda volume: (volume.state,),
+        }
+    ),
+    HostVolumes: Traits(
+        indexes={"volume": lambda host: host.names},
+        listed=False,
+    ),
 }
 
 BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in KINDS}

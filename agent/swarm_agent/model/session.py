@@ -16,6 +16,7 @@ from .host_use import HostUse
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
 from .rows import PeerRow
+from .volumes import VolumeOrders, VolumeReport
 
 T = TypeVar("T")
 
@@ -180,8 +181,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders
 
 encode_message = msgspec.msgpack.Encoder().encode
 

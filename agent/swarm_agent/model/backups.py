@@ -15,12 +15,14 @@ The labels hold exact names of secrets, and the service need not mount them. Eac
 own, REPOSITORY/VOLUME. So volumes never wait for each other's locks.
 
 All work is a `Job`: the leader stores it, sends it to one host until that host reports a result, and stores the result.
+Paths are below /swarm-agent/v1/:
 
-    GET  /swarm-agent/v1/volumes/NAME/backups           Backups; the list is as the last job found it
-    POST /swarm-agent/v1/volumes/NAME/backups           BackupRequest → Started       swarmctl volume backup
-    POST /swarm-agent/v1/volumes/NAME/backups/refresh   → Started                     swarmctl volume backups
-    POST /swarm-agent/v1/volumes/NAME/restore           RestoreRequest → Started      swarmctl volume restore
-    GET  /swarm-agent/v1/recovery/NODE?node=TARGET      list[Recovery]                swarmctl volume recover
+    GET    volumes/NAME/backups           Backups; the list is as the last job found it
+    POST   volumes/NAME/backups           BackupRequest → Started       swarmctl volume backup
+    DELETE volumes/NAME/backups           ends the running job          swarmctl volume backup --cancel
+    POST   volumes/NAME/backups/refresh   RefreshRequest → Started      swarmctl volume backups
+    POST   volumes/NAME/restore           RestoreRequest → Started      swarmctl volume restore
+    GET    recovery/NODE?node=TARGET      list[Recovery]                swarmctl volume recover
 
 A client polls the first path until `Outcomes` has its job.
 """
@@ -34,9 +36,11 @@ from typing import Any, ClassVar
 
 import msgspec
 
+from . import levels
 from .base import Object, always
 from .cron import Schedule
 from .extensions import read_duration
+from .message import SessionMessage
 from .objects import Stored
 from .times import SECOND
 
@@ -102,11 +106,11 @@ class Job(Object, frozen=True):
     action: Action = always(lambda: Action.BACKUP)
     node_id: str = always(str)
     started_at: str = always(str)
-    generation: int = 0  # the volume's generation at the start; the job ends if it changes
+    generation: int = 0  # of the volume that it reads or replaces; the job ends if that changes
     step: str = ""  # what the host does now, for display
     may_create: bool = False  # a backup may create the repository
-    service_id: str = ""  # a backup's command runs in a task of this service
-    snapshot: Snapshot | None = None  # what a restore reads; None gives an empty volume
+    container_id: str = ""  # where a backup's command runs
+    snapshot: Snapshot | None = None  # what a restore reads
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data
     recovery: bool = False  # a restore because the owner is lost
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
@@ -123,7 +127,8 @@ class Outcome(Object, frozen=True):
 
 
 class BackupState(Stored, frozen=True):
-    """The backups of one volume, whose id it shares. It outlives the service, so that the data can be restored."""
+    """The backups of one volume, whose id it shares. It outlives the service, so that the data can be restored.
+    Index: "node_id" (of the job)."""
 
     KIND: ClassVar[str] = "volume backup"
 
@@ -132,7 +137,7 @@ class BackupState(Stored, frozen=True):
     # new series, so its backups never displace those of the lost data.
     series: str = ""
     scheduled_to: str = ""  # the schedule is processed up to this time
-    owed_since: str = ""  # the first scheduled time that no good backup has followed yet
+    covered_to: str = ""  # no scheduled backup up to this time is missing
     retry_at: str = ""  # when a failed scheduled backup runs again
     failures: int = 0  # failed backups since the last scheduled time
     job: Job | None = None
@@ -173,7 +178,16 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     parts: list[Part] = []
-    container_id: str = ""  # where a backup's command runs
+
+
+class BackupOrders(SessionMessage, frozen=True, tag="backup-orders"):
+    """All jobs of a host. It ends the others and deletes their folders."""
+
+    orders: list[Order] = []
+
+    @property
+    def needs(self) -> int:
+        return levels.V0_5
 
 
 class PartResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -189,6 +203,10 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     step: str = ""
     results: list[PartResult] = []
+
+
+class BackupReport(SessionMessage, frozen=True, tag="backup-report"):
+    jobs: list[Progress] = []
 
 
 # --- the API ---------------------------------------------------------------------------------------------------------
@@ -223,11 +241,14 @@ class BackupRequest(Object, frozen=True):
     init: bool = False  # create the repository again although it has held backups
 
 
+class RefreshRequest(Object, frozen=True):
+    node: str = ""  # the host that reads the repository; the default is the owner, or any other if it is lost
+
+
 class RestoreRequest(Object, frozen=True):
     snapshot: str = ""  # an id or its beginning; the default is the newest backup
     to: str = ""  # the name of a new volume
     node: str = ""  # where the data goes; the default is the owner
-    empty: bool = False  # no backup: the volume of a lost host starts again without data
     replace_generation: int | None = None  # consent to replace the volume's data, which has this generation
     dry_run: bool = False
 
@@ -239,16 +260,18 @@ class Started(Object, frozen=True):
     volumes: list[str] = always(list)
     hostname: str = always(str)
     snapshot: Snapshot | None = None
+    generation: int = 0
     warnings: list[str] = []
 
 
 class Recovery(Object, frozen=True):
-    """What a recovery would do with one volume of a lost host. `problem` says why it cannot restore the files."""
+    """What a recovery would do with one volume of a lost host. `problem` says why no node can take it."""
 
     volume: str = always(str)
     generation: int = always(int)
     node_id: str = always(str)
     hostname: str = always(str)
+    configured: bool = always(bool)  # it has a repository
     snapshot: Snapshot | None = None
     problem: str = ""
     warnings: list[str] = []

@@ -14,13 +14,15 @@ Managers set that label, not the host, because routers get all private keys.
 The leader sends each router the complete `RouteTable` whenever it changes. The router answers with a `RouterReport`.
 Tasks are not in the table: routers learn them from gossip.
 
-    GET /swarm-agent/v1/routes       RouteList                  swarmctl route ls [NAME]
-    GET /swarm-agent/v1/routes/ca    {"Certificate": PEM}       swarmctl route ca
-    GET /swarm, POST /swarm/update   the cluster's labels       swarmctl route set [SETTING=VALUE…]
+    GET  /swarm-agent/v1/routes              RouteList               swarmctl route ls [NAME]
+    GET  /swarm-agent/v1/routes/ca           {"Certificate": PEM}    swarmctl route ca
+    POST /swarm-agent/v1/routes/NAME/renew                           swarmctl route renew NAME
+    GET  /swarm, POST /swarm/update          the cluster's labels    swarmctl route set [SETTING=VALUE…]
 """
 
 from __future__ import annotations
 
+import enum
 import ipaddress
 import re
 from collections.abc import Callable, Mapping
@@ -28,7 +30,9 @@ from functools import lru_cache
 from typing import Any, ClassVar, TypeVar
 from urllib.parse import urlsplit
 
+from . import levels
 from .base import Object, always
+from .message import SessionMessage
 from .objects import Node, Stored
 
 T = TypeVar("T")
@@ -51,6 +55,7 @@ ACME_EAB_SECRET = "swarm.http.acme.eab_secret"
 CHECK_NAMES = "swarm.http.check_names"
 LOCAL_CA = "swarm.http.local_ca"
 TRUSTED_PROXIES = "swarm.http.trusted_proxies"
+PROXY_PROTOCOL = "swarm.http.proxy_protocol"
 ACCESS_LOG = "swarm.http.access_log"
 
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
@@ -178,6 +183,7 @@ CLUSTER_LABELS: Readers = {
     CHECK_NAMES: ("check_names", _switch),
     LOCAL_CA: ("local_ca", _switch),
     TRUSTED_PROXIES: ("trusted_proxies", _list_of(_read_subnet)),
+    PROXY_PROTOCOL: ("proxy_protocol", _switch),
     ACCESS_LOG: ("access_log", _switch),
 }
 
@@ -257,6 +263,7 @@ class RouterSettings(Object, frozen=True):
     check_names: bool = True  # off for a leader that cannot reach the cluster's public addresses
     local_ca: bool = True  # off: the ACME directory also signs the names in LOCAL_DOMAINS
     trusted_proxies: tuple[str, ...] = ()  # subnets of load balancers whose X-Forwarded-* headers are kept
+    proxy_protocol: bool = False  # those balancers begin each connection with a PROXY header
     access_log: bool = False
 
 
@@ -265,10 +272,37 @@ def settings(labels: Mapping[str, str]) -> RouterSettings:
     return RouterSettings(**parse(labels, CLUSTER_LABELS))
 
 
+def needs_own_certificate(name: str, chosen: RouterSettings) -> str:
+    """Why neither the local CA nor ACME can give a name a certificate; "" if one of them can."""
+    advice = f"put a certificate into a secret and name it in {CERTIFICATE}"
+    if name.startswith("*.") and name.count(".") == 1:
+        return f"clients accept no certificate for {name}; use a wildcard with one more label, such as *.shop{name[1:]}"
+    if chosen.local_ca and is_local(name):
+        return ""
+    if name.startswith("*."):
+        return f"ACME with HTTP-01 gives no certificate for a wildcard such as {name}; {advice}"
+    if "." not in name and chosen.directory == LETS_ENCRYPT:
+        return f"no public CA signs {name}; use {name}.internal or another full name, or {advice}"
+    return ""
+
+
+class Provenance(enum.StrEnum):
+    """Where a certificate comes from."""
+
+    ACME = "acme"
+    LOCAL = "local"
+    SECRET = "secret"
+
+    @classmethod
+    def of(cls, issued_by: str) -> Provenance:
+        """The source that `Certificate.issued_by` stands for."""
+        return cls(issued_by) if issued_by in (cls.LOCAL, cls.SECRET) else cls.ACME
+
+
 # --- between the leader and the routers ------------------------------------------------------------------------------
 
 
-class Route(Object, frozen=True):
+class HttpRoute(Object, frozen=True):
     """One name and path prefix. An exact name wins over a wildcard, and then the longest prefix wins."""
 
     host: str
@@ -295,10 +329,11 @@ class RouteTable(Object, frozen=True):
     """All that a router must serve. It answers CHALLENGE_PATH + TOKEN on port 80 with TOKEN.THUMBPRINT."""
 
     digest: str = ""  # changes with the content
-    routes: tuple[Route, ...] = ()
+    routes: tuple[HttpRoute, ...] = ()
     certificates: tuple[ServedCertificate, ...] = ()
     thumbprint: str = ""  # of the ACME account's key, base64url; "" until the leader has made the key
     trusted_proxies: tuple[str, ...] = ()
+    proxy_protocol: bool = False
     access_log: bool = False
 
 
@@ -309,6 +344,26 @@ class RouterReport(Object, frozen=True):
     error: str = ""  # why the proxy does not run, or does not serve the latest table
     version: str = ""  # the proxy's
     problems: dict[str, str] = {}  # by service id: why its running tasks get no requests, such as an unknown port
+
+
+class Routes(SessionMessage, frozen=True, tag="routes"):
+    """To a node. Without a table it is no router: it must stop serving and drop the keys."""
+
+    table: RouteTable | None = None
+
+    @property
+    def needs(self) -> int:
+        return levels.V0_5
+
+
+class RouterNews(SessionMessage, frozen=True, tag="router"):
+    """From a router."""
+
+    report: RouterReport
+
+    @property
+    def needs(self) -> int:
+        return levels.V0_5
 
 
 # --- stored objects; the API never returns them ----------------------------------------------------------------------
@@ -340,7 +395,7 @@ class Issuers(Stored, frozen=True):
         return "Issuers(…)"
 
 
-class Order(Object, frozen=True):
+class AcmeOrder(Object, frozen=True):
     """An ACME order in progress. A new leader continues it."""
 
     directory: str
@@ -348,7 +403,7 @@ class Order(Object, frozen=True):
     url: str = ""  # "" until the CA has accepted the order
 
     def __repr__(self) -> str:
-        return f"Order({self.url})"
+        return f"AcmeOrder({self.url})"
 
 
 class Certificate(Stored, frozen=True):
@@ -367,7 +422,7 @@ class Certificate(Stored, frozen=True):
     not_after: int = 0
     renew_at: int = 0
     advice_at: int = 0  # when to ask the CA for renewal advice (ARI) again; 0: never
-    order: Order | None = None
+    order: AcmeOrder | None = None
     failures: int = 0  # orders that failed in a row
     retry_at: int = 0
     error: str = ""  # why the last order failed
@@ -385,6 +440,7 @@ class Certificate(Stored, frozen=True):
 class CertificateStatus(Object, frozen=True):
     """Times are RFC 3339, or "" if they do not apply."""
 
+    id: str = always(str)  # as in ServedCertificate
     source: str = always(str)  # acme, local or secret
     state: str = always(str)  # valid, pending (none yet), failed (none, and an obstacle is known) or expired
     issuer: str = always(str)

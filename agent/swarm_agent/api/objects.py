@@ -14,7 +14,7 @@ from functools import partial
 from msgspec import Raw
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import cluster, networks, nodes, secrets, services
+from swarm_agent.manager.control import cluster, networks, nodes, routes, secrets, services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.manager.orchestrator.defaults import with_defaults
@@ -213,7 +213,8 @@ async def create_service(context: Context) -> Response:
     service = await context.store.update(
         lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=context.manager.gossip_port)
     )
-    return json_response({"ID": service.id, "Warnings": None}, status=201)
+    warnings = routes.warnings(context.store.view(), service.spec)
+    return json_response({"ID": service.id, "Warnings": warnings or None}, status=201)
 
 
 remove_service = change(services.remove_service, EMPTY)
@@ -230,7 +231,7 @@ async def update_service(context: Context) -> Response:
     request = context.request
     spec = request.json(ServiceSpec)
     version = request.object_version("service")
-    await context.store.update(
+    service = await context.store.update(
         lambda tx: services.update_service(
             tx,
             context.term,
@@ -243,7 +244,7 @@ async def update_service(context: Context) -> Response:
             gossip_port=context.manager.gossip_port,
         )
     )
-    return json_response({"Warnings": None})
+    return json_response({"Warnings": routes.warnings(context.store.view(), service.spec) or None})
 
 
 # --- /tasks: read-only, because the orchestrators create and stop tasks -----------------------------------------------

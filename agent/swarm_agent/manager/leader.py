@@ -28,6 +28,9 @@ from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
+from .routes import table as route_table
+from .routes.keeper import CertificateKeeper
+from .routes.routers import RouterStates
 from .row_signing import RowSigning
 from .scheduler.core import Scheduler
 
@@ -36,7 +39,7 @@ log = logging.getLogger(__name__)
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = []
+FEEDS: list[Feed] = [route_table.FEED]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -69,6 +72,8 @@ class Leader:
             Rebalancer(store, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),
+            CertificateKeeper(store, clock=clock),
+            RouterStates(store, self.dispatcher.reports),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
             GossipKeys(store, lambda keys: keys_settled(keys, {node.id for node in store.view().all(Node)})),

@@ -15,6 +15,7 @@ from . import levels
 from .host_use import HostUse
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
+from .routes import RouterNews, Routes
 from .rows import PeerRow
 from .volumes import VolumeOrders, VolumeReport
 
@@ -181,8 +182,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders | Routes
 
 encode_message = msgspec.msgpack.Encoder().encode
 

@@ -11,8 +11,8 @@ Service labels:
     swarm.backup.volumes      the mount targets to back up; the default is all managed volumes
     swarm.backup.max_pause    how long the containers may pause
 
-The labels hold exact names of secrets, and the service need not mount them. Each volume has a restic repository of its
-own, REPOSITORY/VOLUME. So volumes never wait for each other's locks.
+The service need not mount the secrets. In a stack, STACK_NAME goes before NAME. Each volume has a restic repository of
+its own, REPOSITORY/VOLUME. So volumes never wait for each other's locks.
 
 All work is a `Job`: the leader stores it, sends it to one host until that host reports a result, and stores the result.
 Paths are below /swarm-agent/v1/:
@@ -57,6 +57,9 @@ MAX_PAUSE = "swarm.backup.max_pause"
 MAX_PAUSE_DEFAULT = 5 * 60 * SECOND
 MAX_LISTED = 200
 """How many of a volume's newest backups the store lists. Older ones stay in the repository."""
+
+BUSY = "is busy with a"
+"""Part of the refusal while a volume has another job. Clients may wait and try again."""
 
 PERIODS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 
@@ -108,7 +111,7 @@ class Job(Object, frozen=True):
     started_at: str = always(str)
     generation: int = 0  # of the volume that it reads or replaces; the job ends if that changes
     step: str = ""  # what the host does now, for display
-    may_create: bool = False  # a backup may create the repository
+    may_create: bool = False  # the repository may be missing; a backup then creates it
     container_id: str = ""  # where a backup's command runs
     snapshot: Snapshot | None = None  # what a restore reads
     to: str = ""  # the new volume that a restore creates; "" replaces this one's data

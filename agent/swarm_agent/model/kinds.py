@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from .backups import BackupState
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .routes import Certificate, Issuers, RouterState, is_router, routing
 from .volumes import HostVolumes, Volume, mounts_of
@@ -93,6 +94,7 @@ KINDS: dict[Kind, Traits] = {
         indexes={"volume": lambda host: host.names},
         listed=False,
     ),
+    BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
     Certificate: Traits(),
     Issuers: Traits(listed=False),
     RouterState: Traits(listed=False),

@@ -12,6 +12,7 @@ from typing import Any, TypeVar, get_args
 import msgspec
 
 from . import levels
+from .backups import BackupOrders, BackupReport
 from .host_use import HostUse
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
@@ -182,8 +183,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders | Routes
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews | BackupReport
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders | Routes | BackupOrders
 
 encode_message = msgspec.msgpack.Encoder().encode
 

@@ -22,7 +22,7 @@ from swarm_agent.model.specs import EndpointSpec, NetworkAttachmentConfig, Servi
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import capacity, routes, service_spec
+from . import backup_plans, capacity, routes, service_spec
 from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
@@ -43,6 +43,7 @@ def create_service(
     _check_references(tx, spec)
     check_dependencies(tx, spec)
     routes.check_service(tx, spec)
+    backup_plans.check_service(tx, spec)
     capacity.check_room(tx, Service)
     capacity.check_tasks(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
@@ -108,6 +109,7 @@ def update_service(
     _check_ingress(tx, changed.spec)
     check_dependencies(tx, changed.spec, service.spec)
     routes.check_service(tx, changed.spec, service)
+    backup_plans.check_service(tx, changed.spec, service.spec)
     capacity.check_tasks(tx, changed.spec, service.spec)
     changed = next_run(service, changed, tx.now)
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))

@@ -52,6 +52,7 @@
 - name: Wait until the node is ready and all services have their tasks
   swarm.cluster.swarm_ready:
     nodes: ["{{ upgrade_node }}"]
+    routers: true
     ignore_services: "{{ swarm_upgrade_ignore_services }}"
     wait_timeout: "{{ swarm_upgrade_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"

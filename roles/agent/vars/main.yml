@@ -110,3 +110,47 @@ agent_page_unit: |
 
   [Install]
   WantedBy=multi-user.target
+
+agent_router_unit: |
+  # Managed by the Ansible role agent.
+  [Unit]
+  Description=HTTP router of the cluster
+  After=network.target
+  StartLimitIntervalSec=0
+
+  [Service]
+  Type=notify
+  # The agent writes the configuration. Until then, HAProxy listens on no port.
+  ExecStartPre=/bin/sh -c 'set -C; \
+    printf "global\\n  stats socket /run/swarm-router/admin.sock mode 600 level admin\\n  fd-hard-limit 1024\\n" \
+    2>/dev/null >/run/swarm-router/haproxy.cfg || true'
+  ExecStart=/usr/sbin/haproxy -Ws -f /run/swarm-router/haproxy.cfg -S /run/swarm-router/master.sock,mode,600
+  ExecReload=/bin/kill -USR2 $MAINPID
+  KillMode=mixed
+  SuccessExitStatus=143
+  Restart=always
+  RestartSec=200ms
+  RuntimeDirectory=swarm-router
+  RuntimeDirectoryMode=0700
+  # A restarted router finds its routes and certificates there.
+  RuntimeDirectoryPreserve=yes
+  LimitNOFILE=65536
+  # A core dump would contain keys.
+  LimitCORE=0
+  OOMScoreAdjust=-500
+  LogRateLimitIntervalSec=0
+  SyslogIdentifier=swarm-router
+  # The process that serves requests gives up root and all files.
+  CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_SYS_CHROOT CAP_CHOWN CAP_KILL
+  NoNewPrivileges=yes
+  ProtectSystem=strict
+  ProtectHome=yes
+  PrivateTmp=yes
+  PrivateDevices=yes
+  ProtectKernelTunables=yes
+  ProtectControlGroups=yes
+  RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
+  RestrictNamespaces=yes
+
+  [Install]
+  WantedBy=multi-user.target

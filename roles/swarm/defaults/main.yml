@@ -26,6 +26,8 @@ swarm_agent_archive: >-
 swarm_agent_tools: ["rsync", "restic", "ssh"]
 swarm_backup_folders: ["/var/backups", "/mnt"]
 swarm_unlock_key: ""
+swarm_router: false
+swarm_router_firewall: true
 swarm_certificates_root_cert: >-
   {{ certificates_root_cert if q("ansible.builtin.varnames", "^certificates_root_cert$")
      else "" }}
@@ -72,6 +74,7 @@ swarm_availability: >-
 swarm_drain_timeout: >-
   {{ drain_timeout if q("ansible.builtin.varnames", "^drain_timeout$")
      else 300 }}
+swarm_abandon_volumes: false
 swarm_upgrade_serial: "1"
 swarm_upgrade_drain: >-
   {{ upgrade_drain if q("ansible.builtin.varnames", "^upgrade_drain$")

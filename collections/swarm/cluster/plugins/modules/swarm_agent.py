@@ -30,7 +30,7 @@ options:
   state:
     description:
       - Whether the agent should be installed. V(absent) stops the agent and removes its versions, unit, settings and
-        commands. The host should leave its cluster first.
+        commands, and the router. The host should leave its cluster first.
     type: str
     choices: [present, absent]
     default: present
@@ -69,6 +69,20 @@ options:
       - Content of the systemd unit that serves the cluster's web page. If empty, the host does not serve the page.
     type: str
     default: ""
+    version_added: 0.5.0
+  router_unit:
+    description:
+      - Content of the systemd unit of the HTTP router. The module installs HAProxy if it is missing, and leaves
+        C(haproxy.service) alone. The router serves once M(swarm.cluster.swarm_node) has set the option C(router).
+      - If empty, the router is removed. If omitted, it stays as it is. An upgrade of the agent does not restart it.
+    type: str
+    version_added: 0.5.0
+  router_firewall:
+    description:
+      - Whether to open the router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is
+        left alone. The module removes its rules with the router.
+    type: bool
+    default: true
     version_added: 0.5.0
   home:
     description:
@@ -194,6 +208,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     contexts,
     data_tools,
     feature_level,
+    router_host,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
@@ -288,7 +303,7 @@ def setting(module, name, default):
 def remove(module, home, units):
     """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
-    actions, state = page.plan(False), units.service.state()
+    actions, state = [*router_host.absent(module), *page.plan(False)], units.service.state()
     # The socket goes first, or a client could start the agent again.
     stopping = [unit for unit in (units.socket, units.service) if unit.state()["exists"]]
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
@@ -445,7 +460,7 @@ def install(module, job):
         return result
     # A locked manager is no part of the quorum, and the others may need it for their own restarts.
     if params["defer_restart"] and before != INACTIVE and before[0] != "locked":
-        module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
+        return {**result, "actions": [], "diff": [], "deferred": True}
     try:
         job.apply(result["actions"], key)
     except autolock.UnlockError as error:
@@ -453,6 +468,15 @@ def install(module, job):
     wait_for_return(module, job.client, before)
     job.home.prune(params["keep"])
     return result
+
+
+def companions(module):
+    """Install the programs that work beside the agent. They need no restart of it. Returns the actions."""
+    params = module.params
+    actions = data_tools.ensure(module, params["tools"])
+    if params["router_unit"]:
+        return actions + router_host.present(module, params["router_unit"], params["router_firewall"])
+    return actions + ([] if params["router_unit"] is None else router_host.absent(module))
 
 
 def main():
@@ -466,6 +490,8 @@ def main():
             "settings": {"type": "dict", "default": {}},
             "unit": {"type": "str"},
             "page_unit": {"type": "str", "default": ""},
+            "router_unit": {"type": "str"},
+            "router_firewall": {"type": "bool", "default": True},
             "home": {"type": "path", "default": "/opt/swarm-agent"},
             "config": {"type": "path", "default": "/etc/swarm-agent/agent.toml"},
             "context": {"type": "str", "default": ""},
@@ -495,7 +521,7 @@ def main():
     except ValueError as error:
         module.fail_json(msg=str(error))
     result = install(module, Installation(module, home, units, version, settings))
-    actions = [*result["actions"], *data_tools.ensure(module, module.params["tools"])]
+    actions = [*result["actions"], *companions(module)]
     module.exit_json(**{**result, "actions": actions, "changed": bool(actions)})
 
 

@@ -6,6 +6,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 HOSTS  ?= 3
 ENGINE ?= 28.5
+ROUTER  = false
 SEEDS  ?= 300
 SWEEPS ?= 5
 SEED   ?= 1
@@ -43,13 +44,14 @@ $(VENV)/.made: pyproject.toml agent/pyproject.toml
 
 ##@ A cluster on this machine
 
-up: hosts ## three hosts on this machine, a cluster on them, a demo service on every host's port 8080
+up: ROUTER = true
+up: hosts ## three hosts on this machine, a cluster on them, a demo service on port 8080 and over HTTPS
 	$(BIN)/ansible-playbook -i $(INVENTORY) site.yml
 	tests/lab/lab images
 	$(BIN)/ansible-playbook -i $(INVENTORY) playbooks/demo.yml
 
 hosts: $(VENV)/.made ## only the bare hosts of `up`, and this machine's engine
-	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE)
+	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE) -e lab_router=$(ROUTER)
 
 down: ## remove the hosts and everything that `up` created
 	tests/lab/lab down
@@ -88,10 +90,12 @@ lane-unit: $(VENV)/.made
 lane-hosts lane-up:
 	$(AS_ROOT) $(MAKE) $(@:lane-%=%)
 
-# `hosts` comes first, because it installs programs and starts this machine's engine.
+# `hosts` comes first, because it installs programs and starts this machine's engine. Its second run takes the routers
+# of `up` out of the inventory, because tests publish port 80.
 lane-journeys:
 	$(MAKE) -j2 lane-hosts lint-python
 	$(MAKE) -j2 lane-up lane-unit
+	$(MAKE) lane-hosts
 	$(IN_LABS) --suite test
 	$(AS_ROOT) tests/lab/lab down
 

@@ -131,6 +131,7 @@ class Found(Object, frozen=True):
 
     name: str
     exists: bool = True  # False: only the marker is left. Also False if the engine's volume is not the marked one.
+    replaced: bool = False  # the engine has a volume of this name, but not the marked one
     external: bool = False  # it has a driver or options
     marker: Marker | None = None
     size: int = -1  # bytes on disk; -1: not measured. Only volumes with a marker or a survey are measured.
@@ -293,6 +294,7 @@ class VolumeMove(Object, frozen=True):
     started_at: str
     phase_at: str
     drain: bool = False  # a drain started it
+    index: int = 0  # of the log at its start; tells the moves of this drain from those of an earlier one
     size: int = 0
     ended_at: str = ""
     error: str = ""  # why it was aborted
@@ -304,6 +306,7 @@ class OldCopy(Object, frozen=True):
     node_id: str
     generation: int
     keep_until: str
+    expired: bool = False  # its time is over, and the owner has the current data
 
 
 class Volume(Stored, frozen=True):
@@ -328,10 +331,14 @@ class Volume(Stored, frozen=True):
     stranded: str = ""  # why the volume cannot leave its drained owner
 
     @property
+    def is_sealing(self) -> bool:
+        """Whether a move has reached the phases in which no task may run."""
+        return self.move is not None and self.move.phase in (MovePhase.STOP, MovePhase.FINISH)
+
+    @property
     def is_usable(self) -> bool:
         """Whether tasks may start on the owner."""
-        closed = self.move is not None and self.move.phase in (MovePhase.STOP, MovePhase.FINISH)
-        return self.state is VolumeState.READY and not closed and not self.hold
+        return self.state is VolumeState.READY and not self.is_sealing and not self.hold
 
 
 class HostVolumes(Stored, frozen=True):
@@ -421,3 +428,15 @@ class DataWarning(Object, frozen=True):
     hostname: str = always(str)
     left: bool = always(bool)
     text: str = always(str)
+
+
+def size_text(size: int) -> str:
+    """A size for display, in the docker CLI's decimal units."""
+    if size < 0:
+        return "size unknown"
+    amount = float(size)
+    for unit in ("B", "kB", "MB", "GB"):
+        if amount < 999.5:
+            return f"{amount:.3g} {unit}"
+        amount /= 1000
+    return f"{amount:.3g} TB"

@@ -15,6 +15,7 @@ from swarm_agent.store.tx import Tx
 
 from .cluster import CERT_EXPIRY
 from .lookup import find
+from .volume_rules import check_removal
 
 CERTIFICATE_GRACE = 7 * 24 * 3600 * times.SECOND
 """How long a certificate stays blacklisted after it expires, as in Swarm."""
@@ -62,6 +63,7 @@ def remove_node(
         )
     if not force and node.status.state == "ready":
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
+    check_removal(tx, node)
     for cluster in tx.all(Cluster):
         tx.update(replace(cluster, blacklisted=_blacklist(cluster, node.id, tx.now), gossip_exposed=True))
     for task in tx.find(Task, node_id=node.id) if with_tasks else ():

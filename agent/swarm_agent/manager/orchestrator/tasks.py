@@ -37,6 +37,7 @@ class Cause(enum.StrEnum):
     NODE_LOST = "node-lost"  # its predecessor's node is down or gone
     JOB = "job"  # a job's run
     REBALANCE = "rebalance"  # its predecessor's node has more than its share of tasks
+    VOLUME = "volume"  # its predecessor's volume moved, or got other data
 
 
 def replicas_of(service: Service) -> int:

@@ -13,6 +13,7 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
 
+from . import routes
 from .cluster import CERT_EXPIRY
 from .lookup import find
 from .volume_rules import check_removal
@@ -36,6 +37,7 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
     spec = replace(spec, role=spec.role.lower(), availability=spec.availability.lower())
     node = find(tx, Node, term)
     limits.check_spec(spec, node.spec)
+    routes.check_node(tx, spec.labels, node.spec.labels)
     if node.spec.role == "manager" and spec.role == "worker":
         managers = tx.find(Node, role="manager")
         if len(managers) == 1 and managers[0].id == node.id:

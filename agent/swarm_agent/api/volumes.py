@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+import time
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.volumes import commands, listing, unmanaged
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.volumes import AdoptRequest, MoveRequest
+from swarm_agent.model.volumes import AdoptRequest, MoveRequest, VolumeInfo
+from swarm_agent.store.view import View
 
 from .context import Context
 from .message import EMPTY, Response, json_response
@@ -12,12 +18,18 @@ from .objects import RNG
 
 
 async def list_volumes(context: Context) -> Response:
-    return json_response(listing.listing(await context.store.read()))
+    view = await context.store.read()
+    return json_response([_with_backup(view, info) for info in listing.listing(view)])
 
 
 async def inspect(context: Context) -> Response:
     view = await context.store.read()
-    return json_response(listing.describe(view, find_volume(view, context.term)))
+    return json_response(_with_backup(view, listing.describe(view, find_volume(view, context.term))))
+
+
+def _with_backup(view: View, info: VolumeInfo) -> VolumeInfo:
+    found = health(view, info.id, time.time_ns())
+    return replace(info, last_backup=found.last.time if found.last is not None else "", backup_problem=found.problem)
 
 
 async def move(context: Context) -> Response:

@@ -32,6 +32,7 @@ from swarm_agent.model.volumes import (
     size_text,
 )
 
+from . import backup
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
 PATH = "/swarm-agent/v1/volumes"
@@ -74,6 +75,7 @@ def add_commands(commands: Commands) -> None:
     parser = add_command(actions, "settings", settings, "show or change the cluster's settings for volumes")
     parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
     parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
+    backup.add_commands(actions)
 
 
 def _path(name: str) -> str:
@@ -112,11 +114,13 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
         return
     volumes = msgspec.json.decode(answer, type=list[VolumeInfo])
     warnings = msgspec.json.decode(agent.call("GET", "/swarm-agent/v1/volume-warnings"), type=list[DataWarning])
-    table = plain_table("NAME", "OWNER", "SIZE", "STATE", "USED BY")
+    table = plain_table("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP")
     for it in volumes:
-        table.add_row(it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services))
+        table.add_row(it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services), _time(it.last_backup))
     console.print(table)
-    for text in [*(it.problem for it in volumes if it.problem), *(it.text for it in warnings if it.left)]:
+    texts = [it.problem for it in volumes if it.problem]
+    texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
+    for text in texts + [it.text for it in warnings if it.left]:
         console.print(f"warning: {text}", soft_wrap=True)
 
 
@@ -138,6 +142,8 @@ def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         ("Changed", _time(it.changed_at)),
         ("Used by", ", ".join(it.services) or "no service"),
         ("Last move", outcome),
+        ("Last backup", _time(it.last_backup)),
+        ("Backup problem", it.backup_problem),
     ):
         if text:
             table.add_row(f"{title}:", text)

@@ -402,6 +402,8 @@ class VolumeInfo(Object, frozen=True):
     last_move: MoveInfo | None = None
     copies: list[CopyInfo] = always(list)
     created_at: str = ""
+    last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
+    backup_problem: str = ""  # why backups have failed or are overdue
 
 
 class MoveRequest(Object, frozen=True):

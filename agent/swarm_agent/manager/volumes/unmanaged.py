@@ -83,13 +83,13 @@ def drain_warnings(view: Reader, node_id: str) -> list[DataWarning]:
     return [warning for warning in all_warnings(view) if warning.node_id == node_id and not warning.left]
 
 
-def on_declaration(view: Reader, service: Service, old: Service | None = None) -> list[str]:
-    """The warnings for the client that created the service, or changed it from `old`."""
-    spec = service.spec
+def on_declaration(view: Reader, service: Service) -> list[str]:
+    """The warnings for the client that has just created or updated the service."""
+    spec, old = service.spec, service.previous_spec
     mounts = local_mounts(spec.task_template)
     volumes = [volume for name in sorted(names_of(view, service)) if (volume := by_name(view, name)) and volume.node_id]
     texts = [text for volume in volumes[:SHOWN] if (text := _about(view, service, volume))]
-    known = {mount.source for mount in local_mounts(old.spec.task_template)} if old is not None else set()
+    known = {mount.source for mount in local_mounts(old.task_template)} if old is not None else set()
     known.update(volume.name for volume in volumes)
     new = [mount.source for mount in mounts if not mount.read_only and mount.source not in known]
     if new and _is_unprotected(service) and not _is_tied_to_host(service) and not volumes:

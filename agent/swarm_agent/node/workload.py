@@ -14,8 +14,10 @@ from swarm_agent.identity.state import SavedState
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.errors import NO_SWARM, Unavailable
+from swarm_agent.model.routes import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.router.router import Router
 from swarm_agent.worker.worker import Worker
 
 from .local_node import Host
@@ -63,6 +65,10 @@ class Workload:
         )
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
         self.handlers: dict[type[Any], Callable[[Any], None]] = {}  # for the messages of manager/feeds.py
+        self.router = Router(
+            self.data_plane, folder.router, lambda: certificate().key, lambda it: news.publish(RouterNews(report=it))
+        )
+        self.handlers[Routes] = lambda message: self.router.assign(message.table)
         self.started = False
         self._leaving = False
         self._parts = AsyncExitStack()
@@ -73,6 +79,8 @@ class Workload:
         # Each stop is registered before its start, which may fail or be cancelled half-way.
         self._parts.push_async_callback(lambda: self.data_plane.stop(leave=self._leaving))
         self.data_plane.start()
+        self._parts.push_async_callback(lambda: self.router.stop(leave=self._leaving))
+        await self.router.start()
         self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
         await self.images.start()
         self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())
@@ -89,6 +97,7 @@ class Workload:
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)
         self.data_plane.welcome(message)
+        self.router.welcome(message)
 
     def assign(self, message: Assignments) -> None:
         self.data_plane.assigned(message)

@@ -133,6 +133,13 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/services/{id}/continue"): Route(on_manager="operations.continue_update"),
     ("POST", "/swarm-agent/v1/snapshot"): Route(this_node.snapshot),
     ("GET", "/swarm-agent/v1/ui/{path}"): Route(_page),
+    ("GET", "/swarm-agent/v1/volume-warnings"): Route(on_manager="volumes.list_warnings"),
+    ("GET", "/swarm-agent/v1/volumes"): Route(on_manager="volumes.list_volumes"),
+    ("GET", "/swarm-agent/v1/volumes/{id}"): Route(on_manager="volumes.inspect"),
+    ("DELETE", "/swarm-agent/v1/volumes/{id}"): Route(on_manager="volumes.remove"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/adopt"): Route(on_manager="volumes.adopt"),
+    ("POST", "/swarm-agent/v1/volumes/{id}/move"): Route(on_manager="volumes.move"),
+    ("DELETE", "/swarm-agent/v1/volumes/{id}/move"): Route(on_manager="volumes.cancel_move"),
 }
 """By method and path. `{id}` stands for one part of the path, and `{path}` for one or more."""
 

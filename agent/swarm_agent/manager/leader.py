@@ -33,13 +33,15 @@ from .routes.keeper import CertificateKeeper
 from .routes.routers import RouterStates
 from .row_signing import RowSigning
 from .scheduler.core import Scheduler
+from .volumes import orders as volume_orders
+from .volumes.keeper import VolumeKeeper
 
 log = logging.getLogger(__name__)
 
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = [route_table.FEED]
+FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -70,6 +72,7 @@ class Leader:
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
+            VolumeKeeper(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),
             CertificateKeeper(store, clock=clock),

@@ -81,6 +81,8 @@ RIGHT: dict[str, Any] = {
         "Options": {"x": "y"},
         "IPAM": {"Driver": "default", "Config": [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.1"}]},
     },
+    "/swarm-agent/v1/volumes/{id}/adopt": {"Node": NODE_ID, "Copy": "", "Empty": True, "Force": True},
+    "/swarm-agent/v1/volumes/{id}/move": {"Node": NODE_ID},
     "/containers/create": {"Image": "alpine", "HostConfig": {"NetworkMode": "net"}},
     "/networks/{id}/connect": {"Container": "x", "EndpointConfig": {"Aliases": ["a"]}},
     "/networks/{id}/disconnect": {"Container": "x", "Force": True},

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from swarm_agent.model.message import SessionMessage
-from swarm_agent.model.objects import Node
+from swarm_agent.model.objects import FeatureLevel, Node
 from swarm_agent.model.session import ToNode
 from swarm_agent.store.view import Change, Reader
 
@@ -22,7 +22,7 @@ class Feed:
     """A message that each node keeps up to date. A session gets it whenever it differs from the last one.
 
     `compute` returns None to send nothing. It runs at the start of a session, when the session's node changes, and
-    for all sessions after a change of one of `kinds` that `matters`.
+    for all sessions after a change of the feature level, or of one of `kinds` that `matters`.
     """
 
     kinds: tuple[type[Any], ...]
@@ -30,7 +30,7 @@ class Feed:
     matters: Callable[[Change], bool] = lambda change: True
 
     def is_affected_by(self, changes: list[Change]) -> bool:
-        return any(change.kind in self.kinds and self.matters(change) for change in changes)
+        return any(it.kind is FeatureLevel or (it.kind in self.kinds and self.matters(it)) for it in changes)
 
 
 class HostReports:

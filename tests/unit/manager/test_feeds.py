@@ -2,6 +2,7 @@
 
 import asyncio
 
+from swarm_agent.manager.control.levels import raise_to
 from swarm_agent.manager.dispatcher.assignments import Outbox
 from swarm_agent.manager.feeds import Feed, HostReports
 from swarm_agent.model import levels
@@ -14,9 +15,10 @@ CURRENT = NodeDescription(agent=AgentDescription(feature_level=levels.CURRENT))
 COUNT = Feed(kinds=(Config,), compute=lambda view, node: GetImage(reference=str(len(list(view.all(Config))))))
 
 
-async def store_with(node):
+async def store_with(node, level=levels.CURRENT):
     store = memory_store()
     await store.update(lambda tx: tx.create(node))
+    await store.update(lambda tx: raise_to(tx, level))
     return store
 
 
@@ -30,8 +32,8 @@ async def test_a_feed_comes_before_the_tasks_and_again_only_when_it_differs():
     assert outbox.next(store.view()) == [GetImage(reference="1")]
 
 
-async def test_an_older_agent_gets_no_message_that_it_would_not_understand():
-    store, outbox = await store_with(Node(id="n")), Outbox("n", 7946, [COUNT])
+async def test_a_feed_waits_until_all_agents_understand_it():
+    store, outbox = await store_with(Node(id="n", description=CURRENT), levels.V0_3), Outbox("n", 7946, [COUNT])
     assert [type(message) for message in outbox.next(store.view())] == [Welcome, Assignments]
 
 
@@ -56,9 +58,9 @@ async def test_a_host_sends_a_report_once_for_each_session_and_only_to_a_leader_
     news, report = NodeNews(), GetImage(reference="x")
     news.publish(report)
     await asyncio.wait_for(news.pending.wait(), 1)
-    assert news.take_reports(levels.V0_3) == []
-    assert news.take_reports(levels.V0_4) == [report]
-    news.publish(report)
     assert news.take_reports(levels.V0_4) == []
+    assert news.take_reports(levels.V0_5) == [report]
+    news.publish(report)
+    assert news.take_reports(levels.V0_5) == []
     news.resend()
-    assert news.take_reports(levels.V0_4) == [report]
+    assert news.take_reports(levels.V0_5) == [report]

@@ -22,7 +22,6 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
-from swarm_agent.model.levels import of_node
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
 from swarm_agent.model.rows import PeerRow, row_of_task
 from swarm_agent.model.session import Assignments, DataPath, ManagerPeer, ToNode, Welcome
@@ -165,7 +164,7 @@ class Outbox:
         return messages
 
     def _feed(self, view: Reader, node: Node) -> Iterator[ToNode]:
-        """The messages of the marked feeds that have changed and that the node's agent understands."""
+        """The messages of the marked feeds that have changed and that the cluster's feature level allows."""
         marked, self._marked_feeds = self._marked_feeds, set()
         for feed in (feed for feed in self._fed if feed in marked):
             try:
@@ -173,7 +172,7 @@ class Outbox:
             except Exception:  # one feature's fault must not end the session
                 log.exception("cannot compute a message for node %s", node.id)
                 continue
-            if message is not None and message != self._fed[feed] and message.needs <= of_node(node):
+            if message is not None and message != self._fed[feed] and message.needs <= levels.current(view):
                 self._fed[feed] = message
                 yield message
 

@@ -95,9 +95,8 @@ def _intent(entry: Json) -> str:
 
 def _check_still_lost(agent: Agent, lost: str, entry: Json) -> None:
     """The consent holds only for the data of a host that is still lost."""
-    if (entry["Volume"], entry["Generation"]) not in [
-        (it["Volume"], it["Generation"]) for it in _read_plan(agent, lost)
-    ]:
+    generations = {it["Volume"]: it["Generation"] for it in _read_plan(agent, lost)}
+    if generations.get(entry["Volume"]) != entry["Generation"]:
         raise CommandError("it has changed meanwhile")
 
 

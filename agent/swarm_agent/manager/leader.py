@@ -17,6 +17,8 @@ from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
 from .allocator.core import Allocator
+from .backups import orders as backup_orders
+from .backups.loop import BackupLoop
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
 from .feeds import Feed
@@ -41,7 +43,7 @@ log = logging.getLogger(__name__)
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
 
-FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED]
+FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED]
 """What the hosts get besides Welcome and Assignments."""
 
 
@@ -77,6 +79,7 @@ class Leader:
             RowSigning(store),
             CertificateKeeper(store, clock=clock),
             RouterStates(store, self.dispatcher.reports),
+            BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
             GossipKeys(store, lambda keys: keys_settled(keys, {node.id for node in store.view().all(Node)})),

@@ -9,7 +9,7 @@ from swarm_agent.manager.backups import jobs, restores
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.backups import BackupRequest, Backups, BackupState, RefreshRequest, RestoreRequest, Started
+from swarm_agent.model.backups import BackupRequest, Backups, BackupState, RefreshRequest, Started, VolumeRestoreRequest
 from swarm_agent.store.tx import Tx
 
 from .context import Context
@@ -64,7 +64,7 @@ async def refresh(context: Context) -> Response:
 
 
 async def restore(context: Context) -> Response:
-    request = context.request.json(RestoreRequest)
+    request = context.request.json(VolumeRestoreRequest)
     started = await context.store.update(lambda tx: restores.start(tx, find_volume(tx, context.term), request, _RANDOM))
     return json_response(started)
 

@@ -18,11 +18,11 @@ All work is a `Job`: the leader stores it, sends it to one host until that host 
 Paths are below /swarm-agent/v1/:
 
     GET    volumes/NAME/backups           Backups; the list is as the last job found it
-    POST   volumes/NAME/backups           BackupRequest → Started       swarmctl volume backup
-    DELETE volumes/NAME/backups           ends the running job          swarmctl volume backup --cancel
-    POST   volumes/NAME/backups/refresh   RefreshRequest → Started      swarmctl volume backups
-    POST   volumes/NAME/restore           RestoreRequest → Started      swarmctl volume restore
-    GET    recovery/NODE?node=TARGET      list[Recovery]                swarmctl volume recover
+    POST   volumes/NAME/backups           BackupRequest → Started         swarmctl volume backup
+    DELETE volumes/NAME/backups           ends the running job            swarmctl volume backup --cancel
+    POST   volumes/NAME/backups/refresh   RefreshRequest → Started        swarmctl volume backups
+    POST   volumes/NAME/restore           VolumeRestoreRequest → Started  swarmctl volume restore
+    GET    recovery/NODE?node=TARGET      list[Recovery]                  swarmctl volume recover
 
 A client polls the first path until `Outcomes` has its job.
 """
@@ -71,7 +71,7 @@ SFTP = re.compile(rf"sftp://(?P<user>\w[\w.-]*)@(?P<host>{_HOST})(?::(?P<port>\d
 """As in restic, the path is relative to the user's home unless it begins with two slashes."""
 
 
-class Plan(Object, frozen=True):
+class BackupPlan(Object, frozen=True):
     """What a service's labels ask for. `password_secret` and `keys_secret` are names."""
 
     repository: str = always(str)
@@ -96,7 +96,7 @@ class Snapshot(Object, frozen=True):
     job: str = ""  # equal for volumes that were saved during one pause
 
 
-class Action(enum.StrEnum):
+class JobAction(enum.StrEnum):
     BACKUP = "backup"
     LIST = "list"
     RESTORE = "restore"
@@ -106,7 +106,7 @@ class Job(Object, frozen=True):
     """Work on one host. The volumes of one task share a backup job, so that they are saved at the same instant."""
 
     id: str = always(str)
-    action: Action = always(lambda: Action.BACKUP)
+    action: JobAction = always(lambda: JobAction.BACKUP)
     node_id: str = always(str)
     started_at: str = always(str)
     generation: int = 0  # of the volume that it reads or replaces; the job ends if that changes
@@ -119,11 +119,11 @@ class Job(Object, frozen=True):
     committed: bool = False  # the restored data is the volume's new generation, and the host installs it
 
 
-class Outcome(Object, frozen=True):
+class JobOutcome(Object, frozen=True):
     """How a job ended. `error` is empty after a success."""
 
     job: str = always(str)
-    action: Action = always(lambda: Action.BACKUP)
+    action: JobAction = always(lambda: JobAction.BACKUP)
     ended_at: str = always(str)
     error: str = ""
     snapshot: Snapshot | None = None  # what a backup wrote; it may exist although a later step failed
@@ -135,7 +135,7 @@ class BackupState(Stored, frozen=True):
 
     KIND: ClassVar[str] = "volume backup"
 
-    plan: Plan = always(Plan)
+    plan: BackupPlan = always(BackupPlan)
     # Retention and recovery consider only backups with this tag. A volume that starts empty under an old name begins a
     # new series, so its backups never displace those of the lost data.
     series: str = ""
@@ -145,8 +145,8 @@ class BackupState(Stored, frozen=True):
     failures: int = 0  # failed backups since the last scheduled time
     job: Job | None = None
     last: Snapshot | None = None  # the last good backup in this repository
-    failure: Outcome | None = None  # the last backup's outcome, if it failed
-    outcomes: list[Outcome] = []  # of the last few jobs, newest first
+    failure: JobOutcome | None = None  # the last backup's outcome, if it failed
+    outcomes: list[JobOutcome] = []  # of the last few jobs, newest first
     snapshots: list[Snapshot] = []  # newest first
     listed_at: str = ""
 
@@ -172,11 +172,11 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     series: str
     job: Job
-    plan: Plan
+    plan: BackupPlan
     access: Access
 
 
-class Order(msgspec.Struct, frozen=True, kw_only=True):
+class JobOrder(msgspec.Struct, frozen=True, kw_only=True):
     """A job as its host gets it. Without parts, the host only keeps the job's folder."""
 
     id: str
@@ -186,7 +186,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 class BackupOrders(SessionMessage, frozen=True, tag="backup-orders"):
     """All jobs of a host. It ends the others and deletes their folders."""
 
-    orders: list[Order] = []
+    orders: list[JobOrder] = []
 
     @property
     def needs(self) -> int:
@@ -200,7 +200,7 @@ class PartResult(msgspec.Struct, frozen=True, kw_only=True):
     snapshots: list[Snapshot] | None = None  # None: the repository was not read
 
 
-class Progress(msgspec.Struct, frozen=True, kw_only=True):
+class JobProgress(msgspec.Struct, frozen=True, kw_only=True):
     """A host's report on one job. It has `results` when the job has ended."""
 
     id: str
@@ -209,13 +209,13 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupReport(SessionMessage, frozen=True, tag="backup-report"):
-    jobs: list[Progress] = []
+    jobs: list[JobProgress] = []
 
 
 # --- the API ---------------------------------------------------------------------------------------------------------
 
 
-class Health(Object, frozen=True):
+class BackupHealth(Object, frozen=True):
     """Whether a volume's backups work. `state`: none (no labels), waiting (for the first one), ok, failed, overdue."""
 
     state: str = always(lambda: "none")
@@ -233,9 +233,9 @@ class Backups(Object, frozen=True):
     repository: str = always(str)
     series: str = always(str)
     generation: int = always(int)
-    health: Health = always(Health)
+    health: BackupHealth = always(BackupHealth)
     job: Job | None = None
-    outcomes: list[Outcome] = always(list)
+    outcomes: list[JobOutcome] = always(list)
     snapshots: list[Snapshot] = always(list)
     listed_at: str = ""
 
@@ -248,7 +248,7 @@ class RefreshRequest(Object, frozen=True):
     node: str = ""  # the host that reads the repository; the default is the owner, or any other if it is lost
 
 
-class RestoreRequest(Object, frozen=True):
+class VolumeRestoreRequest(Object, frozen=True):
     snapshot: str = ""  # an id or its beginning; the default is the newest backup
     to: str = ""  # the name of a new volume
     node: str = ""  # where the data goes; the default is the owner
@@ -342,7 +342,7 @@ _FIELDS: dict[str, tuple[str, Callable[[str], Any]]] = {
 }
 
 
-def read_plan(labels: Mapping[str, str]) -> Plan | None:
+def read_plan(labels: Mapping[str, str]) -> BackupPlan | None:
     """The plan in a service's labels, or None if it has no such label. Raises ValueError."""
     values = {}
     for name in (name for name in labels if name.startswith(PREFIX)):
@@ -355,12 +355,12 @@ def read_plan(labels: Mapping[str, str]) -> Plan | None:
             raise ValueError(f"label {name}: {error}") from None
     if not values:
         return None
-    plan = Plan(**values)
+    plan = BackupPlan(**values)
     _check_together(plan, labels)
     return plan
 
 
-def _check_together(plan: Plan, labels: Mapping[str, str]) -> None:
+def _check_together(plan: BackupPlan, labels: Mapping[str, str]) -> None:
     in_folder = plan.repository.startswith("/")
     for name in (REPOSITORY, PASSWORD) if in_folder else (REPOSITORY, PASSWORD, KEYS):
         if name not in labels:
@@ -371,7 +371,7 @@ def _check_together(plan: Plan, labels: Mapping[str, str]) -> None:
         raise ValueError(f"label {MAX_PAUSE} has no effect with {COMMAND}, which pauses nothing")
 
 
-def plan_of(labels: Mapping[str, str]) -> Plan | None:
+def plan_of(labels: Mapping[str, str]) -> BackupPlan | None:
     """The plan of a stored service. An older release may have stored malformed labels; they give None."""
     try:
         return read_plan(labels)

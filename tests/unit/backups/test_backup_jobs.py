@@ -15,7 +15,7 @@ from swarm_agent.manager.backups.orders import orders_for
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import BackupReport, BackupState, PartResult, Progress, Snapshot
+from swarm_agent.model.backups import BackupReport, BackupState, JobProgress, PartResult, Snapshot
 from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -97,7 +97,7 @@ class Bench:
                 self.snapshots[part.name].insert(0, written)
             listed = list(self.snapshots[part.name])
             results.append(PartResult(volume_id=part.volume_id, error=error, snapshot=written, snapshots=listed))
-        self.reports.add(sender or host, BackupReport(jobs=[Progress(id=order.id, results=results)]))
+        self.reports.add(sender or host, BackupReport(jobs=[JobProgress(id=order.id, results=results)]))
         await self.loop.reconcile()
 
     async def backed_up(self, *names, **backup):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.model.backups import Action, BackupState, Health
+from swarm_agent.model.backups import BackupHealth, BackupState, JobAction
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.store.view import Reader
@@ -12,12 +12,12 @@ GRACE = 3600 * SECOND
 GRACE_WHILE_RUNNING = 12 * GRACE
 
 
-def health(view: Reader, volume_id: str, now: int) -> Health:
+def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
     """`now`: nanoseconds since the epoch."""
     state = view.get(BackupState, volume_id)
     if state is None:
-        return Health()
-    running = state.job is not None and state.job.action is Action.BACKUP
+        return BackupHealth()
+    running = state.job is not None and state.job.action is JobAction.BACKUP
     owed, coming = due_after(state, state.covered_to), due_after(state, rfc3339(now))
     # A retry does not hide that the backup is overdue.
     overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
@@ -27,7 +27,7 @@ def health(view: Reader, volume_id: str, now: int) -> Health:
         word, problem = "overdue", f"the backup that was due at {rfc3339(owed or 0)[:16]}Z is missing"
     else:
         word, problem = "ok" if state.last is not None else "waiting", ""
-    return Health(
+    return BackupHealth(
         state=word,
         running=running,
         failed=state.failure is not None,

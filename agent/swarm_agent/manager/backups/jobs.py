@@ -10,7 +10,17 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import BUSY, PASSWORD, REPOSITORY, Action, BackupState, Job, Outcome, Snapshot, Started
+from swarm_agent.model.backups import (
+    BUSY,
+    PASSWORD,
+    REPOSITORY,
+    BackupState,
+    Job,
+    JobAction,
+    JobOutcome,
+    Snapshot,
+    Started,
+)
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Task
@@ -58,14 +68,18 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
     tx.update(replace(state, job=replace(job, generation=volume.generation)))
 
 
-def start_backup(tx: Tx, volume: Volume, use: plans.Use | None, rng: random.Random, *, init: bool = False) -> Started:
+def start_backup(
+    tx: Tx, volume: Volume, use: plans.Coverage | None, rng: random.Random, *, init: bool = False
+) -> Started:
     """Back up the volume together with the others of its task. Raises Conflict."""
     plan = state_of(tx, volume).plan
     group = [records.find_volume(tx, name) for name in use.together] if use is not None else [volume]
     for member in group:
         _check_source(tx, member, volume.node_id)
     container = _container(tx, volume, use) if plan.command else ""
-    job = Job(id=new_id(rng), action=Action.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container)
+    job = Job(
+        id=new_id(rng), action=JobAction.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container
+    )
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
         begin(tx, member, replace(job, may_create=init or state_of(tx, member).last is None))
@@ -83,7 +97,7 @@ def _check_source(view: Reader, volume: Volume, node_id: str) -> None:
         raise Conflict(f"volume {volume.name} is not on the same host as the other volumes of its task")
 
 
-def _container(view: Reader, volume: Volume, use: plans.Use | None) -> str:
+def _container(view: Reader, volume: Volume, use: plans.Coverage | None) -> str:
     for task in view.find(Task, volume=volume.name):
         ours = use is not None and task.service_id == use.service_id and task.node_id == volume.node_id
         if ours and is_live(task) and is_running(task):
@@ -93,7 +107,7 @@ def _container(view: Reader, volume: Volume, use: plans.Use | None) -> str:
 
 def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Started:
     """Let the node read the volume's repository. Raises Conflict."""
-    job = Job(id=new_id(rng), action=Action.LIST, node_id=node.id, started_at=tx.now)
+    job = Job(id=new_id(rng), action=JobAction.LIST, node_id=node.id, started_at=tx.now)
     begin(tx, volume, replace(job, may_create=state_of(tx, volume).last is None))
     return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, node.id))
 
@@ -114,9 +128,9 @@ def ended(state: BackupState, now: str, error: str = "", written: Snapshot | Non
     """The state after its job. `written`: the snapshot that a backup wrote."""
     job = state.job
     assert job is not None
-    outcome = Outcome(job=job.id, action=job.action, ended_at=now, error=error, snapshot=written)
+    outcome = JobOutcome(job=job.id, action=job.action, ended_at=now, error=error, snapshot=written)
     state = replace(state, job=None, outcomes=[outcome, *state.outcomes][:OUTCOMES])
-    if job.action is not Action.BACKUP:
+    if job.action is not JobAction.BACKUP:
         return state
     if written is None:
         return failed(state, outcome)
@@ -124,7 +138,7 @@ def ended(state: BackupState, now: str, error: str = "", written: Snapshot | Non
     return replace(state, last=written, covered_to=covered, retry_at="", failure=outcome if error else None)
 
 
-def failed(state: BackupState, outcome: Outcome) -> BackupState:
+def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
     """The state after a backup that stored nothing."""
     failures = state.failures + 1
     again = bool(state.plan.schedule) and failures < ATTEMPTS

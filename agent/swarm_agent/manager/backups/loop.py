@@ -10,7 +10,7 @@ from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model.backups import BackupReport, BackupState, Progress
+from swarm_agent.model.backups import BackupReport, BackupState, JobProgress
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Service
 from swarm_agent.model.times import rfc3339
@@ -53,7 +53,7 @@ class BackupLoop(SingleLoop):
                 await self._start(volume.id, use)
         self.every = PERIOD if self._store.view().all(BackupState) else None
 
-    def _advance(self, volume_id: str, use: plans.Use | None, tx: Tx) -> BackupState | None:
+    def _advance(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
         volume, known = tx.get(Volume, volume_id), tx.get(BackupState, volume_id)
         if volume is None or (state := steps.declared(known, volume, use, tx.now)) is None:
             return None
@@ -62,13 +62,13 @@ class BackupLoop(SingleLoop):
         state = steps.follow(tx, state, volume, self._progress(state), self._rng)
         return tx.update(state) if state != known else known
 
-    def _progress(self, state: BackupState) -> Progress | None:
+    def _progress(self, state: BackupState) -> JobProgress | None:
         """Only the job's own host can report on it."""
         if state.job is None or (report := self._reports.latest(BackupReport).get(state.job.node_id)) is None:
             return None
         return next((progress for progress in report.jobs if progress.id == state.job.id), None)
 
-    async def _start(self, volume_id: str, use: plans.Use) -> None:
+    async def _start(self, volume_id: str, use: plans.Coverage) -> None:
         def start(tx: Tx, error: str = "") -> None:
             if (volume := tx.get(Volume, volume_id)) is not None and error:
                 steps.not_started(tx, volume, error)

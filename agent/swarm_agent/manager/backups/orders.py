@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.backups import BackupOrders, BackupState, Order, Part
+from swarm_agent.model.backups import BackupOrders, BackupState, JobOrder, Part
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volumes import DataOrigin, Volume
 from swarm_agent.store.view import Reader
@@ -30,7 +30,7 @@ def orders_for(view: Reader, node: Node) -> BackupOrders | None:
                 parts.setdefault(job.id, []).append(part)
     if not parts and not view.all(BackupState):
         return None
-    orders = [Order(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
+    orders = [JobOrder(id=id_, parts=sorted(parts[id_], key=lambda part: part.name)) for id_ in sorted(parts)]
     return BackupOrders(orders=orders)
 
 

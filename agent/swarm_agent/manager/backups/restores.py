@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.volumes import records, targets
-from swarm_agent.model.backups import Action, BackupState, Job, Recovery, RestoreRequest, Snapshot, Started
+from swarm_agent.model.backups import BackupState, Job, JobAction, Recovery, Snapshot, Started, VolumeRestoreRequest
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node
@@ -24,7 +24,7 @@ from . import jobs
 MIN_PREFIX = 4  # characters of a backup's id
 
 
-def start(tx: Tx, volume: Volume, request: RestoreRequest, rng: random.Random) -> Started:
+def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Random) -> Started:
     """Check a restore, and start it unless it is a dry run. Raises BadRequest, NotFound, Conflict."""
     state = jobs.state_of(tx, volume)
     snapshot = _chosen(volume, state, request.snapshot)
@@ -38,7 +38,7 @@ def start(tx: Tx, volume: Volume, request: RestoreRequest, rng: random.Random) -
     answer = Started(volumes=names, hostname=host, snapshot=snapshot, generation=volume.generation, warnings=warnings)
     if request.dry_run:
         return answer
-    job = Job(id=new_id(rng), action=Action.RESTORE, node_id=node.id, started_at=tx.now, snapshot=snapshot)
+    job = Job(id=new_id(rng), action=JobAction.RESTORE, node_id=node.id, started_at=tx.now, snapshot=snapshot)
     jobs.begin(tx, volume, replace(job, to=request.to, recovery=not request.to and jobs.is_lost(tx, volume.node_id)))
     return replace(answer, job=job.id)
 
@@ -96,7 +96,7 @@ def _check_new_name(view: Reader, name: str) -> None:
             raise Conflict(f"{records.hostname(view, host.id)} has a volume {name}; choose another name")
 
 
-def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: RestoreRequest) -> Node:
+def _check_in_place(tx: Tx, volume: Volume, snapshot: Snapshot, request: VolumeRestoreRequest) -> Node:
     """The node that gets the data."""
     if snapshot.dump:
         raise Conflict(

@@ -9,7 +9,16 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import MAX_LISTED, Action, BackupState, Job, Outcome, PartResult, Progress, Snapshot
+from swarm_agent.model.backups import (
+    MAX_LISTED,
+    BackupState,
+    Job,
+    JobAction,
+    JobOutcome,
+    JobProgress,
+    PartResult,
+    Snapshot,
+)
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
@@ -28,7 +37,7 @@ _ID = re.compile(r"[0-9a-f]{64}")
 _TAG = re.compile(r"[0-9a-z-]{1,64}")
 
 
-def declared(state: BackupState | None, volume: Volume, use: plans.Use | None, now: str) -> BackupState | None:
+def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | None, now: str) -> BackupState | None:
     """The state after the labels' changes. A volume that loses its labels keeps its repository, without a schedule."""
     if state is None:
         if use is None:
@@ -49,7 +58,7 @@ def declared(state: BackupState | None, volume: Volume, use: plans.Use | None, n
 # --- a running job ---------------------------------------------------------------------------------------------------
 
 
-def follow(tx: Tx, state: BackupState, volume: Volume, progress: Progress | None, rng: random.Random) -> BackupState:
+def follow(tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random) -> BackupState:
     """The state after the news about its job. `progress` comes from the job's host."""
     job = state.job
     if job is None:
@@ -58,7 +67,7 @@ def follow(tx: Tx, state: BackupState, volume: Volume, progress: Progress | None
         return _installing(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
     result = next((it for it in progress.results if it.volume_id == volume.id), None) if progress else None
     obstacle = _obstacle(tx, state, job, volume)
-    if result is not None and (job.action is not Action.RESTORE or not obstacle):
+    if result is not None and (job.action is not JobAction.RESTORE or not obstacle):
         return _finished(tx, state, job, volume, result, rng)
     if obstacle:
         return jobs.ended(state, tx.now, obstacle)
@@ -66,7 +75,7 @@ def follow(tx: Tx, state: BackupState, volume: Volume, progress: Progress | None
 
 
 def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
-    if volume.generation != job.generation and job.action is not Action.LIST and not job.to:
+    if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
         return "the volume was moved or replaced meanwhile"
     try:
         plans.access(tx, state.plan, volume.name)
@@ -90,10 +99,10 @@ def _finished(
     if result.snapshots is not None:
         listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(it))]
         state = replace(state, snapshots=listed, listed_at=tx.now)
-    if job.action is Action.BACKUP:
+    if job.action is JobAction.BACKUP:
         written = _checked(result.snapshot) if result.snapshot is not None else None
         return jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
-    if job.action is Action.RESTORE and not error:
+    if job.action is JobAction.RESTORE and not error:
         try:
             return replace(state, job=restores.commit(tx, volume, job, rng))
         except ClusterError as refusal:
@@ -137,7 +146,7 @@ def _is_scheduled(state: BackupState, now: str) -> bool:
     return due is not None and due <= parse_rfc3339(now)
 
 
-def start_due(tx: Tx, volume: Volume, use: plans.Use, rng: random.Random) -> None:
+def start_due(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
     """Start the volume's scheduled backup. Missed times give one backup. Raises ClusterError."""
     if is_due(jobs.state_of(tx, volume), tx.now):
         for name in jobs.start_backup(tx, volume, use, rng).volumes:
@@ -146,7 +155,7 @@ def start_due(tx: Tx, volume: Volume, use: plans.Use, rng: random.Random) -> Non
 
 def not_started(tx: Tx, volume: Volume, error: str) -> None:
     """Record that the scheduled backup could not start."""
-    outcome = Outcome(job="", action=Action.BACKUP, ended_at=tx.now, error=error)
+    outcome = JobOutcome(job="", action=JobAction.BACKUP, ended_at=tx.now, error=error)
     tx.update(jobs.failed(_attempted(jobs.state_of(tx, volume), tx.now), outcome))
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.model import backups, volumes
 from swarm_agent.model.backup_keys import read_keys
-from swarm_agent.model.backups import Access, Plan
+from swarm_agent.model.backups import Access, BackupPlan
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import InvalidArgument
 from swarm_agent.model.objects import Secret, Service, Task
@@ -18,27 +18,27 @@ from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.store.view import Reader
 
 
-class Use(NamedTuple):
+class Coverage(NamedTuple):
     """Why a volume is backed up. `together`: the volumes of its task that are saved with it, itself included."""
 
     service_id: str
-    plan: Plan
+    plan: BackupPlan
     together: tuple[str, ...]
 
 
-def uses(view: Reader) -> dict[str, Use]:
+def uses(view: Reader) -> dict[str, Coverage]:
     """The volumes that the services' labels cover, by name."""
-    found: dict[str, Use] = {}
+    found: dict[str, Coverage] = {}
     for service in view.all(Service):
         if (plan := _plan(view, service.spec)) is not None:
             slots = {task.slot for task in view.find(Task, service_id=service.id) if is_live(task)}
             for slot in sorted(slots) or [1]:
                 names = _names(service.spec, plan, slot)
-                found = dict.fromkeys(names, Use(service.id, plan, names)) | found
+                found = dict.fromkeys(names, Coverage(service.id, plan, names)) | found
     return found
 
 
-def _plan(view: Reader, spec: ServiceSpec) -> Plan | None:
+def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
     """The service's plan with the full names of its secrets. A secret of the service's own stack goes first."""
     plan = backups.plan_of(spec.labels)
     if plan is None or STACK not in spec.labels:
@@ -51,15 +51,15 @@ def _plan(view: Reader, spec: ServiceSpec) -> Plan | None:
     return replace(plan, password_secret=full(plan.password_secret), keys_secret=full(plan.keys_secret))
 
 
-def _mounts(spec: ServiceSpec, plan: Plan) -> list[Mount]:
+def _mounts(spec: ServiceSpec, plan: BackupPlan) -> list[Mount]:
     return [it for it in volumes.local_mounts(spec.task_template) if not plan.targets or it.target in plan.targets]
 
 
-def _names(spec: ServiceSpec, plan: Plan, slot: int) -> tuple[str, ...]:
+def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:
     return tuple(sorted({volumes.name_of(mount, spec.name, slot) for mount in _mounts(spec, plan)} - {""}))
 
 
-def access(view: Reader, plan: Plan, name: str) -> Access:
+def access(view: Reader, plan: BackupPlan, name: str) -> Access:
     """The repository of the volume `name`. Raises ValueError if a secret is missing or unusable."""
     password = _secret(view, backups.PASSWORD, plan.password_secret)
     if not password.strip():
@@ -111,7 +111,7 @@ def _ours(spec: ServiceSpec) -> dict[str, str]:
     return {name: text for name, text in spec.labels.items() if name.startswith(backups.PREFIX)}
 
 
-def _check_mounts(spec: ServiceSpec, plan: Plan) -> None:
+def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     mounts = _mounts(spec, plan)
     if not volumes.is_managed(spec.labels):
         raise ValueError(f"only managed volumes are backed up; add the label {volumes.LABEL}={volumes.MANAGED}")
@@ -126,7 +126,7 @@ def _check_mounts(spec: ServiceSpec, plan: Plan) -> None:
         )
 
 
-def _check_others(view: Reader, spec: ServiceSpec, plan: Plan) -> None:
+def _check_others(view: Reader, spec: ServiceSpec, plan: BackupPlan) -> None:
     names = set(_names(spec, plan, 1))
     for other in view.all(Service):
         theirs = backups.plan_of(other.spec.labels) if other.spec.name != spec.name else None

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.model import objects, specs
-from swarm_agent.model.rows import EndpointRow, PortRow, row_of_task
+from swarm_agent.model.rows import EndpointRow, PortRow, exposed_ports, row_of_task
 
 from .container_config import host_ports
 from .engine_calls import Container
@@ -168,6 +168,7 @@ def endpoint_row(task: objects.Task, view: ContainerView, *, active: bool, gatew
         ports=row.ports + on_host,
         active=active,
         hostname=view.hostname,
+        exposed=exposed_ports(view.exposed),
         answers_from=address_towards(task, gateway) if len(addresses) > 1 else "",
     )
 

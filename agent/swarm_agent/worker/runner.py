@@ -27,7 +27,7 @@ from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
-from swarm_agent.model.rows import EndpointRow
+from swarm_agent.model.rows import EndpointRow, web_port
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
@@ -40,7 +40,7 @@ from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
 from .socket_mounts import redirected, wants_agent
-from .sockets import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
+from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
 
 log = logging.getLogger(__name__)
@@ -414,6 +414,8 @@ class Runner:
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
             wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
+            if row.web_protocol and (routed := web_port(row)):
+                wanted, timeout = {routed}, ROUTED_TIMEOUT
             if wanted:
                 ready = until_listening(view.pid, wanted, timeout)
                 if not await self._interruptible(ready, still=lambda: self.view == view):

@@ -46,7 +46,7 @@ async def make(
 
 
 async def _mirror(source: Path, copy: Path, *, final: bool) -> None:
-    arguments = [programs.require("rsync"), *rsync.OPTIONS, *(["--checksum"] if final else []), f"{source}/", copy]
-    outcome = await programs.run("setpriv", "--pdeathsig", "TERM", *arguments)
+    arguments = [programs.require("rsync"), *rsync.OPTIONS, *(["--checksum"] if final else []), f"{source}/"]
+    outcome = await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, copy)
     if reason := rsync.failure(outcome, final=final):
         raise BackupError(f"cannot copy the volume: {reason}")

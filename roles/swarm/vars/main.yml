@@ -182,7 +182,7 @@ swarm_variables:
     default: 24
   swarm_cluster_wait_timeout:
     old_name: cluster_wait_timeout
-    description: Seconds to wait until a host has created or joined the cluster.
+    description: Seconds to wait until a host has created or joined the cluster, and until its router serves.
     type: int
     default: 180
   swarm_preflight_accept:

@@ -1,7 +1,7 @@
 """Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, decide
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, adoptions, decide
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
@@ -87,6 +87,23 @@ def test_a_service_that_is_scaled_later_follows_its_managed_volume():
 
 def test_a_fixed_host_is_the_owner_of_the_volume():
     assert decided({"s_data": "host2"}, a=using("data", "/srv")).pinned == {"a": "host2"}
+
+
+@pytest.mark.parametrize(
+    ("constraints", "source", "owners", "adopted"),
+    [
+        (["node.hostname == host2"], "s_data", {}, {"s_data": "host2"}),
+        (["node.hostname==host2"], "s_data", {"s_data": ""}, {"s_data": "host2"}),
+        (["node.hostname==host2"], "s_data", {"s_data": "host3"}, {}),
+        (["node.hostname==host2"], "s_other", {}, {}),
+        ([], "s_data", {}, {}),
+    ],
+)
+def test_the_data_on_a_fixed_host_are_the_ones_to_adopt(constraints, source, owners, adopted):
+    found = translated({"a": using("data")})
+    task = {"Placement": {"Constraints": constraints}, "ContainerSpec": {"Mounts": [{"Source": source}]}}
+    user = User.of("a", "s_a", found["services"]["a"], found["steps"]["a"])
+    assert adoptions([user], {"a": {"Name": "s_a", "TaskTemplate": task}}, owners) == adopted
 
 
 def test_an_older_cluster_gets_only_fixed_hosts():

@@ -123,7 +123,7 @@ class Services:
     def with_default_label(self, params, current):
         """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
         label, given = (read(current, "Labels") or {}).get(volumes.LABEL), params["labels"]
-        if not label or given is None or volumes.LABEL in given:
+        if label != volumes.MANAGED or given is None or volumes.LABEL in given:
             return params
         default = (read(self.client.get("/swarm"), "Spec.Labels") or {}).get(volumes.LABEL)
         return {**params, "labels": {**given, volumes.LABEL: label}} if default == volumes.MANAGED else params

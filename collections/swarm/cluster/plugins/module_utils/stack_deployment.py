@@ -9,6 +9,7 @@ cluster, so the next run continues an interrupted one.
 
 from __future__ import annotations
 
+import contextlib
 import graphlib
 import time
 from collections.abc import Callable
@@ -17,7 +18,7 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils import networks, stack_volumes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils import stack_progress as progress
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import users_of
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Plan, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL, route_list
 from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, PLATFORMS, platforms_of
@@ -26,13 +27,14 @@ from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, 
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import Builder, BuiltImages
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import Status, Watch
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_reports import addresses_of, failure_of, urls_of
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import ON_HOST
 
 Json = dict[str, Any]
 Observer = Callable[[dict[str, Status]], None]
 """Gets the status of all services, by their names in the file, several times a second."""
 POLL = 0.15
-ROUTE_SECONDS = 20
-_ON_HOST = "node.hostname=="
+SETTLE_SECONDS = 20
+"""How long a deployment waits for the owners of volumes, and for certificates."""
 
 
 class Deployment(Stack):
@@ -48,6 +50,8 @@ class Deployment(Stack):
         self._order = list(graphlib.TopologicalSorter(self._steps("after")).static_order())
         self._hosts: dict[str, str] = {}
         self._volume_labels: dict[str, str] = {}
+        self._adoptions: dict[str, str] = {}
+        self._volumes: set[str] = set()
         self._due: set[str] = set()
 
     def result(self) -> Json:
@@ -61,7 +65,7 @@ class Deployment(Stack):
         self._check_modes(existing)
         if externals_exist:
             self._check_externals()
-        self._choose_hosts(existing)
+        self._choose_hosts(existing, self._choose_volumes(existing))
         self.images.look_up(_image_ids(list(existing.values()), "Spec"))
         self._note_builds()
         names = self._objects()
@@ -78,9 +82,12 @@ class Deployment(Stack):
         has_built = bool(self.images.missing())
         self.images.build(builder, pull)
         names = self._objects() if planned else {}
+        if planned:
+            self._adopt()
         self._roll_out(names, observer)
         if planned:
             self._tidy(names)
+        self._check_volumes()
         self._read_urls()
         if has_built and self.params["wait"]:
             services = self._mine("/services")
@@ -118,16 +125,24 @@ class Deployment(Stack):
                         f"with `{command or f'docker {kind} create {name} FILE'}`."
                     )
 
-    def _choose_hosts(self, existing: Json) -> None:
-        """Choose which volumes are managed. Other local data need a fixed host: where they are, else where the others
-        are, else this one."""
+    def _choose_volumes(self, existing: Json) -> dict[str, str]:
+        """Choose which volumes are managed. Returns the services that need a fixed host, with their volumes' owners."""
         users = [
             stack_volumes.User.of(short, self._full(short), self.desired["services"][short], step)
             for short, step in self.desired["steps"].items()
         ]
-        decision = stack_volumes.decide(users, self._owners() if any(user.volumes for user in users) else {})
+        owners = self._owners() if any(user.volumes for user in users) else {}
+        decision = stack_volumes.decide(users, owners)
         self.warnings += decision.warnings
-        self._volume_labels, staying = decision.labels, decision.pinned
+        self._volume_labels = decision.labels
+        managed = [it for it in users if it.name in decision.labels or it.label in (volumes.MANAGED, volumes.SHARED)]
+        specs = {it.name: existing[self._full(it.name)]["Spec"] for it in users if self._full(it.name) in existing}
+        self._adoptions = stack_volumes.adoptions(managed, specs, owners or {})
+        self._volumes = {name for user in managed for name in user.names}
+        return decision.pinned
+
+    def _choose_hosts(self, existing: Json, staying: dict[str, str]) -> None:
+        """Choose each fixed host: where the service's data are, else where the others are, else this one."""
         known = {
             short: owner or self._host_of(existing[self._full(short)])
             for short, owner in staying.items()
@@ -148,9 +163,8 @@ class Deployment(Stack):
         return None
 
     def _host_of(self, service: Json) -> str:
-        for constraint in read(service, "Spec.TaskTemplate.Placement.Constraints") or []:
-            if constraint.replace(" ", "").startswith(_ON_HOST):
-                return str(constraint.partition("==")[2].strip())
+        if host := stack_volumes.former_host(service["Spec"]):
+            return host
         tasks = [task for task in self._tasks([service], current=False) if task.get("NodeID")]
         tasks.sort(key=lambda task: (task["Status"]["State"] == "running", task["Version"]["Index"]))
         hosts = {node["ID"]: read(node, "Description.Hostname") for node in self.client.get("/nodes")}
@@ -176,7 +190,7 @@ class Deployment(Stack):
         if short in self._volume_labels:
             given = {**given, "labels": {**given["labels"], volumes.LABEL: self._volume_labels[short]}}
         if self._hosts.get(short):
-            given = {**given, "placement": {**given["placement"], "constraints": [_ON_HOST + self._hosts[short]]}}
+            given = {**given, "placement": {**given["placement"], "constraints": [ON_HOST + self._hosts[short]]}}
         self.retry(lambda: self._service(self._full(short), given, names))
 
     def _pin(self, name: str, change: Plan, current: Json | None, params: Json) -> None:
@@ -267,10 +281,26 @@ class Deployment(Stack):
             for short, status in statuses.items()
         ]
 
+    def _adopt(self) -> None:
+        for name, host in self._adoptions.items():
+            # If that host is down or lacks the volume, the cluster searches for it, and says what it found.
+            with contextlib.suppress(ApiError):
+                self.client.post(f"{volumes.PATH}/{name}/adopt", {"Node": host})
+
+    def _check_volumes(self) -> None:
+        """Warn about volumes that need attention. A task that was already running does not show that."""
+        deadline = time.monotonic() + SETTLE_SECONDS
+        while self._volumes and self.params["wait"]:
+            found = [volume for volume in volumes.managed_volumes(self.client) if volume["Name"] in self._volumes]
+            if time.monotonic() >= deadline or all(volume["State"] != "searching" for volume in found):
+                self.warnings += [volume["Problem"] for volume in found if volume.get("Problem")]
+                return
+            time.sleep(POLL)
+
     def _read_urls(self) -> None:
         """Give new routes a moment to get their certificates, and warn about those that do not work."""
         routed = {self._full(short) for short, it in self.desired["services"].items() if HOST_LABEL in it["labels"]}
-        deadline = time.monotonic() + (ROUTE_SECONDS if self.params["wait"] else 0)
+        deadline = time.monotonic() + (SETTLE_SECONDS if self.params["wait"] else 0)
         while routed:
             self.urls = urls_of(route_list(self.client)["Routes"], routed)
             if time.monotonic() >= deadline or all(entry["state"] != "pending" for entry in self.urls):

@@ -10,12 +10,14 @@ take the volume to a host where the others may not run, or an unlabelled one wou
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.volumes import LABEL, LOCAL, MANAGED, SHARED
 
 Json = dict[str, Any]
+ON_HOST = "node.hostname=="
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
 
@@ -63,7 +65,8 @@ class User:
     @property
     def may_be_managed(self) -> bool:
         """Whether the cluster accepts a label for it."""
-        has_fixed_names = not any("{{" in _SLOT.sub("", name) for name in self.volumes)
+        names = [_SLOT.sub("", name) for name in self.volumes] if self.mode == "replicated" else self.volumes
+        has_fixed_names = not any("{{" in name for name in names)
         return bool(self.volumes) and has_fixed_names and self.mode.startswith("replicated") and self.label != LOCAL
 
     @property
@@ -96,6 +99,29 @@ def decide(users: list[User], owners: dict[str, str] | None) -> Decision:
             owner = next(filter(None, known), "")
             decision.pinned.update({user.name: owner for user in group if user.stays})
     return decision
+
+
+def former_host(spec: Json) -> str:
+    """The fixed host in a service's spec; "" if it has none."""
+    for constraint in read(spec, "TaskTemplate.Placement.Constraints") or []:
+        if constraint.replace(" ", "").startswith(ON_HOST):
+            return str(constraint.partition("==")[2].strip())
+    return ""
+
+
+def adoptions(users: list[User], specs: dict[str, Json], owners: dict[str, str]) -> dict[str, str]:
+    """The host of each volume without an owner that these services have used on one fixed host. `specs` are their
+    present specs. The cluster would wait for a choice if other hosts had volumes of the same name."""
+    hosts: dict[str, set[str]] = {}
+    for user in (user for user in users if user.name in specs):
+        spec = specs[user.name]
+        mounts = read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
+        sources = {_SERVICE.sub(spec["Name"], mount.get("Source", "")) for mount in mounts}
+        for name in replace(user, volumes=tuple(sources.intersection(user.volumes))).names:
+            hosts.setdefault(name, set()).add(former_host(spec))
+    return {
+        name: min(found) for name, found in hosts.items() if len(found) == 1 and min(found) and not owners.get(name)
+    }
 
 
 def _takes_default(group: list[User], warnings: list[str]) -> bool:

@@ -12,7 +12,8 @@ module: swarm_volume
 short_description: Move, adopt, release or remove a managed volume
 description:
   - Declares which node has a managed volume. It runs on a manager.
-  - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first.
+  - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
+    O(adopt).
 version_added: 0.5.0
 author:
   - swarm.cluster contributors (@swarm-cluster)
@@ -40,8 +41,8 @@ options:
     type: str
   adopt:
     description:
-      - Whether to take the data that O(node) has under this name, if the volume has no owner yet. Use it when several
-        hosts have such data. A volume that has an owner is moved instead.
+      - Whether to take the data that O(node) has under this name, if the volume is not managed or has no owner
+        yet, as when several hosts have such data. A volume that has an owner is moved instead.
     type: bool
     default: false
   cluster_id:
@@ -125,17 +126,17 @@ class ManagedVolume(Declaration):
         """Adopt or move the volume, and wait until it is ready."""
         self.guard_cluster(self.params["cluster_id"])
         volume, node = self.find(), self._node()
-        if self.check and (volume is None or (self.params["node"] and node is None)):
+        is_missing = (volume is None and not self.params["adopt"]) or (node is None and self.params["node"])
+        if self.check and is_missing:
             self.warnings.append(f"volume {self.name} or its node does not exist yet, so nothing was checked")
             return
-        volume = self._existing()
-        if node and self.params["adopt"] and not volume["NodeID"]:
+        if node and self.params["adopt"] and not (volume and volume["NodeID"]):
             self.note(f"adopted volume {self.name} on {node['hostname']}", {"node": None}, {"node": node["hostname"]})
             if self.check:
                 return
             self.client.post(f"{self.path}/adopt", {"Node": node["id"]})
-        elif node:
-            self._move(volume, node)
+        else:
+            self._move(self._existing(), node)
         if self.params["wait"] and not self.check:
             self._check_place(self._settled(), node)
 
@@ -177,8 +178,8 @@ class ManagedVolume(Declaration):
         self.wait_until(ask, f"volume {self.name} is not ready")
         return self._existing()
 
-    def _move(self, volume: Json, node: Json) -> None:
-        if (volume.get("Move") or {}).get("Target") == node["hostname"]:
+    def _move(self, volume: Json, node: Json | None) -> None:
+        if node is None or (volume.get("Move") or {}).get("Target") == node["hostname"]:
             return
         if volume["State"] in PASSING and not self.check:
             volume = self._settled()

@@ -9,12 +9,12 @@ services:
   web:
     <<: *app
     ports:
-      - 127.0.0.1:8000-8001:8000      # for `docker compose up`; a cluster serves the host name below
+      - 127.0.0.1::8000               # for `docker compose up`; a cluster serves the host name below
     healthcheck:
       test: wget -q -O /dev/null http://127.0.0.1:8000/health
       interval: 2s
       timeout: 10s
-      start_period: 2m
+      retries: 30
     depends_on:
       migrate:
         condition: service_completed_successfully
@@ -41,8 +41,7 @@ services:
       test: pg_isready --host 127.0.0.1 --username postgres
       interval: 2s
       timeout: 10s
-      retries: 10
-      start_period: 2m
+      retries: 30
     deploy:
       labels:
         swarm.backup.repository: ${BACKUPS:-/var/backups/swarm}

@@ -52,6 +52,8 @@ services:
 volumes:
   data:
 
-secrets:
+secrets:                              # their values come from the file .env
   db_password:
-    environment: DB_PASSWORD          # from the file .env
+    environment: DB_PASSWORD
+  backup_password:
+    environment: BACKUP_PASSWORD

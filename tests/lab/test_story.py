@@ -29,7 +29,7 @@ SEED = int(os.environ.get("SEED", "1"))
 def reader(lab, tmp_path_factory):
     """Somebody who has followed the tutorial up to the first deployment."""
     start_over(lab)
-    home = tmp_path_factory.mktemp("home")
+    home, inventory = tmp_path_factory.mktemp("home"), lab.home.inventory.read_text()
     with closing(Reader(no_proxy="notes.test")) as reader:
         try:
             reader.follow(PAGE["On this machine"])
@@ -37,6 +37,7 @@ def reader(lab, tmp_path_factory):
             reader.follow(PAGE["Deploy"])
             yield reader
         finally:
+            lab.home.inventory.write_text(inventory)  # `make up` has turned the routers on
             if not os.environ.get("KEEP"):
                 start_over(lab)
 

@@ -8,7 +8,7 @@ AFTER_DEPLOY = [step for steps in list(PAGE.values())[list(PAGE).index("Deploy")
 
 
 def start_over(lab):
-    """Leave the hosts outside any cluster, without the example's data and images. Some may have no agent yet."""
+    """Leave the hosts outside any cluster, without routers and the example's data and images. Some may have no agent yet."""
     lab.restore()
     for host in lab:
         if host.exec("systemctl is-active swarm-agent", check=False).code:
@@ -18,4 +18,5 @@ def start_over(lab):
         names = ("notes-*", "swarm-build/notes", "postgres:17", "python:3.13-alpine")
         if images := host.engine("images", "--quiet", *(f"--filter=reference={name}" for name in names)).lines:
             host.engine("rmi", "--force", *dict.fromkeys(images), check=False)
-        host.exec("rm -rf /var/backups/swarm")
+        host.exec("systemctl disable --now swarm-router; rm -rf /etc/systemd/system/swarm-router.service", check=False)
+        host.exec("rm -rf /run/swarm-router /var/backups/swarm && systemctl daemon-reload")

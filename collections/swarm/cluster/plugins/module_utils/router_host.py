@@ -115,9 +115,13 @@ def _install(module: Any) -> list[str]:
     return [f"installed the program {PACKAGE}"] if is_missing else []
 
 
-def absent(module: Any) -> list[str]:
-    """Remove the router with its keys and firewall rules, but not the package. Returns the actions."""
-    gone = [path for path in (UNIT_FILE, RUN_FOLDER) if os.path.exists(path)]
+def absent(module: Any, *, agent_stays: bool) -> list[str]:
+    """Remove the router with its keys and firewall rules, but not the package. Returns the actions.
+
+    An agent that stays writes the folder again until its node loses the label, and then removes the keys itself.
+    """
+    owns_folder = os.path.exists(UNIT_FILE) or not agent_stays
+    gone = [path for path in (UNIT_FILE, RUN_FOLDER) if owns_folder and os.path.exists(path)]
     if UNIT_FILE in gone and not module.check_mode:
         unit = Unit(module, SERVICE)
         unit.do("disable", "--now")

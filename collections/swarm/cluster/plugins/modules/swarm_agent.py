@@ -303,7 +303,7 @@ def setting(module, name, default):
 def remove(module, home, units):
     """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
-    actions, state = [*router_host.absent(module), *page.plan(False)], units.service.state()
+    actions, state = [*router_host.absent(module, agent_stays=False), *page.plan(False)], units.service.state()
     # The socket goes first, or a client could start the agent again.
     stopping = [unit for unit in (units.socket, units.service) if unit.state()["exists"]]
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
@@ -476,7 +476,7 @@ def companions(module):
     actions = data_tools.ensure(module, params["tools"])
     if params["router_unit"]:
         return actions + router_host.present(module, params["router_unit"], params["router_firewall"])
-    return actions + ([] if params["router_unit"] is None else router_host.absent(module))
+    return actions + ([] if params["router_unit"] is None else router_host.absent(module, agent_stays=True))
 
 
 def main():

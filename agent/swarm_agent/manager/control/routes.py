@@ -132,8 +132,7 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None) -> N
     changed = _changes(tx, spec.labels, stored.spec.labels if stored is not None else {})
     with _refusing():
         wanted = routes.read_routing(spec.labels) if changed else routes.routing(spec.labels)
-    container = spec.task_template.container_spec
-    if wanted is None and container is not None and routes.HOST in container.labels and stored is None:
+    if wanted is None and _on_containers(spec) and (stored is None or not _on_containers(stored.spec)):
         raise InvalidArgument(
             f"label {routes.HOST} has no effect on containers; make it a label of the service "
             "(--label, or deploy.labels in a stack file)"
@@ -145,6 +144,11 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None) -> N
     if changed:
         _check_room(tx, wanted, stored)
         _check_certificate(tx, spec, wanted)
+
+
+def _on_containers(spec: ServiceSpec) -> bool:
+    container = spec.task_template.container_spec
+    return container is not None and routes.HOST in container.labels
 
 
 def _check_reachable(spec: ServiceSpec) -> None:

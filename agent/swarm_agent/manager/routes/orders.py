@@ -136,7 +136,7 @@ class Orders:
         try:
             yield client
         finally:
-            client.close()
+            in_thread(client.close)  # after a cancellation, a step may still use the connection
 
     async def _register(self, client: AcmeClient, settings: RouterSettings) -> None:
         digest = schedule.account_digest(settings)

@@ -38,7 +38,7 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
 )
 def test_swarmctl_accepts_its_documented_commands(command: Command) -> None:
     try:
-        build_parser().parse_args(shlex.split(command.text.partition(" | ")[0])[1:])
+        build_parser().parse_args(shlex.split(re.split(r" [|>] ", command.text)[0])[1:])
     except SystemExit as end:
         if end.code:  # --help and --version end with 0
             pytest.fail("swarmctl refuses these arguments")

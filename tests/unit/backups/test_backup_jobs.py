@@ -19,7 +19,16 @@ from swarm_agent.model.backups import BackupReport, BackupState, JobProgress, Pa
 from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
-from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.model.volumes import (
+    DataOrigin,
+    Found,
+    HostVolumes,
+    Marker,
+    MarkerState,
+    Volume,
+    VolumeReport,
+    VolumeState,
+)
 from tests.memory_store import memory_store
 from tests.unit.api.kit import Manager
 
@@ -290,6 +299,16 @@ async def test_a_restore_does_not_replace_data_that_moved_meanwhile(bench):
     await bench.change(Volume, "db", generation=2, node_id="host2")
     assert (bench.orders(), bench.volume().node_id) == ([], "host2")
     assert "moved or replaced" in bench.state().outcomes[0].error
+
+
+async def test_a_restore_from_an_outdated_store_does_not_replace_newer_data(bench):
+    await bench.backed_up("db")
+    await bench.restore(ReplaceGeneration=1)
+    newer = Found(name="db", marker=Marker(id="db", generation=2, state=MarkerState.OPEN))
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host1", report=VolumeReport(volumes=[newer]))))
+    await bench.finish()
+    assert bench.volume().generation == 1
+    assert "newer data" in bench.state().outcomes[0].error
 
 
 async def test_a_restore_to_a_new_volume_never_takes_an_existing_name(bench):

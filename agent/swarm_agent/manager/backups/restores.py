@@ -49,8 +49,16 @@ def commit(tx: Tx, volume: Volume, job: Job, rng: random.Random) -> Job:
         _check_new_name(tx, job.to)
     elif job.recovery and not jobs.is_lost(tx, volume.node_id):
         raise Conflict(f"{volume.hostname} is back, and its data is newer than the backup")
+    elif _is_outdated(tx, volume):
+        raise Conflict(f"a host has newer data of volume {volume.name} than the cluster knew; see swarmctl volume ls")
     new = records.replace_data(tx, job.to or volume.name, job.node_id, DataOrigin.RESTORE, job.id, rng=rng)
     return replace(job, committed=True, generation=new.generation, step="replacing the data")
+
+
+def _is_outdated(view: Reader, volume: Volume) -> bool:
+    """A snapshot of the cluster's state can bring back a job that has ended long ago."""
+    markers = (records.marker_of(found, volume) for found in records.found_anywhere(view, volume.name).values())
+    return any(marker is not None and marker.generation > volume.generation for marker in markers)
 
 
 def reader(view: Reader, volume: Volume, term: str) -> Node:

@@ -36,7 +36,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
     echo "$POSTGRES_PASSWORD" > /tmp/password
     [ "$FSYNC" = on ] || quickly=--no-sync
     initdb $quickly --data-checksums --pwfile /tmp/password --auth-local trust --auth-host scram-sha-256
-    echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
+    echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >> "$PGDATA/pg_hba.conf"
 fi
 exec postgres -c listen_addresses='*' -c fsync="${FSYNC:-off}" -c jit=off
 """

@@ -187,6 +187,11 @@ class Reception:
         try:
             error = await rsync.receive(tunnel, staging, lock)
             (await tunnel.receive(Verdict, ANSWER_TIMEOUT)).check()  # it has the errors of both sides
+        except VolumeBusy:
+            raise
+        except VolumeError:
+            await _explain_full_disk(staging)
+            raise
         finally:
             if tunnel.received and not self.final:  # in the final pass the task is down, so the time keeps running
                 self._deadline = time.monotonic() + PATIENCE
@@ -212,6 +217,13 @@ class Reception:
                 f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
                 f"but only {format_size(free)} are free"
             )
+
+
+async def _explain_full_disk(staging: Path) -> None:
+    """Raise VolumeError if the disk is full, which rsync does not always say. The space is given back at once."""
+    if shutil.disk_usage(staging).free < SPARE_BYTES:
+        await programs.delete(staging / "data")
+        raise VolumeError("not enough free space: the target's disk became full during the copy")
 
 
 @contextlib.asynccontextmanager

@@ -116,6 +116,9 @@ class Ownership:
             marker = markers.get(disposal.name)
             if marker and not (disposal.how is Disposal.RETIRE and marker.state is MarkerState.RETIRED):
                 yield disposal.name, partial(self.dispose, disposal)
+        for name, marker in markers.items():
+            if marker.state is MarkerState.RETIRED and held[name].is_tagged:
+                yield name, partial(self._finish_retiring, name)
         for own in orders.own:
             marker = markers.get(own.name)
             if not marker or marker.state is not MarkerState.OPEN or held[own.name].mismatch(own.id, own.generation):
@@ -123,9 +126,6 @@ class Ownership:
         for move in orders.send:
             if move.phase in (MovePhase.STOP, MovePhase.FINISH):
                 yield move.name, partial(self.seal, move)
-        for name, marker in markers.items():
-            if marker.state is MarkerState.RETIRED and held[name].is_tagged:
-                yield name, partial(self._finish_retiring, name)
 
     # --- owning ------------------------------------------------------------------------------------------------------
 

@@ -16,7 +16,7 @@ from swarm_agent.model.volumes import DataOrigin, Disposal, Dispose, MarkerState
 from swarm_agent.pki import tls
 from swarm_agent.transfers.tunnel import Tunnel
 from swarm_agent.volumes import moves, ownership, store
-from swarm_agent.volumes.moves import GREETING, PassRequest, Verdict
+from swarm_agent.volumes.moves import GREETING, PassRequest, PassVerdict
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
 from tests.support.volume_hosts import VolumeHost, fill, install_rsync, inventory
 from tests.support.waiting import eventually
@@ -346,7 +346,7 @@ async def test_each_side_talks_only_to_the_node_of_its_order(source, target, nam
     source.order(own=[own], send=[replace(target.transfer(own, MovePhase.COPY), peer_id="third")])
     async with Tunnel.dial(GREETING, (source.address, source.port), tls.client_context(target.certificate)) as tunnel:
         await tunnel.send(PassRequest(name, "m1", final=False))
-        assert "did not tell it to send" in (await tunnel.receive(Verdict)).error
+        assert "did not tell it to send" in (await tunnel.receive(PassVerdict)).error
     monkeypatch.setattr(moves, "PATIENCE", 0)
     target.order(receive=[replace(source.transfer(own, MovePhase.COPY), peer_id="third")])
     assert "another node (source) answers" in await target.move_error()

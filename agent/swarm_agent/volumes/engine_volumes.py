@@ -26,18 +26,18 @@ class EngineVolume(msgspec.Struct, frozen=True, rename="pascal"):
         return self.driver != "local" or bool(self.options)
 
 
-class _Mount(msgspec.Struct, frozen=True, rename="pascal"):
+class _MountPoint(msgspec.Struct, frozen=True, rename="pascal"):
     name: str = ""
 
 
-class User(msgspec.Struct, frozen=True, rename="pascal"):
+class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
     """A container that mounts a volume."""
 
     id: str
     names: list[str] | None = None
     state: str = ""
     labels: dict[str, str] | None = None
-    mounts: list[_Mount] | None = None
+    mounts: list[_MountPoint] | None = None
 
     @property
     def name(self) -> str:
@@ -88,15 +88,15 @@ class EngineVolumes:
             return error.status == 404
         return True
 
-    async def users(self, name: str) -> list[User]:
+    async def users(self, name: str) -> list[VolumeUser]:
         query = {"all": "1", "filters": json.dumps({"volume": [name]})}
-        listed = await self._engine.get(list[User], "/containers/json", query)
+        listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
         return [user for user in listed if any(mount.name == name for mount in user.mounts or [])]
 
-    async def running(self, name: str) -> list[User]:
+    async def running(self, name: str) -> list[VolumeUser]:
         return [user for user in await self.users(name) if user.runs]
 
-    async def remove_stopped(self, container: User) -> None:
+    async def remove_stopped(self, container: VolumeUser) -> None:
         await self._engine.ask("DELETE", f"/containers/{container.id}", {"v": "1"})
 
     async def changes(self) -> AsyncIterator[tuple[str, str]]:

@@ -20,7 +20,7 @@ from . import moves, programs
 from .errors import VolumeError
 from .moves import Reception
 from .ownership import Ownership
-from .programs import Usage
+from .programs import FolderUsage
 from .store import VolumeStore
 
 log = logging.getLogger(__name__)
@@ -82,7 +82,7 @@ class Jobs:
         task = self._tasks[_preparing(order)]
         return task.result() if task.done() else None
 
-    def surveyed(self) -> dict[Survey, Usage | None]:
+    def surveyed(self) -> dict[Survey, FolderUsage | None]:
         return {key: task.result() for key, task in self._tasks.items() if isinstance(key, Survey) and task.done()}
 
 
@@ -110,7 +110,7 @@ async def _prepare(ownership: Ownership, order: Transfer) -> int | str:
         return str(error)
 
 
-async def _survey(ownership: Ownership, survey: Survey) -> Usage | None:
+async def _survey(ownership: Ownership, survey: Survey) -> FolderUsage | None:
     try:
         held = await ownership.look(survey.name)
         return await programs.measure(ownership.store.data(survey.name)) if held.has_data else None

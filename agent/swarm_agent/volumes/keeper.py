@@ -39,9 +39,9 @@ from . import moves, reports
 from .engine_volumes import EngineVolumes
 from .errors import VolumeBusy, VolumeError
 from .jobs import PROGRESS_INTERVAL, Jobs
-from .moves import PassRequest, Verdict
+from .moves import PassRequest, PassVerdict
 from .ownership import Holding, Ownership, holdings, sealed_text
-from .programs import Usage
+from .programs import FolderUsage
 from .sizes import Sizes, Subject
 from .store import VolumeStore
 
@@ -150,7 +150,7 @@ class VolumeKeeper:
             wanted = (asked.name, asked.move_id, tunnel.peer)
             order = next((it for it in self._orders.send if (it.name, it.move_id, it.peer_id) == wanted), None)
             if order is None:
-                await tunnel.send(Verdict("the leader did not tell it to send this volume here", retry=True))
+                await tunnel.send(PassVerdict("the leader did not tell it to send this volume here", retry=True))
                 return
             proven()
             await end(*(task for task, move in self._serving.items() if move == _key(order)))  # a broken attempt
@@ -236,7 +236,7 @@ class VolumeKeeper:
         store: VolumeStore,
         held: Mapping[str, Holding],
         errors: Mapping[str, Exception],
-        surveyed: Mapping[Survey, Usage | None],
+        surveyed: Mapping[Survey, FolderUsage | None],
     ) -> None:
         copies = await asyncio.to_thread(store.copies)
         live = {name: Subject(store.data(name), it.generation) for name, it in held.items() if it.is_marked}

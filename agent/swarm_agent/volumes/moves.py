@@ -1,9 +1,9 @@
 """Both sides of a move. The target connects to the source once for each pass of rsync:
 
     target → source   PassRequest
-    source → target   Verdict: whether it will send
+    source → target   PassVerdict: whether it will send
     both              rsync's streams
-    source → target   Verdict: whether all was sent; after the final pass, also that nobody has used the volume
+    source → target   PassVerdict: whether all was sent; after the final pass, also that nobody has used the volume
 
 Each side talks only to the node that its own order names. The target notes durably that it has verified the data, and
 never writes to it again. So the leader may commit on any report of that, however old.
@@ -52,7 +52,7 @@ class PassRequest(msgspec.Struct, frozen=True):
     final: bool
 
 
-class Verdict(msgspec.Struct, frozen=True):
+class PassVerdict(msgspec.Struct, frozen=True):
     error: str = ""
     retry: bool = False
 
@@ -84,14 +84,14 @@ async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, *, f
     """Answer an allowed request. Raises OSError."""
     try:
         data = await sendable(ownership, order, final=final)
-        await tunnel.send(Verdict())
+        await tunnel.send(PassVerdict())
         if error := await rsync.send(tunnel, data, final=final):
             raise VolumeError(error)
         await sendable(ownership, order, final=final)
     except (VolumeError, EngineError) as error:
-        await tunnel.send(Verdict(str(error), retry=isinstance(error, VolumeBusy | EngineError)))
+        await tunnel.send(PassVerdict(str(error), retry=isinstance(error, VolumeBusy | EngineError)))
     else:
-        await tunnel.send(Verdict())
+        await tunnel.send(PassVerdict())
 
 
 def _require_plain(data: Path) -> None:
@@ -182,11 +182,11 @@ class Reception:
 
     async def _pass(self, tunnel: Tunnel, staging: Path, lock: int) -> None:
         await tunnel.send(PassRequest(self.order.name, self.order.move_id, self.final))
-        (await tunnel.receive(Verdict, ANSWER_TIMEOUT)).check()
+        (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()
         self._tunnel = tunnel
         try:
             error = await rsync.receive(tunnel, staging, lock)
-            (await tunnel.receive(Verdict, ANSWER_TIMEOUT)).check()  # it has the errors of both sides
+            (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()  # it has the errors of both sides
         except VolumeBusy:
             raise
         except VolumeError:

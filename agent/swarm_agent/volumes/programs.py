@@ -25,7 +25,7 @@ class Outcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class FolderUsage:
     """`size`: bytes on disk. `changed`: the newest modification, in seconds since the epoch."""
 
     size: int
@@ -84,14 +84,14 @@ async def succeed(program: str, *arguments: str | Path, **streams: Any) -> None:
         raise VolumeError(outcome.errors.partition("\n")[0] or f"{program} failed with status {outcome.status}")
 
 
-async def measure(folder: Path, *, idle: bool = False) -> Usage:
+async def measure(folder: Path, *, idle: bool = False) -> FolderUsage:
     """Walk a folder without reading its files. With `idle`, every other process goes first."""
     polite = ["nice", "-n19", *(["ionice", "-t", "-c3"] if shutil.which("ionice") else [])] if idle else []
     command = [*polite, "du", "--summarize", "--block-size=1", "--time", "--time-style=+%s", f"{folder}/."]
     outcome = await run(command[0], *command[1:])  # its status is 1 if a file vanished meanwhile
     try:
         size, changed, _ = outcome.output.split("\t", 2)
-        return Usage(int(size), int(changed))
+        return FolderUsage(int(size), int(changed))
     except ValueError:
         raise VolumeError(f"cannot measure {folder}: {outcome.errors.strip()[:200]}") from None
 

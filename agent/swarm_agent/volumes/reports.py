@@ -20,10 +20,10 @@ from swarm_agent.model.volumes import (
     VolumeReport,
 )
 
-from .engine_volumes import User
+from .engine_volumes import VolumeUser
 from .errors import VolumeBusy
 from .ownership import Holding
-from .programs import Usage
+from .programs import FolderUsage
 
 T = TypeVar("T", Found, SetAside)
 
@@ -31,14 +31,14 @@ MAX_CONTAINERS = 10  # names in one entry
 LATEST = 253_402_300_799  # the last second that RFC 3339 can express; a task may set any time on its files
 
 
-def measured(entry: T, usage: Usage | None) -> T:
+def measured(entry: T, usage: FolderUsage | None) -> T:
     if usage is None:
         return entry
     changed = min(max(usage.changed, 0), LATEST)
     return replace(entry, size=usage.size, changed_at=times.rfc3339(changed * times.SECOND))
 
 
-def found(held: Holding, usage: Usage | None, users: Sequence[User], error: Exception | None) -> Found:
+def found(held: Holding, usage: FolderUsage | None, users: Sequence[VolumeUser], error: Exception | None) -> Found:
     is_current = held.marker is not None and held.marker.state is not MarkerState.RETIRED
     # Beside a retired marker, a volume that somebody created later is an ordinary one.
     exists = held.is_marked if is_current else held.is_external or (held.has_data and not held.is_tagged)

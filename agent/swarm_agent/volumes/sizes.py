@@ -18,7 +18,7 @@ from swarm_agent.background import is_set_within
 
 from . import programs
 from .errors import VolumeError
-from .programs import Usage
+from .programs import FolderUsage
 
 log = logging.getLogger(__name__)
 
@@ -34,9 +34,9 @@ class Subject(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Entry:
+class _Watched:
     repeats: bool
-    usage: Usage | None = None
+    usage: FolderUsage | None = None
     due: float = 0.0
     interval: float = FIRST_INTERVAL
 
@@ -44,16 +44,16 @@ class _Entry:
 class Sizes:
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
-        self._entries: dict[Subject, _Entry] = {}
+        self._entries: dict[Subject, _Watched] = {}
         self._new = asyncio.Event()
 
     def watch(self, subjects: Mapping[Subject, bool]) -> None:
         """Measure these folders and forget all others. The value says whether the folder's content can change."""
         if subjects.keys() - self._entries.keys():
             self._new.set()
-        self._entries = {it: self._entries.get(it) or _Entry(repeats) for it, repeats in subjects.items()}
+        self._entries = {it: self._entries.get(it) or _Watched(repeats) for it, repeats in subjects.items()}
 
-    def of(self, subject: Subject) -> Usage | None:
+    def of(self, subject: Subject) -> FolderUsage | None:
         entry = self._entries.get(subject)
         return entry.usage if entry is not None else None
 
@@ -67,7 +67,7 @@ class Sizes:
             else:
                 await self._measure(subject.folder, self._entries[subject])
 
-    async def _measure(self, folder: Path, entry: _Entry) -> None:
+    async def _measure(self, folder: Path, entry: _Watched) -> None:
         began, before = time.monotonic(), entry.usage
         try:
             entry.usage = await programs.measure(folder, idle=True)

@@ -36,7 +36,7 @@ from swarm_agent.store.view import Reader
 
 from . import schedule
 from .orders import Orders, change, issuers_of
-from .probe import NameCheck, Verdict
+from .probe import NameCheck, NameVerdict
 from .routers import serving
 from .status import source_of
 
@@ -196,7 +196,7 @@ class CertificateKeeper(SingleLoop):
 
     async def _check(self, name: str, source: Provenance, settings: RouterSettings, situation: object) -> Certificate:
         """Check where the name leads, and return its record with the verdict."""
-        verdict = Verdict()
+        verdict = NameVerdict()
         if _is_checked(name, source, settings):
             view = self._store.view()
             verdict = await self._probe.check(name, issuers_of(view).thumbprint, view.all(Node))

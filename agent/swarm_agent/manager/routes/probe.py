@@ -33,7 +33,7 @@ class PortAnswer(enum.Enum):
     NONE = enum.auto()
 
 
-class Verdict(NamedTuple):
+class NameVerdict(NamedTuple):
     """See the fields of the same names in `Certificate`."""
 
     misdirected: str = ""
@@ -52,13 +52,13 @@ class NameCheck:
     resolve: Callable[[str], list[str]] = resolve
     port: int = 80
 
-    async def check(self, name: str, thumbprint: str, nodes: Sequence[Node]) -> Verdict:
+    async def check(self, name: str, thumbprint: str, nodes: Sequence[Node]) -> NameVerdict:
         """Resolve the name and ask its addresses."""
         try:
             addresses = sorted(set(await asyncio.wrap_future(in_thread(lambda: self.resolve(name)))))[:MAX_ADDRESSES]
         except OSError as error:
             if error.errno not in (socket.EAI_NONAME, socket.EAI_NODATA):
-                return Verdict(f"the leader cannot resolve {name}: {error.strerror or error}")
+                return NameVerdict(f"the leader cannot resolve {name}: {error.strerror or error}")
             addresses = []
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT)) as session:
             answers = await asyncio.gather(*(self._ask(session, name, one, thumbprint) for one in addresses))
@@ -80,18 +80,18 @@ class NameCheck:
         return PortAnswer.OURS if is_ours else PortAnswer.OTHER
 
 
-def judge(name: str, answers: Mapping[str, PortAnswer], nodes: Sequence[Node]) -> Verdict:
+def judge(name: str, answers: Mapping[str, PortAnswer], nodes: Sequence[Node]) -> NameVerdict:
     """Decide from each address's answer. A silent address beside a good one does not stop an order: a host that is
     down, or a leader without IPv6, must not let the certificate expire."""
     if not answers:
-        return Verdict(f"{name} has no address in DNS: add an A or AAAA record that points to a router")
+        return NameVerdict(f"{name} has no address in DNS: add an A or AAAA record that points to a router")
     wrong = [address for address, answer in answers.items() if answer is PortAnswer.OTHER]
     silent = [address for address, answer in answers.items() if answer is PortAnswer.NONE]
     if not wrong and not silent:
-        return Verdict()
+        return NameVerdict()
     address = (wrong or silent)[0]
     reason = f"{name} points to {address}, {_about(address, answers[address], nodes)}"
-    return Verdict(misdirected=reason) if wrong or len(silent) == len(answers) else Verdict(doubt=reason)
+    return NameVerdict(misdirected=reason) if wrong or len(silent) == len(answers) else NameVerdict(doubt=reason)
 
 
 def _about(address: str, answer: PortAnswer, nodes: Sequence[Node]) -> str:

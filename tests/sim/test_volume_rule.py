@@ -139,3 +139,22 @@ async def test_specs_that_break_the_rule_are_refused(world):
         await world.create("db", "d{{.Node.ID}}")
     await world.start("web", "files", label="shared", replicas=2)
     assert len(set(world.running("web"))) == 1
+
+
+@simulated
+async def test_an_old_copy_stays_for_good_once_the_data_is_replaced(world):
+    world.unchecked.add("data")
+    await world.label_cluster({"swarm.volumes.keep_old": "20s"})
+    host = await world.start("db", "data")
+    other = world.others(host)[0]
+    await world.moved("data", other)
+    del other.disk.data["data"]
+    other.kill_containers()
+    await world.until(lambda: world.info("data").state == "missing")
+    await world.wait(30)
+    assert host.disk.aside and not world.running("db")
+    with pytest.raises(FailedPrecondition, match="without data"):
+        await world.adopt("data", other, empty=True)
+    await world.adopt("data", other, empty=True, force=True)
+    await world.wait(30)
+    assert host.disk.aside and world.running("db") == [other.name]

@@ -216,8 +216,13 @@ def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) ->
 
 
 def _settled(agent: Agent, name: str) -> VolumeInfo:
-    """Wait until the owner has installed the data. Raises CommandError if it cannot."""
-    volume = next(it for it in _follow(agent, name) if it is None or it.state != VolumeState.ARRIVING or it.problem)
+    """Wait until the owner has installed the data. Raises CommandError if it cannot.
+
+    A problem may pass: the owner reports one until the old container has stopped."""
+    deadline = time.monotonic() + PATIENCE
+    for volume in _follow(agent, name):
+        if volume is None or volume.state != VolumeState.ARRIVING or (volume.problem and time.monotonic() > deadline):
+            break
     if volume is None or volume.state not in (VolumeState.READY, "moving"):
         raise CommandError(volume.problem if volume is not None and volume.problem else f"volume {name} was removed")
     return volume

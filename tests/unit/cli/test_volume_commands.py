@@ -63,3 +63,11 @@ def test_ls_and_inspect_show_problems_and_copies():
     odd = replace(READY, problem="it is odd", copies=[CopyInfo(hostname="host3", size=5)])
     assert run("ls", [odd], []).endswith("db host1 2 kB ready pg warning: it is odd")
     assert run("inspect db", odd).endswith("host3 5 B you delete it engine volume")
+
+
+def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
+    busy = replace(READY, state="arriving", problem="container db.1 still uses volume db")
+    assert run("adopt db host1 --empty --force", busy, busy, READY) == "volume db is on host1"
+    monkeypatch.setattr(volume, "PATIENCE", -1)
+    with pytest.raises(CommandError, match="still uses"):
+        run("adopt db host1 --empty --force", busy, busy)

@@ -164,7 +164,7 @@ def _loss(view: Reader, volume: Volume | None, node: Node, origin: DataOrigin) -
     is_lost = node_is_lost(view.get(Node, volume.node_id))
     if marker is not None and marker.generation >= volume.generation + (0 if is_lost else 1):
         found = found_on(view, node.id, volume.name)
-        if found is not None and found.exists:
+        if found is not None and found.exists and marker.state is not MarkerState.RETIRED:
             return ""
     return (
         f"the current data of volume {volume.name} belongs on {volume.hostname}, "

@@ -185,7 +185,7 @@ class VolumePlan:
         is_lost = node_is_lost(tx.get(Node, volume.node_id))
         for node_id, found in found_anywhere(tx, name).items():
             marker, host = marker_of(found, volume), hostname(tx, node_id)
-            if node_id == volume.node_id or marker is None or not found.exists:
+            if node_id == volume.node_id or marker is None or marker.state is MarkerState.RETIRED or not found.exists:
                 continue
             advice = f"to use that data, run: swarmctl volume adopt {name} {host}"
             if marker.generation > volume.generation:

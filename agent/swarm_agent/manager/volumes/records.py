@@ -164,7 +164,8 @@ def replace_data(
         raise NotFound(f"node {node_id} not found")
     volume = by_name(tx, name) or tx.create(Volume(id=new_id(rng), name=name))
     check_idle(volume)
-    return tx.update(with_new_data(tx, volume, node_id, origin, copy_id))
+    # The old copies of its moves may be newer than the data that replaces it, so they no longer expire.
+    return tx.update(replace(with_new_data(tx, volume, node_id, origin, copy_id), old_copies=[]))
 
 
 def check_idle(volume: Volume) -> None:

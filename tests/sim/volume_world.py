@@ -20,7 +20,7 @@ from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.manager.scheduler.core import Scheduler
 from swarm_agent.manager.volumes import commands, listing, orders, records
-from swarm_agent.manager.volumes.keeper import VolumeKeeper
+from swarm_agent.manager.volumes.keeper import VolumeLoop
 from swarm_agent.model import levels
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.kinds import KINDS
@@ -113,7 +113,7 @@ class World:
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=self.rng),
-            VolumeKeeper(store, dispatcher.reports, clock=clock, rng=self.rng),
+            VolumeLoop(store, dispatcher.reports, clock=clock, rng=self.rng),
             dispatcher,
         ]
         for loop in self._loops:

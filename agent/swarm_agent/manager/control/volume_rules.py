@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import mode_of
-from swarm_agent.manager.scheduler.pins import StoreLedger
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_agent.model.extensions import read_duration
 from swarm_agent.model.levels import V0_5
@@ -86,8 +85,8 @@ def _at_once(spec: ServiceSpec) -> int:
 def _check_writers(view: Reader, spec: ServiceSpec) -> None:
     for mount in local_mounts(spec.task_template):
         name = name_of(mount, spec.name, 1)
-        volume = StoreLedger(view).volume(name)
-        if not mount.read_only and not is_per_slot(mount) and (is_managed(spec.labels) or (volume and volume.node_id)):
+        has_owner = any(volume.node_id for volume in view.find(Volume, volume=name))
+        if not mount.read_only and not is_per_slot(mount) and (is_managed(spec.labels) or has_owner):
             raise InvalidArgument(
                 f"{_at_once(spec)} tasks would write to the managed volume {name} at once, which destroys a database; "
                 f"put {{{{.Task.Slot}}}} in its name to give each its own, or label the service {LABEL}={SHARED}"

@@ -33,7 +33,7 @@ GAP, BYTES_PER_SECOND = 0.05, 200_000
 """A node's next report waits GAP seconds, and longer after a large one. So no node can flood the log."""
 
 
-class VolumeKeeper(SingleLoop):
+class VolumeLoop(SingleLoop):
     """Runs while this manager leads. `clock`: nanoseconds since the epoch."""
 
     NAME = "volumes"
@@ -115,3 +115,6 @@ def _put(tx: Tx, node_id: str, report: VolumeReport | None) -> None:
         tx.create(HostVolumes(id=node_id, report=report))
     else:
         tx.update(replace(stored, report=report))
+
+
+VolumeKeeper = VolumeLoop

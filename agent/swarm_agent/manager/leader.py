@@ -36,7 +36,7 @@ from .routes.routers import RouterStates
 from .row_signing import RowSigning
 from .scheduler.core import Scheduler
 from .volumes import orders as volume_orders
-from .volumes.keeper import VolumeKeeper
+from .volumes.keeper import VolumeLoop
 
 log = logging.getLogger(__name__)
 
@@ -74,7 +74,7 @@ class Leader:
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
-            VolumeKeeper(store, self.dispatcher.reports, clock=clock, rng=rng),
+            VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),
             CertificateKeeper(store, clock=clock),

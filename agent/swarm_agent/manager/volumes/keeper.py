@@ -115,6 +115,3 @@ def _put(tx: Tx, node_id: str, report: VolumeReport | None) -> None:
         tx.create(HostVolumes(id=node_id, report=report))
     else:
         tx.update(replace(stored, report=report))
-
-
-VolumeKeeper = VolumeLoop

@@ -22,7 +22,7 @@ from .errors import BackupError
 NOTE = "paused"
 
 
-class _ContainerState(NamedTuple):
+class _VolumeWriter(NamedTuple):
     running: bool
     paused: bool
     started_at: str
@@ -37,10 +37,10 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
     active = [id_ for id_, writer in (await _writers(engine, volumes)).items() if writer.running and not writer.paused]
     (folder / NOTE).write_text("\n".join(active))
     guard = await _start_guard(engine, folder, seconds + 1)
+    pausing = asyncio.create_task(_pause_all(engine, active))
     try:
         async with asyncio.timeout(seconds):
-            for container in active:
-                await engine.ask("POST", f"/containers/{container}/pause")
+            await asyncio.shield(pausing)
             before = await _writers(engine, volumes)
             yield
             after = await _writers(engine, volumes)
@@ -49,7 +49,11 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
             f"the last copy needs a pause of more than {seconds:g} s; raise {MAX_PAUSE}, or use {COMMAND}"
         ) from None
     finally:
-        await _release(guard)
+        try:
+            # The engine also carries out a request that was abandoned, possibly after the one to unpause.
+            await asyncio.gather(pausing, return_exceptions=True)
+        finally:
+            await _release(guard, orderly=pausing.done() and not pausing.cancelled() and not pausing.exception())
         await resume(engine, folder)
     for container, writer in after.items():
         ran = writer.started_at != before[container].started_at if container in before else _has_run(writer)
@@ -59,7 +63,12 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
         raise BackupError(f"container {stopped[0][:12]} stopped during the last copy, so the copy is not consistent")
 
 
-def _has_run(writer: _ContainerState) -> bool:
+async def _pause_all(engine: EngineHttp, containers: list[str]) -> None:
+    for container in containers:
+        await engine.ask("POST", f"/containers/{container}/pause")
+
+
+def _has_run(writer: _VolumeWriter) -> bool:
     return not writer.started_at.startswith("0001-")
 
 
@@ -69,9 +78,10 @@ async def resume(engine: EngineHttp, folder: Path) -> None:
         await _release(await _start_guard(engine, folder, 60))
 
 
-async def _release(guard: asyncio.subprocess.Process) -> None:
+async def _release(guard: asyncio.subprocess.Process, *, orderly: bool = True) -> None:
     assert guard.stdin is not None
-    guard.stdin.write(thaw.DONE)
+    if orderly:
+        guard.stdin.write(thaw.DONE)
     guard.stdin.close()
     await guard.wait()
 
@@ -92,7 +102,7 @@ async def _start_guard(engine: EngineHttp, folder: Path, seconds: float) -> asyn
     return guard
 
 
-async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _ContainerState]:
+async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
     """All containers that mount one of the volumes writable, also stopped and plain ones."""
     query = {"all": "1", "filters": json.dumps({"volume": list(volumes)})}
     found = {}
@@ -104,5 +114,5 @@ async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _C
                 if refusal.status == 404:
                     continue
                 raise
-            found[listed["Id"]] = _ContainerState(state["Running"], state["Paused"], state["StartedAt"])
+            found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"])
     return found

@@ -1,7 +1,7 @@
 """A small process that unpauses containers: `python -m swarm_agent.backups.thaw SOCKET NOTE SECONDS`.
 
-It waits until its input ends or the seconds have passed. Then it unpauses the containers that the file NOTE lists, and
-deletes the file. The input also ends when the agent dies, so no container waits for the agent to return.
+When its input ends, it unpauses the containers that the file NOTE lists, and deletes the file. The input also ends when
+the agent dies, so no container waits for the agent to return. It also unpauses them when the seconds have passed.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ def main(socket: Path, note: Path, seconds: float) -> None:
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     os.write(1, READY)
-    in_time = bool(select.select([0], [], [], seconds)[0])
-    orderly = in_time and os.read(0, len(DONE)) == DONE
+    if not select.select([0], [], [], seconds)[0]:
+        _unpause_all(socket, containers)  # the agent hangs
+    orderly = os.read(0, len(DONE)) == DONE
     _unpause_all(socket, containers)
     if not orderly:
         time.sleep(LATE_PAUSE)

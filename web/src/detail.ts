@@ -37,7 +37,8 @@ export interface Traffic {
   requests: Samples;
   client_errors: Samples;
   server_errors: Samples;
-  latency: Samples;
+  median: Samples;
+  slow: Samples;
 }
 
 const PAUSE = 500; // between two requests, in milliseconds

@@ -36,7 +36,10 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
         {act && (
           <div class="actions">
             {host.availability === "active" ? (
-              <button onClick={() => act(availability(host, "drain"))}>Drain</button>
+              // The dialog needs the warnings.
+              <button disabled={!detail} onClick={() => act(availability(host, "drain", detail?.data_warnings))}>
+                Drain
+              </button>
             ) : (
               <button onClick={() => act(availability(host, "active"))}>Activate</button>
             )}

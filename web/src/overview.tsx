@@ -67,7 +67,7 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
       {shown.length > 0 && (
         <ul class="problems">
           {shown.map((problem) => (
-            <li key={problem.kind + problem.id} class={problem.severity}>
+            <li key={problem.kind + problem.id + problem.name} class={problem.severity}>
               <Dot level={problem.severity} />
               <ProblemText problem={problem} />
             </li>

@@ -68,6 +68,13 @@ export function Count({ service }: { service: Service }) {
 export const Trouble = ({ problem }: { problem: Problem | undefined }) =>
   problem ? <span class="reason">{[problem.text, problem.reason].filter(Boolean).join(": ")}</span> : null;
 
+export const Remark = ({ children }: { children: ComponentChildren }) => (
+  <p class="remark">
+    <Dot level="warning" />
+    {children}
+  </p>
+);
+
 export function Section(props: { title: string; note?: ComponentChildren; children: ComponentChildren; class?: string }) {
   return (
     <section class={props.class}>

@@ -4,7 +4,7 @@ import { Chart } from "./chart";
 import { type Traffic, useDetail } from "./detail";
 import { count, counted, duration, local, milliseconds, perSecond } from "./format";
 import { type Cluster, type Route, type Service, byName, fitting } from "./model";
-import { Count, Dot, type PageProps, Section, serviceLink, useRows } from "./parts";
+import { Count, Dot, type PageProps, Remark, Section, serviceLink, useRows } from "./parts";
 
 export function Routes({ cluster, now, query }: PageProps & { query: string }) {
   const fits = fitting(query);
@@ -126,16 +126,21 @@ function Requests({ service }: { service: Service }) {
             format={perSecond}
             step={traffic.step}
           />
-          <Chart title="Latency" lines={[{ values: traffic.latency }]} format={milliseconds} step={traffic.step} />
+          <Chart
+            title="Latency"
+            lines={[
+              { name: "p95", values: traffic.slow },
+              { name: "median", values: traffic.median },
+            ]}
+            format={milliseconds}
+            step={traffic.step}
+          />
         </div>
       ) : (
         <p class="empty">{traffic.routers ? "No requests were counted in the last hour." : "No router reports requests."}</p>
       )}
       {!!traffic?.silent.length && (
-        <p class="remark">
-          <Dot level="warning" />
-          The requests of these routers are missing, because they do not answer: {traffic.silent.join(", ")}
-        </p>
+        <Remark>The requests of these routers are missing, because they do not answer: {traffic.silent.join(", ")}</Remark>
       )}
     </Section>
   );

@@ -19,8 +19,10 @@ export function ServicePage({ cluster, now, act, service }: Props) {
     service,
   ]);
   const [shell, setShell] = useState<Task>();
-  const problem = cluster.summary.problems.find((one) => one.id === service.id);
   const volumes = Object.values(cluster.volumes).filter((volume) => volume.services.includes(service.id));
+  // The sections below give the reasons for the problems of its routes and data.
+  const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
+  const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
   const job = service.mode.endsWith("job");
   const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
   return (
@@ -32,9 +34,9 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.name}
           </h1>
           <p aria-live="polite">
-            <Dot level={problem?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
+            <Dot level={worst?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
             {state}
-            <Trouble problem={problem} />
+            <Trouble problem={problem ?? (worst && { ...worst, text: `${worst.name}: ${worst.text}`, reason: "" })} />
           </p>
         </div>
         {act && (

@@ -2,7 +2,7 @@
 
 import { ago, bytes, count, local } from "./format";
 import { type Cluster, type Volume, byName, fitting } from "./model";
-import { Dot, type PageProps, Section, hostLink, serviceLink, useRows } from "./parts";
+import { Dot, type PageProps, Remark, Section, hostLink, serviceLink, useRows } from "./parts";
 
 export function Volumes({ cluster, now, query }: PageProps & { query: string }) {
   const fits = fitting(query);
@@ -34,10 +34,7 @@ export function OwnVolumes({ volumes, warnings = [], cluster, now }: TableProps 
     <Section title="Volumes" note={volumes.length > 0 && count(volumes.length)}>
       {volumes.length > 0 && <VolumeTable volumes={volumes} cluster={cluster} now={now} />}
       {warnings.map((text) => (
-        <p key={text} class="remark">
-          <Dot level="warning" />
-          {text}
-        </p>
+        <Remark key={text}>{text}</Remark>
       ))}
     </Section>
   );

@@ -133,6 +133,7 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/services/{id}/pause"): Route(on_manager="operations.pause_update"),
     ("POST", "/swarm-agent/v1/services/{id}/continue"): Route(on_manager="operations.continue_update"),
     ("POST", "/swarm-agent/v1/snapshot"): Route(this_node.snapshot),
+    ("GET", "/swarm-agent/v1/traffic/{id}"): Route(this_node.traffic),
     ("GET", "/swarm-agent/v1/ui/{path}"): Route(_page),
     ("GET", "/swarm-agent/v1/volumes/{id}/backups"): Route(on_manager="backups.inspect"),
     ("POST", "/swarm-agent/v1/volumes/{id}/backups"): Route(on_manager="backups.back_up"),

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.manager.volumes import unmanaged
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
-from swarm_agent.model.specs import Global, ServiceMode
+from swarm_agent.model.specs import Global, ReplicatedJob, ServiceMode
 
 from .volume_world import simulate
 
@@ -158,3 +158,35 @@ async def test_an_old_copy_stays_for_good_once_the_data_is_replaced(world):
     await world.adopt("data", other, empty=True, force=True)
     await world.wait(30)
     assert host.disk.aside and world.running("db") == [other.name]
+
+
+@simulated
+async def test_a_job_follows_its_volume_and_a_full_target_stops_nothing(world):
+    await world.create("job", "data", mode=ServiceMode(replicated_job=ReplicatedJob()))
+    await world.until(lambda: world.running("job"))
+    host = world.hosts[world.running("job")[0]]
+    before, (full, other) = set(host.containers), world.others(host)
+    full.full = True
+    await world.move("data", full)
+    await world.until(lambda: world.info("data").last_move)
+    assert (world.info("data").last_move.error, set(host.containers)) == (f"{full.name}: no space left", before)
+    await world.moved("data", other)
+    assert world.running("job") == [other.name]
+
+
+@simulated
+async def test_a_task_waits_when_its_owner_stops_meeting_its_constraints(world):
+    host = await world.start("db", "data", on=["node.labels.old!=yes"])
+    await world.set_node(host, labels={"old": "yes"})
+    await world.until(lambda: f"volume data is on {host.name}, but constraint" in world.reason("db"))
+    await world.moved("data", world.others(host)[0])
+    assert world.running("db") == [world.others(host)[0].name]
+
+
+@simulated
+async def test_a_drain_without_a_target_stops_the_task_and_says_why(world):
+    host = await world.start("db", "data", on=["node.hostname==host2"])
+    await world.set_node(host, availability="drain")
+    await world.until(lambda: not world.running("db") and "cannot leave drained host2" in world.info("data").problem)
+    await world.set_node(host, availability="active")
+    await world.until(lambda: world.running("db") == ["host2"])

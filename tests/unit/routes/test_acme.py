@@ -372,3 +372,23 @@ async def test_many_names_share_one_account_and_wait_for_its_quota(cluster, ca, 
     assert sum("close to the CA's limit" in route.certificate.error for route in cluster.listed().routes) == 2
     cluster.jump_to(cluster.now() + 3 * HOUR)
     await until(lambda: len(cluster.table.certificates) == 5)
+
+
+async def test_a_request_that_hangs_does_not_hold_up_other_names(cluster, ca, monkeypatch):
+    monkeypatch.setattr("swarm_agent.manager.routes.acme_client.TIMEOUT", 3600)
+    await issue(cluster)
+    released = asyncio.Event()
+
+    async def hang(request):
+        del ca.faults["dir"]
+        await released.wait()
+        return await ca.forward(request)
+
+    ca.faults["dir"] = hang
+    cluster.dns |= {"slow.example.com": [ROUTER], "quick.example.com": [ROUTER]}
+    await cluster.service("slow", host="slow.example.com")
+    await until(lambda: "dir" not in ca.faults)
+    await cluster.service("quick", host="quick.example.com")
+    await cluster.new_certificate("quick.example.com")
+    released.set()
+    await cluster.new_certificate("slow.example.com")

@@ -13,7 +13,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import cached_property
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -47,6 +46,7 @@ class AcmeClient:
             self._key, alg=jwa.ES256, user_agent=f"swarm-agent/{__version__}", timeout=TIMEOUT
         )
         self._net.session.hooks["response"].append(self._remember)
+        self._known: client.ClientV2 | None = None
         self._last: requests.Response | None = None
         self._roots = tempfile.NamedTemporaryFile("w", prefix="acme-roots-")  # noqa: SIM115  # lives until `close`
         if settings.directory_ca:
@@ -152,9 +152,13 @@ class AcmeClient:
             return 0
         return max(0, int(seconds)) * SECOND
 
-    @cached_property
+    @property
     def _client(self) -> client.ClientV2:
-        return client.ClientV2(client.ClientV2.get_directory(self._settings.directory, self._net), self._net)
+        # Not a cached_property: in Python 3.11 all instances share its lock, so one slow request would hold up all.
+        if self._known is None:
+            directory = client.ClientV2.get_directory(self._settings.directory, self._net)
+            self._known = client.ClientV2(directory, self._net)
+        return self._known
 
     def _post(self, url: str, body: Any = None) -> requests.Response:
         return self._net.post(url, body, new_nonce_url=self._client.directory["newNonce"])

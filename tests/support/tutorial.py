@@ -19,4 +19,4 @@ def start_over(lab):
         if images := host.engine("images", "--quiet", *(f"--filter=reference={name}" for name in names)).lines:
             host.engine("rmi", "--force", *dict.fromkeys(images), check=False)
         host.exec("systemctl disable --now swarm-router; rm -rf /etc/systemd/system/swarm-router.service", check=False)
-        host.exec("rm -rf /run/swarm-router /var/backups/swarm && systemctl daemon-reload")
+        host.exec("rm -rf /run/swarm-router /var/backups/swarm /var/lib/docker/swarm-volumes; systemctl daemon-reload")

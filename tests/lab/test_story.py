@@ -38,8 +38,7 @@ def reader(lab, tmp_path_factory):
             yield reader
         finally:
             lab.home.inventory.write_text(inventory)  # `make up` has turned the routers on
-            if not os.environ.get("KEEP"):
-                start_over(lab)
+            start_over(lab)
 
 
 def owner(lab):
@@ -56,6 +55,7 @@ def test_the_tutorial_works_as_written(lab, reader):
     print(f"the tutorial's commands took {reader.seconds:.0f} s")
 
 
+@pytest.mark.release  # overloaded hosts can lose requests, so it needs the machine for itself
 @pytest.mark.timeout(1800 + 60 * MINUTES)
 def test_faults_lose_no_record_and_fail_only_the_requests_that_they_hit(lab, reader):
     first = lab.host("host1")

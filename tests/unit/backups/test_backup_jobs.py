@@ -25,6 +25,7 @@ from swarm_agent.model.volumes import (
     HostVolumes,
     Marker,
     MarkerState,
+    SetAside,
     Volume,
     VolumeReport,
     VolumeState,
@@ -339,6 +340,14 @@ async def test_a_recovery_finds_the_volumes_of_a_removed_node(bench):
     await bench.store.update(lambda tx: tx.delete(Node, "host1"))
     db, wal = await bench.call("GET", f"{V1}/recovery/host1")
     assert (db["Snapshot"]["ID"], wal["Configured"]) == (bench.snapshots["db"][0].id, False)
+
+
+async def test_a_recovery_names_a_copy_on_another_host(bench):
+    await bench.backed_up("db")
+    report = VolumeReport(set_aside=[SetAside(id="old", name="db", volume_id="db")])
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host2", report=report)))
+    await bench.power("host1", "down")
+    assert "host2 has a copy" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
 
 
 async def test_a_recovery_gives_way_to_a_host_that_returns_in_time(bench):

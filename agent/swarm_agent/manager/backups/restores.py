@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
-from swarm_agent.manager.volumes import records, targets
+from swarm_agent.manager.volumes import listing, records, targets
 from swarm_agent.model.backups import BackupState, Job, JobAction, Recovery, Snapshot, Started, VolumeRestoreRequest
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
@@ -136,9 +136,17 @@ def _warnings(view: Reader, volume: Volume, state: BackupState, snapshot: Snapsh
         found.append("this backup holds earlier data of that name, possibly from another cluster")
     if jobs.is_lost(view, volume.node_id):
         found.append(f"{volume.hostname} must be switched off: if it is only cut off, its task still runs")
+        found += _copies(view, volume)
     elif others := [it.name for it in _group(view, volume) if it.id != volume.id]:
         found.append(f"the other volumes of its tasks keep their present data: {', '.join(others)}")
     return found
+
+
+def _copies(view: Reader, volume: Volume) -> list[str]:
+    """The source of a recent move may still have data that is newer than any backup."""
+    copies = listing.describe(view, volume).copies
+    hosts = sorted({it.hostname for it in copies if not jobs.is_lost(view, it.node_id)})
+    return [f"{host} has a copy that may be newer; see swarmctl volume inspect {volume.name}" for host in hosts]
 
 
 def _missing(state: BackupState | None) -> list[str]:
@@ -170,6 +178,7 @@ def recovery(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
             found.append(replace(entry, problem=str(error)))
             continue
         node_id, warnings = placed[volume.id], _missing(state) + _out_of_step(view, volume, snapshot)
+        warnings += _copies(view, volume)
         found.append(replace(entry, node_id=node_id, hostname=records.hostname(view, node_id), warnings=warnings))
     return found
 

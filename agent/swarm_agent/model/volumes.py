@@ -320,6 +320,7 @@ class Volume(Stored, frozen=True):
     hostname: str = ""  # the owner's, for messages after its removal
     generation: int = 0
     origin: DataOrigin = DataOrigin.NONE  # while ARRIVING
+    emptied: int = 0  # the last generation that began without data; its backups are a new series
     copy_id: str = ""
     labels: dict[str, str] = {}  # of the engine's volume
     survey: str = ""  # while SEARCHING or AMBIGUOUS

@@ -133,12 +133,14 @@ def active_tasks(view: Reader, names: Iterable[str]) -> list[Task]:
 def with_new_data(view: Reader, volume: Volume, node_id: str, origin: DataOrigin, copy_id: str = "") -> Volume:
     """The record with its next generation. That is above those of all markers, which a restored store may not know."""
     seen = [it.marker.generation for it in found_anywhere(view, volume.name).values() if it.marker is not None]
+    generation = max([volume.generation, *seen]) + 1
     return replace(
         volume,
         state=VolumeState.ARRIVING,
         node_id=node_id,
         hostname=hostname(view, node_id),
-        generation=max([volume.generation, *seen]) + 1,
+        generation=generation,
+        emptied=generation if origin is DataOrigin.EMPTY else volume.emptied,
         origin=origin,
         copy_id=copy_id,
         survey="",

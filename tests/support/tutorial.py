@@ -8,7 +8,7 @@ AFTER_DEPLOY = [step for steps in list(PAGE.values())[list(PAGE).index("Deploy")
 
 
 def start_over(lab):
-    """Leave the hosts outside any cluster, without routers and the example's data and images. Some may have no agent yet."""
+    """Remove the cluster, the routers, and the data and images of the example. A host may have no agent yet."""
     lab.restore()
     for host in lab:
         if host.exec("systemctl is-active swarm-agent", check=False).code:

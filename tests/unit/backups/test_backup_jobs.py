@@ -259,7 +259,8 @@ async def test_only_the_first_backup_may_create_the_repository(bench):
 
 async def test_a_volume_that_starts_empty_begins_a_new_series(bench):
     await bench.backed_up("db")
-    await bench.change(Volume, "db", origin=DataOrigin.EMPTY, generation=2)
+    await bench.store.update(lambda tx: records.replace_data(tx, "db", "host1", DataOrigin.EMPTY, rng=random.Random()))
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)  # before the loop looks
     assert bench.state().series != bench.snapshots["db"][0].series
     assert "only backups of earlier data" in await bench.restore(To="copy", status=404)
 

@@ -22,7 +22,7 @@ from swarm_agent.model.backups import (
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
-from swarm_agent.model.volumes import DataOrigin, Volume, VolumeState
+from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
@@ -44,7 +44,7 @@ def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | No
             return None
         state = BackupState(id=volume.id, plan=use.plan, series=volume.id, scheduled_to=now, covered_to=now)
     plan = use.plan if use is not None else replace(state.plan, schedule="")
-    series = f"{volume.id}-{volume.generation}" if volume.origin is DataOrigin.EMPTY else state.series
+    series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
     if plan.repository != state.plan.repository or series != state.series:
         state = jobs.ended(state, now, "the repository or the volume has changed") if state.job else state
         listed = state.snapshots if plan.repository == state.plan.repository else []

@@ -19,7 +19,7 @@ from tests.support.records import SAVED, Site, Writers, violations
 from tests.support.tutorial import AFTER_DEPLOY, PAGE, start_over
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.release]  # overloaded hosts can lose requests, so run it alone
 
 MINUTES = float(os.environ.get("FAULT_MINUTES", "0"))
 SEED = int(os.environ.get("SEED", "1"))
@@ -55,7 +55,6 @@ def test_the_tutorial_works_as_written(lab, reader):
     print(f"the tutorial's commands took {reader.seconds:.0f} s")
 
 
-@pytest.mark.release  # overloaded hosts can lose requests, so it needs the machine for itself
 @pytest.mark.timeout(1800 + 60 * MINUTES)
 def test_faults_lose_no_record_and_fail_only_the_requests_that_they_hit(lab, reader):
     first = lab.host("host1")

@@ -221,6 +221,26 @@ async def test_a_stale_copy_is_set_aside_once_its_container_has_stopped(source, 
     assert (source.data(name) / "file").read_text() == "older"
 
 
+async def test_data_returns_to_a_volume_that_a_stopped_container_refers_to(source, name):
+    own = await source.create(name)
+    (source.data(name) / "file").write_text("back")
+    source.engine.docker("create", "-v", f"{name}:/data", IMAGE)
+    source.order(dispose=[retirement(own)])
+    kept = await copy_of(source, name)
+    await source.owns(replace(own, generation=3, origin=DataOrigin.COPY, copy_id=kept.id))
+    assert source.engine.docker("run", "--rm", "-v", f"{name}:/data", IMAGE, "cat", "/data/file") == "back"
+    source.engine.remove_containers()
+
+
+async def test_a_host_that_cannot_delete_a_copy_still_reports(source, name, monkeypatch):
+    def refuse(*arguments):
+        raise OSError("read-only file system")
+
+    (await source.keeper.root() / "moves/left-over").mkdir(parents=True)
+    monkeypatch.setattr(store.VolumeStore, "throw_away", refuse)
+    assert (await source.owns(await source.create(name))).exists
+
+
 @pytest.mark.parametrize("how", [Disposal.DELETE, Disposal.FORGET])
 async def test_only_a_removal_deletes_data(source, name, how):
     own = await source.create(name)

@@ -208,7 +208,10 @@ class VolumeKeeper:
             held = await self._holdings(ownership.store)
         if orders != self._orders:
             return False
-        await asyncio.to_thread(_throw_away, orders, ownership.store)
+        try:
+            await asyncio.to_thread(_throw_away, orders, ownership.store)
+        except OSError as error:  # the leader must still get the report
+            log.warning("cannot delete a copy of a volume: %s", error)
         self._jobs.empty_trash(ownership.store)
         await self._report(orders, ownership.store, held, errors, surveyed)
         return not errors

@@ -58,6 +58,7 @@ class VolumeStore:
         if not self.home.is_dir():
             self.home.mkdir(mode=0o700, exist_ok=True)
             sync_folder(self.home.parent)
+        (self.home / "trash").mkdir(mode=0o700, exist_ok=True)  # now, because a full disk needs it most
         if self._is_apart and not (self.home / "_data").is_symlink():
             # The engine takes each folder there for a volume, but never removes one whose data lies elsewhere.
             (self.home / "_data").symlink_to(os.devnull)
@@ -87,7 +88,7 @@ class VolumeStore:
     def throw_away(self, folder: Path) -> None:
         """Move a folder into the trash, so that nobody sees it half deleted."""
         if folder.exists():
-            rename(folder, self.create("trash", secrets.token_hex(8)) / "data")
+            rename(folder, self.create_home() / "trash" / secrets.token_hex(8))
 
     # --- the engine's volumes ----------------------------------------------------------------------------------------
 

@@ -130,7 +130,7 @@ async def test_a_task_never_gets_other_data(source, bench, name, damage, reason)
     source.order(own=[own])
     bench.assign(task := task_on(own))
     assert reason in (await bench.seen.state(task, TaskState.REJECTED)).err
-    assert reason in (await source.found(name, lambda it: it.error)).error
+    await source.found(name, lambda it: reason in it.error)
     assert source.data(name).exists() == (damage != "pruned")
     assert not bench.containers()
 
@@ -195,8 +195,8 @@ async def test_a_survey_measures_and_tells_external_volumes(source, name, tmp_pa
     assert found["bound"].external
     assert "absent" not in found
     source.order(own=[Own(name=it, id="i", generation=1, origin=DataOrigin.ADOPT) for it in ("bound", "absent")])
-    assert "driver or options" in (await source.found("bound")).error
-    assert "does not have it" in (await source.found("absent")).error
+    await source.found("bound", lambda it: "driver or options" in it.error)
+    await source.found("absent", lambda it: "does not have it" in it.error)
 
 
 async def test_a_stale_copy_is_set_aside_once_its_container_has_stopped(source, name):

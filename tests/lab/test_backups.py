@@ -11,7 +11,7 @@ from tests.support.clusterkit import running, task_containers
 from tests.support.labkit import run
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.lab
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 CTL = "/opt/swarm-agent/current/bin/swarmctl"
 PASSWORD = "password-of-the-lab"

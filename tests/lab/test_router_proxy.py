@@ -188,16 +188,20 @@ async def test_connections_to_a_task_are_reused(rig):
 
 
 async def test_no_post_fails_while_tasks_certificates_settings_and_the_agent_change(rig):
-    done, count = False, 0
+    done, counts = False, [0] * 4
 
-    async def post():
-        nonlocal count
+    async def post(client):
         while not done:
             assert (await rig.json("shop.test", method="POST", data=b"order"))["size"] == 5
-            count += 1
+            counts[client] += 1
             await asyncio.sleep(0.002)
 
-    posting = asyncio.gather(*(post() for _ in range(4)))
+    async def all_move_on():
+        """Each client has finished the request that an earlier process may have sent."""
+        seen = list(counts)
+        await until(lambda: posting.done() or all(now > then + 1 for now, then in zip(counts, seen, strict=True)))
+
+    posting = asyncio.gather(*(post(client) for client in range(len(counts))))
     for old, new in zip("abc", "bcd", strict=True):
         await rig.add_task("shop", new)
         await rig.remove_task(old)
@@ -206,9 +210,9 @@ async def test_no_post_fails_while_tasks_certificates_settings_and_the_agent_cha
         await rig.router.stop(leave=False)
         await rig.start_agent()
         await rig.served()
+        await all_move_on()
     done = True
     await posting
-    assert count > 20
 
 
 async def test_a_websocket_outlives_changes_of_other_services_and_a_reload(rig):
@@ -363,8 +367,13 @@ async def test_a_port_in_use_is_reported_and_delays_no_task(idle):
 
 
 async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
+    async def counted(service, requests):
+        """HAProxy counts a request a moment after its response."""
+        return (await rig.router.statistics())[service].requests == requests
+
     for path in ("/", "/", "/fail"):
         await rig.text("shop.test", path)
+    await until(lambda: counted("shop", 3))
     await rig.serve(access_log=True)
     await rig.client.close()
     rig.client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False))
@@ -375,6 +384,7 @@ async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     await slow
     await rig.remove_task("a")
     await rig.text("shop.test")
+    await until(lambda: counted("shop", 5))
     shop = (await rig.router.statistics())["shop"]
     assert (shop.service_name, shop.requests, shop.responses["2xx"], shop.responses["5xx"]) == ("shop_name", 5, 3, 2)
     assert sum(shop.latency) == 4
@@ -383,6 +393,7 @@ async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     await rig.serve(routes=())
     await rig.serve(routes=(route("blog.test", "blog"),))
     await rig.text("blog.test")
+    await until(lambda: counted("blog", 1))
     assert {name: one.requests for name, one in (await rig.router.statistics()).items()} == {"blog": 1}
 
 

@@ -25,6 +25,7 @@ from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.router import config
 from swarm_agent.router.router import Router
+from swarm_agent.router.runtime import Runtime
 from tests.support.waiting import PATIENCE
 
 
@@ -140,7 +141,7 @@ class Rig:
         self.node_key = "the node's key"
         self.rows, self.tasks = {}, {}
         self.log = folder / "log"
-        self.client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False))
+        self.client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False, keepalive_timeout=600))
 
     async def start_haproxy(self):
         """As the systemd unit does."""
@@ -202,13 +203,17 @@ class Rig:
         """As the worker does: the row becomes inactive, requests end, and the server stops without ceremony."""
         self.rows[name] = replace(self.rows[name], active=False)
         await self.publish()
-        task, count = self.tasks.pop(name), -1
-        while count != len(task.seen):
-            count = len(task.seen)
-            await asyncio.sleep(0.25)
-        await task.stop()
+        await until(lambda: self._is_idle(name))
+        await self.tasks.pop(name).stop()
         del self.rows[name]
         await self.publish()
+
+    async def _is_idle(self, name):
+        """Whether the present HAProxy process has no request for the task."""
+        rows = [
+            line.split(",") for line in (await Runtime(self.site.admin_socket).ask("show stat -1 4 -1")).split("\n")
+        ]
+        return all(row[4] == "0" for row in rows if row[1].startswith(f"{name}."))
 
     async def publish(self):
         """Hand the rows to the router, and wait for its acknowledgement."""

@@ -189,10 +189,10 @@ class Router:
         self._acknowledge(generation)
         if before is not None and before is not wanted and tables is not None:
             await _abort_dead(before, tables)
+        await self._seal(table, self._welcome)  # first, so that a reported table survives a restart
         self._set_report(error)
         if not any(task.get_name() == "router-ports" for task in self._tasks):
             spawn(self._tasks, self._port_tests.run(wanted.servers), "router-ports")
-        await self._seal(table, self._welcome)
 
     def _planned(self, table: RouteTable, tables: NetworkTables | None) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""

@@ -233,6 +233,9 @@ bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `do
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images
 
+bench-volumes: $(VENV)/.made ## five minutes: the move of a volume of 1 GB beside a bare rsync
+	$(BIN)/python -m tests.bench.volumes
+
 bench-gossip: $(VENV)/.made ## the gossip on real sockets beside Debian's serf, the driver alone, the simulation by size
 	command -v serf > /dev/null || { apt-get update -qq && apt-get install -y -qq serf; }
 	$(BIN)/python -m tests.bench.gossip_real

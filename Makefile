@@ -22,6 +22,7 @@ PYTEST := $(BIN)/pytest -q
 IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
 # Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
+STORY  := tests/lab/test_story.py
 UPGRADE := tests/operations/test_upgrade_from_release.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
@@ -109,8 +110,9 @@ lane-static:
 	nice -n 19 $(MAKE) lint-ansible
 
 lane-release: hosts
-	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE)
+	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE) --ignore $(STORY)
 	$(PYTEST) $(UPGRADE)
+	$(PYTEST) $(STORY)
 
 lane-oldest: test-oldest
 	tests/lab/lab down
@@ -137,8 +139,8 @@ test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, f
 	tests/pythons
 
 test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in four labs side by side
-	$(IN_LABS) --ignore $(LOAD) tests/lab tests/compat
-	$(PYTEST) $(LOAD)
+	$(IN_LABS) --ignore $(LOAD) --ignore $(STORY) tests/lab tests/compat
+	$(PYTEST) $(LOAD) $(STORY)
 
 test-operations: $(VENV)/.made ## playbooks for operators and all modules on three real hosts
 	$(PYTEST) tests/operations
@@ -229,6 +231,9 @@ bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrad
 
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
+
+bench-router: $(VENV)/.made ## ten minutes: the router beside Traefik on the same host (ROUNDS=3)
+	$(BIN)/python -m tests.bench.router --rounds $(ROUNDS)
 
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images

@@ -7,9 +7,7 @@ import { ago, counted, duration, local, shortImage } from "./format";
 import { type Line, followLogs, merged } from "./logs";
 import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
-import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
-import { OwnVolumes } from "./volumes";
 
 type Props = PageProps & { service: Service };
 
@@ -19,10 +17,7 @@ export function ServicePage({ cluster, now, act, service }: Props) {
     service,
   ]);
   const [shell, setShell] = useState<Task>();
-  const volumes = Object.values(cluster.volumes).filter((volume) => volume.services.includes(service.id));
-  // The sections below give the reasons for the problems of its routes and data.
-  const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
-  const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
+  const problem = cluster.summary.problems.find((one) => one.id === service.id);
   const job = service.mode.endsWith("job");
   const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
   return (
@@ -34,9 +29,9 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.name}
           </h1>
           <p aria-live="polite">
-            <Dot level={worst?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
+            <Dot level={problem?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
             {state}
-            <Trouble problem={problem ?? (worst && { ...worst, text: `${worst.name}: ${worst.text}`, reason: "" })} />
+            <Trouble problem={problem} />
           </p>
         </div>
         {act && (
@@ -49,8 +44,6 @@ export function ServicePage({ cluster, now, act, service }: Props) {
         )}
       </header>
       <Deployment detail={detail} service={service} act={act} now={now} />
-      <OwnRoutes service={service} cluster={cluster} now={now} />
-      <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <div>
           <Section title="Tasks">

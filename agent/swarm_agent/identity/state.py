@@ -87,7 +87,6 @@ class StateFolder:
         self.raft_key = root / "raft-keys.json"
         self.worker = root / "worker"
         self.images = root / "images"
-        self.router = root / "router"
         self._state = root / "state.json"
 
     def load(self) -> SavedState | None:
@@ -131,5 +130,5 @@ class StateFolder:
         """Remove everything. state.json goes first, so that an interrupted removal still ends the membership."""
         self._state.unlink(missing_ok=True)
         self.forget_raft()
-        for folder in (self.certificates, self.worker, self.images, self.router):
+        for folder in (self.certificates, self.worker, self.images):
             shutil.rmtree(folder, ignore_errors=True)

@@ -22,5 +22,3 @@ action_groups:
     - swarm_service_info
     - swarm_stack
     - swarm_task_info
-    - swarm_volume
-    - swarm_volume_info

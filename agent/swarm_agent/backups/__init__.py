@@ -1,1 +1,0 @@
-"""A host's part of volume backups: makes a consistent copy, and lets restic store or restore it."""

@@ -1,1 +1,0 @@
-"""The managers' part of volume backups: schedules, jobs and their results, restores and recoveries."""

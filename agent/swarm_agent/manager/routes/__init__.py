@@ -1,1 +1,0 @@
-"""HTTPS by hostname on the managers: the routers' table, certificates, and why a name does not work."""

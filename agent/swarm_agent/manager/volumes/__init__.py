@@ -1,1 +1,0 @@
-"""Managed volumes on the leader: adoption, moves, the orders of hosts, and what users see."""

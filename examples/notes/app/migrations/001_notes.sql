@@ -1,1 +1,0 @@
-CREATE TABLE notes (id bigserial PRIMARY KEY, note text NOT NULL);

@@ -238,6 +238,12 @@ def test_the_backup_of_the_release_is_restored(site):
     before = processes(site.lab)
     site.new("site.yml", *site.extra(agent_settings={}))
     assert set(processes(site.lab)).isdisjoint(before)
+    # The other hosts have joined as new nodes. With this heartbeat, their old nodes would keep their tasks for minutes.
+    present = {host.docker("info --format {{.Swarm.NodeID}}").out for host in site.lab}
+    for node_id in set(site.first.docker("node ls --quiet").out.split()) - present:
+        site.first.docker("node", "demote", node_id)
+        eventually(lambda node_id=node_id: site.first.docker("node", "rm", "--force", node_id).code == 0)
+    eventually(lambda: len(running(site.first, "worker")) == 1, timeout=120)
     check_worker(site)
     for host in site.lab:
         eventually(lambda host=host: http(host, PORT), timeout=120)

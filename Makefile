@@ -6,6 +6,7 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 HOSTS  ?= 3
 ENGINE ?= 28.5
+ROUTER  = false
 SEEDS  ?= 300
 SWEEPS ?= 5
 SEED   ?= 1
@@ -21,6 +22,7 @@ PYTEST := $(BIN)/pytest -q
 IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
 # Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
+STORY  := tests/lab/test_story.py
 UPGRADE := tests/operations/test_upgrade_from_release.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
@@ -43,13 +45,14 @@ $(VENV)/.made: pyproject.toml agent/pyproject.toml
 
 ##@ A cluster on this machine
 
-up: hosts ## three hosts on this machine, a cluster on them, a demo service on every host's port 8080
+up: ROUTER = true
+up: hosts ## three hosts on this machine, a cluster on them, a demo service on port 8080 and over HTTPS
 	$(BIN)/ansible-playbook -i $(INVENTORY) site.yml
 	tests/lab/lab images
 	$(BIN)/ansible-playbook -i $(INVENTORY) playbooks/demo.yml
 
 hosts: $(VENV)/.made ## only the bare hosts of `up`, and this machine's engine
-	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE)
+	$(BIN)/ansible-playbook playbooks/lab.yml -e lab_hosts=$(HOSTS) -e lab_engine=$(ENGINE) -e lab_router=$(ROUTER)
 
 down: ## remove the hosts and everything that `up` created
 	tests/lab/lab down
@@ -88,10 +91,12 @@ lane-unit: $(VENV)/.made
 lane-hosts lane-up:
 	$(AS_ROOT) $(MAKE) $(@:lane-%=%)
 
-# `hosts` comes first, because it installs programs and starts this machine's engine.
+# `hosts` comes first, because it installs programs and starts this machine's engine. Its second run takes the routers
+# of `up` out of the inventory, because tests publish port 80.
 lane-journeys:
 	$(MAKE) -j2 lane-hosts lint-python
 	$(MAKE) -j2 lane-up lane-unit
+	$(MAKE) lane-hosts
 	$(IN_LABS) --suite test
 	$(AS_ROOT) tests/lab/lab down
 
@@ -105,8 +110,9 @@ lane-static:
 	nice -n 19 $(MAKE) lint-ansible
 
 lane-release: hosts
-	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE)
+	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE) --ignore $(STORY)
 	$(PYTEST) $(UPGRADE)
+	$(PYTEST) $(STORY)
 
 lane-oldest: test-oldest
 	tests/lab/lab down
@@ -133,8 +139,8 @@ test-pythons: $(VENV)/.made ## unit tests on the oldest and the newest Python, f
 	tests/pythons
 
 test-lab: $(VENV)/.made ## all tests with real hosts and engines and the real docker CLI, in four labs side by side
-	$(IN_LABS) --ignore $(LOAD) tests/lab tests/compat
-	$(PYTEST) $(LOAD)
+	$(IN_LABS) --ignore $(LOAD) --ignore $(STORY) tests/lab tests/compat
+	$(PYTEST) $(LOAD) $(STORY)
 
 test-operations: $(VENV)/.made ## playbooks for operators and all modules on three real hosts
 	$(PYTEST) tests/operations
@@ -183,12 +189,13 @@ fuzz: $(VENV)/.made ## coverage-guided fuzzing of the gossip's parsers (FUZZ_SEC
 
 ##@ Generated files and packages
 
-reference: $(VENV)/.made ## regenerate the references of modules, variables, limits, compose keys and supported versions
+reference: $(VENV)/.made ## regenerate the references of commands, modules, variables, limits, compose keys and supported versions
 	$(BIN)/python docs/module_reference.py
 	$(BIN)/python docs/supported_tables.py
 	$(BIN)/python docs/variables.py
 	$(BIN)/python docs/limits.py
 	$(BIN)/python docs/compose_keys.py
+	$(BIN)/python docs/commands.py
 
 engines: $(VENV)/.made ## half an hour: test every engine and write docs/guide/compatibility.md
 	$(BIN)/python -m tests.engines.matrix
@@ -225,8 +232,14 @@ bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrad
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
 
+bench-router: $(VENV)/.made ## ten minutes: the router beside Traefik on the same host (ROUNDS=3)
+	$(BIN)/python -m tests.bench.router --rounds $(ROUNDS)
+
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images
+
+bench-volumes: $(VENV)/.made ## five minutes: the move of a volume of 1 GB beside a bare rsync
+	$(BIN)/python -m tests.bench.volumes
 
 bench-gossip: $(VENV)/.made ## the gossip on real sockets beside Debian's serf, the driver alone, the simulation by size
 	command -v serf > /dev/null || { apt-get update -qq && apt-get install -y -qq serf; }

@@ -25,9 +25,10 @@ MARKED = re.compile(r"( +# docs/variables\.py\n).*?( +# end\n)", re.DOTALL)
 GROUPS = {
     "Engines": "engine",
     "Agents": "agent unlock",
+    "HTTPS": "router",
     "Certificates": "certificates",
     "Membership": "cluster preflight",
-    "`drain.yml`, `remove_node.yml`": "node availability drain",
+    "`drain.yml`, `remove_node.yml`": "node availability drain abandon",
     "`upgrade.yml`": "upgrade",
     "`backup.yml`, `restore.yml`": "backup restore snapshot",
     "`rotate_ca.yml`, `rotate_tokens.yml`": "rotate revoke",
@@ -37,7 +38,7 @@ GROUPS = {
 }
 """For each heading, the words after `swarm_` that put a variable under it."""
 
-INVENTORY = ("Engines", "Agents", "Certificates", "Membership")
+INVENTORY = ("Engines", "Agents", "HTTPS", "Certificates", "Membership")
 """The groups of variables that users set in an inventory rather than with -e."""
 
 DEFAULTS = """---
@@ -56,6 +57,8 @@ A variable with an old name accepts both names in every release. If both are set
 
 def group_of(name: str) -> str:
     """The heading of a variable."""
+    if name == "swarm_backup_folders":  # for volumes, not for backup.yml
+        return "Agents"
     word = name.split("_")[1]
     return next(heading for heading, words in GROUPS.items() if word in words.split())
 

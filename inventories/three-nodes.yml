@@ -13,7 +13,11 @@ all:
     # swarm_agent_settings: {}
     # swarm_agent_page: ""
     # swarm_agent_archive: ""
+    # swarm_agent_tools: ["rsync", "restic", "ssh"]
+    # swarm_backup_folders: ["/var/backups", "/mnt"]
     # swarm_unlock_key: ""
+    # swarm_router: false
+    # swarm_router_firewall: true
     # swarm_certificates_root_cert: ""
     # swarm_certificates_root_key: ""
     # swarm_certificates_expiry: "90d"

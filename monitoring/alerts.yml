@@ -83,3 +83,84 @@ groups:
         annotations:
           summary: "Network changes that {{ $labels.instance }} cannot apply: {{ $value }}"
           description: Some tasks there may not be reachable. `journalctl -u swarm-agent` on that host has the errors.
+
+  - name: swarm volumes
+    rules:
+      - alert: SwarmVolumeNeedsAttention
+        expr: max by (volume) (swarm_volume_problem) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The volume {{ $labels.volume }} needs attention
+          description: Its tasks may be waiting. `swarmctl volume inspect {{ $labels.volume }}` says why, and what to do.
+
+      - alert: SwarmBackupFailed
+        expr: max by (volume) (swarm_volume_backup_failed) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The latest backup of the volume {{ $labels.volume }} failed
+          description: "`swarmctl volume backups {{ $labels.volume }}` shows the error and the last good backup."
+
+      - alert: SwarmBackupOverdue
+        expr: max by (volume) (swarm_volume_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup of the volume {{ $labels.volume }} is overdue
+          description: >-
+            No good backup has followed its scheduled time. `swarmctl volume backups {{ $labels.volume }}` says why, and
+            `swarmctl volume backup {{ $labels.volume }}` starts one.
+
+      - alert: SwarmDataLeftBehind
+        expr: max by (service, volume, host) (swarm_volume_left_behind) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.service }} has left the data of its volume {{ $labels.volume }} on {{ $labels.host }}"
+          description: The volume is not managed, so the task runs without that data. `swarmctl explain {{ $labels.service }}` says what to do.
+
+  - name: swarm routes
+    rules:
+      - alert: SwarmRouterDown
+        expr: swarm_router_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The router on {{ $labels.instance }} does not serve its routes
+          description: Requests to this host may fail. `swarmctl route ls` on a manager says why.
+
+      - alert: SwarmRouteFailing
+        expr: max by (name, path, service) (swarm_route_ready) == 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.name }}{{ $labels.path }} does not work"
+          description: "`swarmctl explain {{ $labels.service }}` says why."
+
+      # A certificate is renewed when about a third of its lifetime is left, so the limit is lower for a short-lived one.
+      - alert: SwarmCertificateExpiring
+        expr: max by (name) (swarm_certificate_days_left) < clamp_max(max by (name) (swarm_certificate_lifetime_days) / 4, 14)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Days until the certificate of {{ $labels.name }} expires: {{ $value | printf "%.0f" }}'
+          description: >-
+            `swarmctl route ls {{ $labels.name }}` says why it is not renewed. If it comes from a secret, give the service a
+            new one.
+
+      - alert: SwarmRequestsFailing
+        expr: sum by (service) (rate(swarm_http_requests_total{code="5xx"}[5m])) / sum by (service) (rate(swarm_http_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.service }} fail"
+          description: They get a status from 500 to 599. See `docker service logs {{ $labels.service }}`.
+
+      - alert: SwarmRequestsSlow
+        expr: histogram_quantile(0.95, sum by (service, le) (rate(swarm_http_response_seconds_bucket[5m]))) > 2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 5 % of the requests to {{ $labels.service }} wait longer than {{ $value | humanizeDuration }}
+          description: Its tasks may be overloaded. The web page shows their CPU and memory on the pages of their hosts.

@@ -1,5 +1,6 @@
 ---
-# Moves all tasks off a node for maintenance. The second command makes the node active again:
+# Moves all tasks and their managed volumes off a node, and warns about data that stay.
+# The second command makes the node active again:
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2
 #   ansible-playbook playbooks/drain.yml -e swarm_node=host2 -e swarm_availability=active
 - name: Find the node

@@ -1,6 +1,6 @@
 ---
 # Removes a running or lost host from the cluster. It first moves the host's tasks, and demotes it if it is a manager.
-# The playbook fails if the remaining managers would have no quorum.
+# The playbook fails if the remaining managers would have no quorum, or if the node still owns managed volumes.
 #   ansible-playbook playbooks/remove_node.yml -e swarm_node=host3
 - name: Find the node
   ansible.builtin.import_playbook: find_node.yml
@@ -25,6 +25,26 @@
         availability: drain
         wait_timeout: "{{ swarm_drain_timeout | int }}"
       when: remove_found.nodes | rejectattr('Summary.state', 'eq', 'down') | length > 0
+      register: remove_drained
+
+    - name: Read the managed volumes
+      swarm.cluster.swarm_volume_info:
+      register: remove_volumes
+
+    - name: Check that no managed volume stays on the node
+      ansible.builtin.assert:
+        that: swarm_abandon_volumes | bool or remove_owned | length == 0
+        fail_msg: >-
+          {{ swarm_named_node }} still owns the volumes {{ remove_owned | join(', ') }}, so it stays in the cluster.
+          Move them with `swarmctl volume move`. If the host is lost, restore them with `swarmctl volume recover`.
+          To remove the node with their data, add -e swarm_abandon_volumes=true.
+        quiet: true
+      vars:
+        remove_left_here: "{{ remove_volumes.volumes | selectattr('node_id', 'eq', remove_name or 'none') }}"
+        # A check run has drained nothing. A real one moves the volumes that services use.
+        remove_owned: >-
+          {{ (remove_left_here | rejectattr('services') if ansible_check_mode and remove_drained is not skipped
+              else remove_left_here) | map(attribute='name') | list }}
 
     - name: Demote a manager
       swarm.cluster.swarm_node:
@@ -40,6 +60,7 @@
     - name: Leave the cluster
       swarm.cluster.swarm_node:
         state: left
+        abandon_volumes: true  # checked above
       ignore_unreachable: true
       register: remove_left
 
@@ -56,6 +77,7 @@
       swarm.cluster.swarm_node:
         name: "{{ remove_name }}"
         state: absent
+        abandon_volumes: "{{ swarm_abandon_volumes | default(false) }}"
         # The host has left, so nothing runs there any more, even if the managers do not know it yet.
         force: "{{ not (remove_gone.unreachable | default(false)) }}"
       when: remove_found.nodes | length > 0

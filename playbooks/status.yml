@@ -13,6 +13,7 @@
 
     - name: Check the health of the cluster
       swarm.cluster.swarm_ready:
+        routers: true
         wait_timeout: 0
       check_mode: false
       register: status_ready

@@ -49,6 +49,8 @@
     - role: swarm
   vars: &upgrade_vars
     upgrade_asked: "{{ groups['swarm_answering'] | difference([inventory_hostname]) | first | default(inventory_hostname) }}"
+    # Only site.yml turns a router on or off.
+    agent_router: "{{ ansible_facts['swarm_host']['has_router'] }}"
     upgrade_node: "{{ ansible_facts['swarm_host']['hostname'] }}"
   tasks:
     - name: Upgrade the host

@@ -49,3 +49,9 @@ def metrics_named() -> set[str]:
     """The metrics that the dashboard and the alerts need."""
     alerts = re.findall(r"expr: (.*)", ALERTS.read_text())
     return {name for query in (*queries(), *alerts) for name in METRIC.findall(query)}
+
+
+def samples(text: str) -> dict[str, float]:
+    """The values in a scrape, by name with labels."""
+    pairs = (line.rpartition(" ") for line in text.splitlines() if line and not line.startswith("#"))
+    return {name: float(value) for name, _, value in pairs}

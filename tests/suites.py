@@ -34,6 +34,9 @@ ROWS = (
     ("tests/unit/collection/test_agent_archive.py", "test"),
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
+    ("tests/unit/backups/test_restic.py", "deep"),  # downloads two releases of restic
+    # It downloads Pebble.
+    ("tests/unit/routes/test_acme.py", "deep"),
     # Long runs on random input.
     ("tests/unit/api/test_fuzz_door.py", "test"),
     ("tests/unit/network/test_plan_properties.py", "test"),

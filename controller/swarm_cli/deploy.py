@@ -48,7 +48,7 @@ def deploy(options: argparse.Namespace, output: Output) -> None:
         finally:
             output.warn(deployment.warnings)
     output.heading(f"Stack {name} is running")
-    output.diff(address_lines(deployment.addresses, name))
+    output.diff(address_lines(deployment.addresses, deployment.urls, name))
 
 
 def _read(options: argparse.Namespace, output: Output) -> tuple[str, Translation]:

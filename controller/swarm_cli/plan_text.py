@@ -11,9 +11,10 @@ Json = dict[str, Any]
 _ACTION = re.compile(r"(?P<verb>.* of|\w+) (?P<subject>(?:service|network|secret|config|image) \S.*)")
 _SIGNS = {"created": "+", "built": "+", "removed": "-"}
 _NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
-_OWN_LABELS = ("swarm.publish.", "swarm.task.")
+_OWN_LABELS = ("swarm.publish.", "swarm.task.", "swarm.http.", "swarm.backup.", "swarm.volumes")
 _WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
 _MOST_PORTS = 20
+_URL_NOTES = {"pending": " (not ready yet; see swarmctl route ls)", "failing": " (DOES NOT WORK; see the warning)"}
 
 
 def plan_lines(actions: list[str], before: Json, after: Json) -> list[str]:
@@ -61,16 +62,20 @@ def _shown(value: Any) -> str:
     return re.sub(r"(@sha256:[0-9a-f]{12})[0-9a-f]+", r"\1", value) if isinstance(value, str) else json.dumps(value)
 
 
-def address_lines(addresses: list[Json], stack: str) -> list[str]:
-    """Return one line for each published port."""
-    names = [entry["service"].removeprefix(f"{stack}_") for entry in addresses]
-    lines = []
-    for name, entry in zip(names, addresses, strict=True):
-        first, *others = entry["hosts"] or ["?"]
-        is_tcp = entry["protocol"] == "tcp"
-        address = f"{_WEB_PORTS.get(entry['target'], '') if is_tcp else ''}{first}:{entry['port']}"
-        note = " (only from the hosts themselves)" if first.startswith("127.") else " (and on every other host)"
-        note = note if others or first.startswith("127.") else ""
-        lines.append(f"  {name:{max(map(len, names))}}  {address}{'' if is_tcp else '/' + entry['protocol']}{note}")
-    more = [f"  and {len(lines) - _MOST_PORTS} more ports"] if len(lines) > _MOST_PORTS else []
-    return [*lines[:_MOST_PORTS], *more] or ["  it publishes no ports"]
+def address_lines(addresses: list[Json], urls: list[Json], stack: str) -> list[str]:
+    """Return one line for each URL and each published port."""
+    rows = [(entry["service"], entry["url"] + _URL_NOTES.get(entry["state"], "")) for entry in urls]
+    rows += [(entry["service"], _address(entry)) for entry in addresses[:_MOST_PORTS]]
+    rows = [(service.removeprefix(f"{stack}_"), text) for service, text in rows]
+    width = max((len(name) for name, _text in rows), default=0)
+    more = [f"  and {len(addresses) - _MOST_PORTS} more ports"] if len(addresses) > _MOST_PORTS else []
+    return [*(f"  {name:{width}}  {text}" for name, text in rows), *more] or ["  it publishes no ports"]
+
+
+def _address(entry: Json) -> str:
+    first, *others = entry["hosts"] or ["?"]
+    is_tcp = entry["protocol"] == "tcp"
+    address = f"{_WEB_PORTS.get(entry['target'], '') if is_tcp else ''}{first}:{entry['port']}"
+    note = " (only from the hosts themselves)" if first.startswith("127.") else " (and on every other host)"
+    note = note if others or first.startswith("127.") else ""
+    return f"{address}{'' if is_tcp else '/' + entry['protocol']}{note}"

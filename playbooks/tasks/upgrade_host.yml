@@ -35,7 +35,7 @@
   register: upgrade_drained
   when:
     - swarm_upgrade_drain | bool
-    - (agent_run.actions + upgrade_engine.actions | default([])) | length > 0
+    - (agent_run.actions | reject('match', 'installed the program') | list + upgrade_engine.actions | default([])) | length > 0
     - upgrade_before.nodes[0].Spec.Availability == 'active'
 
 - name: Upgrade the engine
@@ -52,6 +52,7 @@
 - name: Wait until the node is ready and all services have their tasks
   swarm.cluster.swarm_ready:
     nodes: ["{{ upgrade_node }}"]
+    routers: true
     ignore_services: "{{ swarm_upgrade_ignore_services }}"
     wait_timeout: "{{ swarm_upgrade_timeout | int }}"
   delegate_to: "{{ upgrade_asked }}"

@@ -55,9 +55,10 @@ def main() -> None:
         systems.restore(lab)
     engine = lab.host("host1").engine("version --format {{.Server.Version}}").out
     date = datetime.date.today().isoformat()
-    text = report.document(figures, rounds=options.rounds, engine=f"dockerd {engine}", load=load, date=date)
+    run = {"rounds": options.rounds, "engine": f"dockerd {engine}", "load": load, "date": date}
+    text = report.document(figures, **run, reasons=report.by_hand(options.out))
     options.out.parent.mkdir(parents=True, exist_ok=True)
-    options.out.write_text(text + report.by_hand(options.out))
+    options.out.write_text(text)
     options.out.with_suffix(".svg").write_text(report.picture(figures))
     print(report.table(figures))
 

@@ -59,6 +59,8 @@ def clear(host: Host) -> None:
     """Remove the project's stacks, volume and images."""
     host.docker("stack rm shop peer", check=False)
     eventually(lambda: not host.engine("ps -aq").out and "shop_" not in host.engine("network ls").out)
+    if host.exec("swarmctl volume inspect shop_data", check=False).code == 0:
+        eventually(lambda: host.exec("swarmctl volume rm shop_data", check=False).code == 0)
     host.engine("volume rm --force shop_data")
     for reference in ("shop-*", "swarm-build/shop"):
         if images := set(host.engine("images", "-q", "--filter", f"reference={reference}").lines):

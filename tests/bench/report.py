@@ -89,10 +89,11 @@ def table(figures: Figures) -> str:
     return "\n".join(lines)
 
 
-def explained(figures: Figures) -> str:
-    """The table with one more column, which says what each row measures."""
-    cells = ["What it measures", "---", *map(sentence, figures.values)]
-    return "\n".join(f"{line} {text} |" for line, text in zip(table(figures).splitlines(), cells, strict=True))
+def explained(figures: Figures, cases: list[str]) -> str:
+    """The table of these cases with one more column, which says what each row measures."""
+    chosen = Figures({case: figures.values[case] for case in cases})
+    cells = ["What it measures", "---", *map(sentence, cases)]
+    return "\n".join(f"{line} {text} |" for line, text in zip(table(chosen).splitlines(), cells, strict=True))
 
 
 def picture(figures: Figures) -> str:
@@ -124,16 +125,6 @@ def picture(figures: Figures) -> str:
     return "\n".join(parts) + "\n"
 
 
-def over_the_limit(figures: Figures, created: str = "create 30, all RUNNING") -> str:
-    """A sentence with each system's time relative to the engines alone, or "" if that was not measured."""
-    alone = figures.values.get(f"30 containers by the {ENGINES_ALONE}, running")
-    if alone is None or created not in figures.values:
-        return ""
-    limit = statistics.median([value for values in alone.values() for value in values])
-    told = (f"{name} {statistics.median(v) / limit:.2f}" for name, v in figures.values[created].items())
-    return f"\n{created}, over the same by the {ENGINES_ALONE} ({limit:.2f} s): {', '.join(told)}.\n"
-
-
 def machine() -> str:
     """A description of this machine: CPU, memory and kernel."""
     cpu = next(
@@ -149,30 +140,36 @@ def machine() -> str:
 
 
 def by_hand(path: Path) -> str:
-    """The handwritten section at the end of the existing document. It is kept, so it must name the run it describes."""
-    begins = "\n## What falls short"
+    """The handwritten section between the two tables of the existing document. A new run keeps it."""
     text = path.read_text() if path.exists() else ""
-    return text[text.index(begins) :] if begins in text else ""
+    _, begins, rest = text.partition("\n## Where Swarm is ahead")
+    return begins + rest.partition("\n## All other rows")[0]
 
 
-def document(figures: Figures, *, rounds: int, engine: str, load: list[tuple[float, float]], date: str) -> str:
+def document(
+    figures: Figures, *, rounds: int, engine: str, load: list[tuple[float, float]], date: str, reasons: str
+) -> str:
     loads = ", ".join(f"{before:.1f}" for before, _ in load)
     return f"""# Beside Docker Swarm
 
-`make bench` ran {rounds} rounds on {date}. In each round, this project and then Docker Swarm ({engine}) ran on
-the same three lab hosts, driven by the same client through the Engine API. The table has medians, with the lowest and
-highest value in brackets. The ratio compares the medians: below 1, this project is faster (for rates and throughput:
-above 1).
+Both systems ran on the same three hosts. The tables have medians, with the lowest and highest value in brackets. The
+ratio compares the medians: below 1, this project is faster (for rates and throughput: above 1).
 
-Machine: {machine()}. It runs all three hosts, both systems and the client.
+{explained(figures, [case for case in IMPORTANT if case in figures.values])}
+
+![The ratios of these rows](docker-swarm.svg)
+
+Command: `make bench`, {rounds} rounds on {date}, against {engine}.
+Machine: {machine()}. It runs all hosts, both systems and the client.
 Load average at the start of each round: {loads}.
+{reasons}
+## All other rows
 
-![The ten most important rows](docker-swarm.svg)
+{explained(figures, [case for case in figures.values if case not in IMPORTANT])}
 
-{explained(figures)}
-{over_the_limit(figures)}
-How to read it:
+## Method
 
+- In each round, this project runs first and then Docker Swarm. The same client drives both through the Engine API.
 - Times run from just before the request or the failure until the API shows the result. The client asks every 20 ms,
   and every 200 ms about 100 services.
 - This project's agent runs beside the engine, Swarm inside it. So the idle figures of `agent` come on top of an

@@ -79,6 +79,7 @@ ACCEPTED: list[tuple[str, str, str]] = [
         r"\[0\]\.Description\.(Agent: only ours|Engine\.Labels: only ours \{\"swarm\.agent\.version\": \"[^\"]+\"\}$)",
         "a node shows its agent's version",
     ),
+    (r".*source=v,target=/v", r"(?s)err.*volume v is not managed", "a volume that is not managed gets a warning"),
     (r"inspect --type task", r"\.Runtime: only ours", "Swarm leaves the runtime out of tasks, not of services"),
 ]
 """Pattern of the line, pattern of the difference, and why it is accepted. docs/guide/compatibility.md lists them."""

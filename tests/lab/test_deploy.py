@@ -33,6 +33,7 @@ def manager(lab, tmp_path):
         outside(lab)
         for host in lab:
             host.engine("volume rm --force shop_data", check=False)
+            host.exec("rm -rf /var/lib/docker/swarm-volumes/markers/shop_data")
             added = [image for image in host.engine("images -aq --no-trunc").lines if image not in before[host]]
             host.engine("rmi", "--force", *dict.fromkeys(added), check=False)
 
@@ -109,6 +110,7 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     manager.exec("bash", "-c", ": < /dev/tcp/127.0.0.1/5432")
 
     first, tasks = versions(manager), sorted(manager.docker("stack ps -q shop").lines)
+    assert first["shop_db"]["Labels"]["swarm.volumes"] == "managed"
     assert "no changes" in deploy(project, laptop)
     assert (versions(manager), sorted(manager.docker("stack ps -q shop").lines)) == (first, tasks)
 

@@ -8,9 +8,11 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 from playwright.sync_api import Browser, Page, sync_playwright
 
+from tests.support import programs
 from tests.support.labkit import ROOT, Host
 
 QUIET = ("background-networking", "component-update", "sync", "quic", "extensions")  # these contact other hosts
@@ -26,12 +28,23 @@ def chromium() -> str:
 
 
 @contextlib.contextmanager
-def browser() -> Iterator[Browser]:
+def browser(*options: str, home: Path | None = None) -> Iterator[Browser]:
+    """`home`: a folder in place of the user's, see `trust`."""
     with sync_playwright() as playwright:
-        options = [f"--disable-{part}" for part in QUIET]
-        running = playwright.chromium.launch(executable_path=chromium(), args=options)
+        words = [*(f"--disable-{part}" for part in QUIET), *options]
+        environment = {**os.environ, "HOME": str(home)} if home is not None else None
+        running = playwright.chromium.launch(executable_path=chromium(), args=words, env=environment)
         yield running
         running.close()
+
+
+def trust(home: Path, root: str) -> None:
+    """Add a CA's certificate (PEM) to the store that Chromium reads in this home folder."""
+    store = home / ".pki" / "nssdb"
+    store.mkdir(parents=True)
+    certutil = [programs.from_debian("libnss3-tools", "usr/bin/certutil", "bookworm"), "-d", f"sql:{store}"]
+    subprocess.run([*certutil, "-N", "--empty-password"], check=True)
+    subprocess.run([*certutil, "-A", "-n", "cluster", "-t", "C,,", "-a"], input=root, text=True, check=True)
 
 
 @contextlib.contextmanager

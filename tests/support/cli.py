@@ -10,6 +10,7 @@ import argparse
 import dataclasses
 import json
 import os
+import shlex
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -22,7 +23,7 @@ from ansible_collections.swarm.lab.plugins.module_utils.image import engine_of
 from ansible_collections.swarm.lab.plugins.module_utils.releases import ENGINES, NEWEST
 from ansible_collections.swarm.lab.plugins.module_utils.state import Home, State
 
-from tests.support import registry, tiny
+from tests.support import registry, stand_ins, tiny
 
 
 def main(root: Path, argv: Sequence[str]) -> int:
@@ -148,6 +149,25 @@ def images(home: Home, arguments: argparse.Namespace) -> None:
         print(f"{host}: {', '.join(names) or 'all images are already loaded'}")
 
 
+def example_images(home: Home, _: argparse.Namespace) -> None:
+    """Load stand-ins for the base images of examples/ on the first host. The cluster gives them to the others."""
+    _check("host1", home.load().hosts)
+    print(f"host1: {', '.join(stand_ins.load(home, 'host1')) or 'all images are already loaded'}")
+
+
+def shell_settings(home: Home, _: argparse.Namespace) -> None:
+    """Print shell commands that point docker, swarm, swarmctl and Ansible at the first host's cluster."""
+    known = home.load().hosts
+    _check("host1", known)
+    variables = {
+        "ADDRESS": known["host1"],
+        "ANSIBLE_INVENTORY": str(home.inventory),
+        "DOCKER_HOST": f"unix://{home.directory}/host1/docker.sock",
+    }
+    print("export", *(f"{name}={shlex.quote(value)}" for name, value in variables.items()))
+    print(f'swarmctl() {{ {shlex.quote(str(home.root / "tests/lab/lab"))} exec host1 -- swarmctl "$@"; }}')
+
+
 def archives(home: Home, arguments: argparse.Namespace) -> None:
     """Print the paths of tiny images as archives for `docker load`, for hosts that are not this lab's."""
     for archive in tiny.build(home, arguments.base, arguments.image):
@@ -234,6 +254,8 @@ def _parser() -> argparse.ArgumentParser:
     sub = add("images", images, "load the tiny images on hosts with a running engine")
     sub.add_argument("host", nargs="*", help="hosts to load (default: all)")
     sub.add_argument("--only", action="append", metavar="IMAGE", help=f"one of {', '.join(tiny.RECIPES)}; repeatable")
+    add("example-images", example_images, "load stand-ins for the base images of examples/ on host1")
+    add("env", shell_settings, 'print shell settings for the cluster; use them with eval "$(tests/lab/lab env)"')
     sub = add("archives", archives, "print the paths of tiny images as archives for `docker load`")
     sub.add_argument("--base", required=True, metavar="TAG", help="lab host image to build them from")
     sub.add_argument("image", nargs="+")

@@ -1,4 +1,7 @@
-"""An image of real PostgreSQL, made from Debian's packages. It starts like the official one, with its variables."""
+"""An image of real PostgreSQL, made from Debian's packages. It starts like the official one, with its variables.
+
+`FSYNC=on` makes commits durable. Pages have checksums, and the image has PostgreSQL's tools to dump and check data.
+"""
 
 import fcntl
 import re
@@ -12,9 +15,10 @@ from tests.support.labkit import ROOT
 IMAGE = "postgres:15"
 CACHE = ROOT / ".cache" / "programs"
 BIN = "usr/lib/postgresql/15/bin"
-PROGRAMS = [f"{BIN}/{name}" for name in ("postgres", "initdb", "psql", "pg_isready")]
+TOOLS = ("psql", "pg_isready", "pg_dump", "pg_restore", "pg_amcheck", "pg_checksums")
+PROGRAMS = [f"{BIN}/{name}" for name in ("postgres", "initdb", *TOOLS)]
 DATA = ["usr/share/postgresql", "usr/share/zoneinfo/Etc", "usr/share/zoneinfo/UTC"]
-MODULES = [f"usr/lib/postgresql/15/lib/{name}.so" for name in ("plpgsql", "dict_snowball")]
+MODULES = [f"usr/lib/postgresql/15/lib/{name}.so" for name in ("plpgsql", "dict_snowball", "amcheck")]
 DOCKERFILE = f"""\
 FROM alpine
 ADD postgres.tar /
@@ -30,10 +34,11 @@ START = """\
 set -e
 if [ ! -e "$PGDATA/PG_VERSION" ]; then
     echo "$POSTGRES_PASSWORD" > /tmp/password
-    initdb --no-sync --pwfile /tmp/password --auth-local trust --auth-host scram-sha-256
-    echo 'host all all all scram-sha-256' >> "$PGDATA/pg_hba.conf"
+    [ "$FSYNC" = on ] || quickly=--no-sync
+    initdb $quickly --data-checksums --pwfile /tmp/password --auth-local trust --auth-host scram-sha-256
+    echo "host all all all ${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}" >> "$PGDATA/pg_hba.conf"
 fi
-exec postgres -c listen_addresses='*' -c fsync=off -c jit=off
+exec postgres -c listen_addresses='*' -c fsync="${FSYNC:-off}" -c jit=off
 """
 
 
@@ -49,7 +54,7 @@ def build(host, folder):
 def _files():
     """Return an archive of the programs and their libraries. The first call downloads the packages."""
     CACHE.mkdir(parents=True, exist_ok=True)
-    target = CACHE / "postgres-15.tar"
+    target = CACHE / "postgres-15-tools.tar"
     with (CACHE / "postgres.lock").open("w") as lock, tempfile.TemporaryDirectory(dir=CACHE) as scratch:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if target.exists():

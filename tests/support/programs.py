@@ -1,12 +1,13 @@
 """Real programs that lab tests run as tasks. The first call downloads one into `.cache/programs/`.
 
-Prometheus comes from Debian's package. Debian has no Traefik, so it comes from conda-forge: through `micromamba` if
-that is installed, else through py-rattler, a conda client that pip installs into a temporary folder.
+Prometheus and HAProxy come from Debian's packages. Debian has no Traefik, so it comes from conda-forge: through
+`micromamba` if that is installed, else through py-rattler, a conda client that pip installs into a temporary folder.
 """
 
 from __future__ import annotations
 
 import fcntl
+import getpass
 import os
 import shutil
 import subprocess
@@ -16,6 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 CACHE = Path(__file__).resolve().parents[2] / ".cache" / "programs"
+DEBIAN_KEYS = "/usr/share/keyrings/debian-archive-keyring.gpg"
 _RATTLER = """
 import asyncio, os, sys, rattler
 
@@ -39,6 +41,41 @@ def prometheus() -> Path:
         return folder / "root/usr/bin/prometheus"
 
     return _cached("prometheus", download)
+
+
+def haproxy(release: str) -> Path:
+    """HAProxy of a Debian release: 2.6 of "bookworm", 3.0 of "trixie"."""
+    return from_debian("haproxy", "usr/sbin/haproxy", release)
+
+
+def from_debian(package: str, program: str, release: str) -> Path:
+    """A script that runs a program of any Debian release with that release's libraries. Nothing is installed."""
+
+    def download(folder: Path) -> Path:
+        for name in ("lists/partial", "archives/partial", "root"):
+            (folder / name).mkdir(parents=True)
+        source = f"deb [signed-by={DEBIAN_KEYS} check-valid-until=no] http://deb.debian.org/debian {release} main"
+        (folder / "sources.list").write_text(source + "\n")
+        settings = {
+            "Dir::Etc::SourceList": folder / "sources.list", "Dir::Etc::SourceParts": os.devnull,
+            "Dir::State::Lists": folder / "lists", "Dir::State::status": os.devnull, "Dir::Cache": folder,
+            "Debug::NoLocking": "true", "APT::Sandbox::User": getpass.getuser(),
+        }  # fmt: skip
+        apt = ["apt-get", "-qq", *(f"-o{key}={value}" for key, value in settings.items())]
+        subprocess.run([*apt, "update"], check=True)
+        subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", package], check=True)
+        for archive in (folder / "archives").glob("*.deb"):
+            if archive.name.startswith(("lib", "zlib", f"{package}_")):
+                subprocess.run(["dpkg-deb", "--extract", archive, folder / "root"], check=True)
+        loader = next(path for path in (folder / "root").glob("**/*-linux-gnu/ld-linux*")).relative_to(folder / "root")
+        script = folder / "root/run"
+        libraries = f"$root/lib/{loader.parent.name}:$root/usr/lib/{loader.parent.name}"
+        command = f'"$root/{loader}" --argv0 "$0" --library-path "{libraries}" "$root/{program}"'
+        script.write_text(f'#!/bin/sh\nroot=${{0%/*}}\nexec {command} "$@"\n')
+        script.chmod(0o755)
+        return folder / "root"
+
+    return _cached(f"{package}-{release}", download) / "run"
 
 
 def traefik() -> Path:

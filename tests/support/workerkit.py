@@ -76,8 +76,10 @@ class Recorder:
 class Bench:
     """One agent's worker. `restart` simulates a restart of the agent."""
 
-    def __init__(self, engine: PrivateEngine, folder: Path) -> None:
+    def __init__(self, engine: PrivateEngine, folder: Path, **more: Any) -> None:
+        """`more`: further arguments of `Worker`."""
         self.engine = engine
+        self._more = more
         self.folder = folder
         self.seen = Recorder()
         self.worker = self._worker()
@@ -92,6 +94,7 @@ class Bench:
             run_dir=self.folder / "run",
             networks=self.seen,
             report=self.seen.report,
+            **self._more,
         )
         worker.node(Node(id=NODE_ID, description=NodeDescription(hostname="bench")))
         return worker

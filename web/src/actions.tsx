@@ -4,12 +4,13 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { changeNode, changeService, pinned, post } from "./api";
 import { quote, shortImage } from "./format";
 import type { Host, Service } from "./model";
-import { CopyButton } from "./parts";
+import { CopyButton, Remark } from "./parts";
 
 export interface Action {
   title: string;
   /** What it does, and what cannot be undone. */
   text: string;
+  warnings?: string[];
   button: string;
   field?: { label: string; value: string; numeric?: boolean };
   command(value: string): string;
@@ -75,12 +76,14 @@ export const deployment = (service: Service, word: "pause" | "continue"): Action
   run: () => post(`/api/swarm-agent/v1/services/${service.id}/${word}`),
 });
 
-export const availability = (host: Host, value: "active" | "drain"): Action => ({
+/** `warnings`: about the data that a drain would leave behind. */
+export const availability = (host: Host, value: "active" | "drain", warnings?: string[]): Action => ({
   title: value === "drain" ? `Drain ${host.name}` : `Activate ${host.name}`,
   text:
     value === "drain"
-      ? "Its tasks end and start on other hosts. What they keep on this host stays behind."
+      ? "Its tasks end and start on other hosts. Managed volumes move with them. Other data stays behind."
       : "It takes new tasks again. Running tasks stay where they are.",
+  warnings,
   button: value === "drain" ? "Drain" : "Activate",
   command: () => `docker node update --availability ${value} ${quote(host.name)}`,
   run: () => changeNode(host.id, (spec) => void (spec.Availability = value)),
@@ -113,6 +116,7 @@ export function ActionDialog({ action, close }: { action: Action; close: () => v
       <form onSubmit={(event) => void submit(event)}>
         <h2 id="action">{action.title}</h2>
         <p>{action.text}</p>
+        {action.warnings?.map((text) => <Remark key={text}>{text}</Remark>)}
         {action.field && (
           <label>
             {action.field.label}

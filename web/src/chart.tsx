@@ -62,19 +62,19 @@ export function Spark({ values, top }: { values: Samples; top?: number }) {
 }
 
 function Curve(props: { values: Samples; highest: number; class: string; area: boolean }) {
-  // Each run of known values is a curve of its own. Times without samples stay empty.
+  // Each run of known values is a curve of its own. Times without samples stay empty, and a lone sample is a dot.
   const runs: string[][] = [[]];
   props.values.forEach((value, index) => {
     if (value === null) runs.push([]);
     else runs.at(-1)!.push(`${index} ${(HEIGHT * (1 - Math.min(value / props.highest, 1))).toFixed(1)}`);
   });
-  const drawn = runs.filter((run) => run.length > 1);
+  const drawn = runs.filter((run) => run.length);
   const left = (run: string[]) => run[0]!.split(" ")[0];
   const right = (run: string[]) => run.at(-1)!.split(" ")[0];
   return (
     <g class={props.class}>
       {props.area && <path class="area" d={drawn.map((run) => `M${left(run)} ${HEIGHT}L${run.join("L")}L${right(run)} ${HEIGHT}Z`).join("")} />}
-      <path class="curve" d={drawn.map((run) => `M${run.join("L")}`).join("")} />
+      <path class="curve" d={drawn.map((run) => `M${run.join("L")}h0`).join("")} />
     </g>
   );
 }

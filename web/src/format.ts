@@ -52,6 +52,12 @@ export const percent = (value: number): string => `${value >= 10 || value === 0 
 
 export const rate = (value: number): string => `${bytes(value)}/s`;
 
+const few = (value: number): string => (value >= 10 || value === 0 ? count(Math.round(value)) : value.toFixed(1));
+
+export const perSecond = (value: number): string => `${few(value)}/s`;
+
+export const milliseconds = (value: number): string => (value < 1 ? "< 1 ms" : value < 1000 ? `${Math.round(value)} ms` : `${few(value / 1000)} s`);
+
 /** An image without its digest and the name of Docker Hub's library. */
 export const shortImage = (image: string): string =>
   image.replace(/@sha256:.*/, "").replace(/^(docker\.io\/)?library\//, "");

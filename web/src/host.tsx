@@ -7,9 +7,10 @@ import { ago, bytes, counted, duration, percent, rate } from "./format";
 import { type Host, type Task, compare, isWanted, taskName } from "./model";
 import { Dot, Facts, type PageProps, Section, Swatch, Trouble, serviceLink } from "./parts";
 import { TaskState } from "./service";
+import { OwnVolumes } from "./volumes";
 
 export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }) {
-  const detail = useDetail<HostDetail>(`/api/swarm-agent/v1/ui/nodes/${host.id}`, 10_000, [host]);
+  const detail = useDetail<HostDetail>(`/api/swarm-agent/v1/ui/nodes/${host.id}`, 10_000, [host, cluster.ofNode.get(host.id)]);
   const name = (task: Task) => taskName(task, cluster.services);
   const tasks = (cluster.ofNode.get(host.id) ?? [])
     .filter((task) => isWanted(task) || task.state === "running")
@@ -17,6 +18,7 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
   const problem = cluster.summary.problems.find((one) => one.id === host.id);
   const samples = detail?.samples;
   const labels = Object.entries(detail?.labels ?? {}).map(([label, value]) => (value ? `${label}=${value}` : label));
+  const volumes = Object.values(cluster.volumes).filter((volume) => volume.node === host.id || volume.move?.node === host.id);
   const ready = host.state === "ready";
   return (
     <>
@@ -34,7 +36,10 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
         {act && (
           <div class="actions">
             {host.availability === "active" ? (
-              <button onClick={() => act(availability(host, "drain"))}>Drain</button>
+              // The dialog needs the warnings.
+              <button disabled={!detail} onClick={() => act(availability(host, "drain", detail?.data_warnings))}>
+                Drain
+              </button>
             ) : (
               <button onClick={() => act(availability(host, "active"))}>Activate</button>
             )}
@@ -63,6 +68,7 @@ export function HostPage({ cluster, now, act, host }: PageProps & { host: Host }
           <div class="loading" />
         )}
       </Section>
+      <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <Section title="Tasks" note={tasks.length}>
           {tasks.length ? (

@@ -10,10 +10,12 @@ import { HostPage } from "./host";
 import { local } from "./format";
 import { type Change, type Cluster, type Overview as Whole, apply, begin, find } from "./model";
 import { Overview } from "./overview";
-import { Dot, type PageProps } from "./parts";
+import { Dot, type PageProps, listLink } from "./parts";
+import { Routes } from "./routes";
 import { ServicePage } from "./service";
 import { SignIn } from "./sign_in";
 import { follow } from "./stream";
+import { Volumes } from "./volumes";
 
 interface Place {
   page: string;
@@ -28,8 +30,12 @@ function place(): Place {
   return { page, name: decodeURIComponent(name), query: new URLSearchParams(query).get("q") ?? "" };
 }
 
-const address = (page: string, query: string): string =>
-  `#/${page}${query && `?${new URLSearchParams({ q: query }).toString()}`}`;
+/** The pages that are one list each, with their titles. The search field filters them. */
+const LISTS = new Map([
+  ["routes", "Routes"],
+  ["volumes", "Volumes"],
+  ["events", "Events"],
+]);
 
 /** What the gateway put into the page for those who are signed in. */
 const element = document.getElementById("first");
@@ -114,21 +120,25 @@ function App() {
     };
   }, []);
 
-  const page = at.page === "events" ? "events" : "";
+  const page = LISTS.has(at.page) ? at.page : "";
   const seek = (query: string) => {
     // The page that is searched stays one step of the browser's history.
-    if (at.page === page) history.replaceState(null, "", address(page, query));
-    else history.pushState(null, "", address(page, query));
+    if (at.page === page) history.replaceState(null, "", listLink(page, query));
+    else history.pushState(null, "", listLink(page, query));
     setAt({ page, name: "", query });
   };
 
   const state = trouble ? "lost" : (cluster?.summary.state ?? "busy");
-  const title = at.name || (page ? "Events" : (cluster?.summary.text ?? "Cluster"));
+  const title = at.name || (LISTS.get(page) ?? cluster?.summary.text ?? "Cluster");
   useEffect(() => {
     document.title = at.name || page ? `${title} · Cluster` : title;
   }, [title]);
 
   if (!signedIn) return <SignIn done={() => setSignedIn(true)} />;
+  // A cluster without routes or volumes has no link to them.
+  const lists = [...LISTS].filter(
+    ([name]) => name === page || (name !== "routes" && name !== "volumes") || Object.keys(cluster?.[name] ?? {}).length,
+  );
   const props = cluster && {
     cluster,
     now: Date.now() - cluster.skew,
@@ -139,24 +149,26 @@ function App() {
       <a class="skip" href="#main" onClick={(event) => (event.preventDefault(), main.current?.focus())}>
         Skip to the content
       </a>
-      <nav class="bar" aria-label="Main">
+      <nav class={lists.length > 1 ? "bar long" : "bar"} aria-label="Main">
         <a href="#/" class="home" aria-current={at.page === "" ? "page" : undefined}>
           Cluster
           <Dot level={state} />
         </a>
-        <a href="#/events" aria-current={at.page === "events" ? "page" : undefined}>
-          Events
-        </a>
+        {lists.map(([name, text]) => (
+          <a key={name} href={`#/${name}`} aria-current={page === name ? "page" : undefined}>
+            {text}
+          </a>
+        ))}
         <input
           ref={search}
           type="search"
-          placeholder={page ? "Filter events" : "Search"}
-          aria-label={page ? "Filter events" : "Search services and hosts"}
+          placeholder={page ? `Filter ${page}` : "Search"}
+          aria-label={page ? `Filter ${page}` : "Search services and hosts"}
           value={at.query}
           onInput={(event) => seek(event.currentTarget.value)}
           onKeyDown={(event) => {
             if (event.key === "Escape") (seek(""), event.currentTarget.blur());
-            if (event.key === "Enter") document.querySelector<HTMLElement>("main .services a")?.focus();
+            if (event.key === "Enter") document.querySelector<HTMLElement>("main .services a, main .listing a")?.focus();
           }}
         />
         {session && session.name && (
@@ -184,6 +196,8 @@ function App() {
 function Page({ at, ...props }: PageProps & { at: Place }) {
   const { services, nodes } = props.cluster;
   if (at.page === "events") return <Events {...props} query={at.query} />;
+  if (at.page === "routes") return <Routes {...props} query={at.query} />;
+  if (at.page === "volumes") return <Volumes {...props} query={at.query} />;
   if (at.page === "services") {
     const service = find(services, at.name);
     return service ? <ServicePage key={service.id} {...props} service={service} /> : <Missing what="service" name={at.name} />;

@@ -3,7 +3,7 @@
 export type Level = "ok" | "busy" | "warning" | "bad";
 
 export interface Problem {
-  kind: "service" | "node" | "cluster";
+  kind: "service" | "node" | "cluster" | "volume" | "backup" | "data" | "route";
   id: string;
   name: string;
   text: string;
@@ -67,6 +67,29 @@ export interface Task {
   container: string;
 }
 
+export interface Volume {
+  id: string;
+  name: string;
+  node: string;
+  size: number | null;
+  services: string[];
+  state: Level;
+  notes: string[];
+  move: { node: string; step: string; done: number; total: number } | null;
+  backup: { state: "none" | "ok" | "running" | "failed" | "overdue"; last: string };
+}
+
+export interface Route {
+  id: string;
+  name: string;
+  url: string;
+  service: string;
+  state: Level;
+  reason: string;
+  issuer: string;
+  expires: string;
+}
+
 export interface Happening {
   id: string;
   time: string;
@@ -86,6 +109,8 @@ export interface Overview {
   nodes: Table<Host>;
   services: Table<Service>;
   tasks: Table<Task>;
+  volumes: Table<Volume>;
+  routes: Table<Route>;
   events: Happening[];
 }
 
@@ -96,6 +121,8 @@ export interface Change {
   nodes?: Table<Host | null>;
   services?: Table<Service | null>;
   tasks?: Table<Task | null>;
+  volumes?: Table<Volume | null>;
+  routes?: Table<Route | null>;
   events?: Happening[];
 }
 
@@ -116,20 +143,24 @@ export function begin(overview: Overview, clock: number, old?: Cluster): Cluster
   const tasks = Object.values(overview.tasks);
   return {
     ...overview,
+    volumes: overview.volumes ?? {}, // an older agent sends neither
+    routes: overview.routes ?? {},
     ofNode: regroup(new Map(), tasks, "node"),
     ofService: regroup(new Map(), tasks, "service"),
     skew: clock - Date.parse(overview.now),
   };
 }
 
-const content = ({ host, summary, nodes, services, tasks, events }: Overview): string =>
-  JSON.stringify([host, summary, nodes, services, tasks, events]);
+const content = ({ host, summary, nodes, services, tasks, volumes, routes, events }: Overview): string =>
+  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events]);
 
 export function apply(cluster: Cluster, change: Change, clock: number): Cluster {
   const next = { ...cluster, now: change.now, skew: clock - Date.parse(change.now) };
   if (change.summary) next.summary = change.summary;
   if (change.nodes) next.nodes = merge(cluster.nodes, change.nodes);
   if (change.services) next.services = merge(cluster.services, change.services);
+  if (change.volumes) next.volumes = merge(cluster.volumes, change.volumes);
+  if (change.routes) next.routes = merge(cluster.routes, change.routes);
   if (change.events?.length) next.events = [...change.events, ...cluster.events].slice(0, EVENTS);
   if (change.tasks) {
     next.tasks = merge(cluster.tasks, change.tasks);
@@ -194,6 +225,12 @@ export function compare(a: string, b: string): number {
 }
 
 export const byName = (a: { name: string }, b: { name: string }): number => compare(a.name, b.name);
+
+/** A test for the texts of an object: each word of the query must be in one of them. */
+export function fitting(query: string): (...texts: string[]) => boolean {
+  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
+  return (...texts) => words.every((word) => texts.some((text) => text.toLowerCase().includes(word)));
+}
 
 /** The object that an address of the page names, by name or by id. */
 export function find<T extends { id: string; name: string }>(table: Table<T>, term: string): T | undefined {

@@ -1,24 +1,29 @@
 // The first page: is all well, what is not and why, what runs where, and the services.
 
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { ago, count, counted, shortImage } from "./format";
 import { HostMap } from "./map";
-import { type Cluster, type Port, type Problem, type Service, byName } from "./model";
-import { Dot, type PageProps, Section, Swatch, hostLink, serviceLink, still } from "./parts";
+import { type Cluster, type Port, type Problem, type Route, type Service, byName, fitting } from "./model";
+import { Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
+import { RouteLink } from "./routes";
 import { Story } from "./events";
 
-const ROWS = 30;
 const FIRST_PROBLEMS = 5;
 
 export function Overview({ cluster, now, query }: PageProps & { query: string }) {
-  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
-  const fits = (...texts: string[]) => words.every((word) => texts.some((text) => text.toLowerCase().includes(word)));
+  const fits = fitting(query);
+  const routes = useMemo(() => byService(Object.values(cluster.routes)), [cluster.routes]);
   const services = Object.values(cluster.services)
     .filter((service) =>
-      fits(service.name, shortImage(service.image), ...service.ports.map((port) => `:${port.published}`)),
+      fits(
+        service.name,
+        shortImage(service.image),
+        ...service.ports.map((port) => `:${port.published}`),
+        ...(routes.get(service.id) ?? []).map((route) => route.name),
+      ),
     )
     .sort(byName);
-  const found = words.length ? new Set(services.map((service) => service.id)) : undefined;
+  const found = query.trim() ? new Set(services.map((service) => service.id)) : undefined;
   const hosts = Object.values(cluster.nodes)
     .filter((host) => {
       const runsOne = found && cluster.ofNode.get(host.id)?.some((task) => found.has(task.service));
@@ -30,12 +35,18 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
     <div class="overview">
       <Summary cluster={cluster} />
       <HostMap cluster={cluster} hosts={hosts} now={now} found={found} />
-      <ServiceList cluster={cluster} services={services} now={now} query={query} />
+      <ServiceList cluster={cluster} services={services} routes={routes} now={now} query={query} />
       <Section class="latest" title="Latest events" note={<a href="#/events">All events</a>}>
         <Story events={cluster.events.slice(0, 12)} cluster={cluster} now={now} />
       </Section>
     </div>
   );
+}
+
+function byService(routes: Route[]): Map<string, Route[]> {
+  const groups = new Map<string, Route[]>();
+  for (const route of routes) groups.set(route.service, [...(groups.get(route.service) ?? []), route]);
+  return groups;
 }
 
 function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cluster }) {
@@ -56,7 +67,7 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
       {shown.length > 0 && (
         <ul class="problems">
           {shown.map((problem) => (
-            <li key={problem.kind + problem.id} class={problem.severity}>
+            <li key={problem.kind + problem.id + problem.name} class={problem.severity}>
               <Dot level={problem.severity} />
               <ProblemText problem={problem} />
             </li>
@@ -72,13 +83,22 @@ function Summary({ cluster: { summary, services, nodes, tasks } }: { cluster: Cl
   );
 }
 
+const LINKS: Record<Exclude<Problem["kind"], "cluster">, (name: string) => string> = {
+  service: serviceLink,
+  data: serviceLink,
+  node: hostLink,
+  volume: (name) => listLink("volumes", name),
+  backup: (name) => listLink("volumes", name),
+  route: (name) => listLink("routes", name),
+};
+
 const ProblemText = ({ problem }: { problem: Problem }) => (
   <div>
     <p>
       {problem.kind === "cluster" ? (
         <strong>{problem.name}</strong>
       ) : (
-        <a href={problem.kind === "service" ? serviceLink(problem.name) : hostLink(problem.name)}>{problem.name}</a>
+        <a href={LINKS[problem.kind](problem.name)}>{problem.name}</a>
       )}
       : {problem.text}
     </p>
@@ -86,18 +106,9 @@ const ProblemText = ({ problem }: { problem: Problem }) => (
   </div>
 );
 
-function ServiceList(props: { cluster: Cluster; services: Service[]; now: number; query: string }) {
-  const { cluster, services, now, query } = props;
-  // Of a thousand rows, those are made that one can see soon. The end of the list asks for more when it comes near.
-  const [rows, setRows] = useState(ROWS);
-  const end = useRef<HTMLDivElement>(null);
-  useEffect(() => {
-    const watch = new IntersectionObserver(([entry]) => entry?.isIntersecting && setRows(rows + ROWS), {
-      rootMargin: "1000px",
-    });
-    if (rows < services.length) watch.observe(end.current!);
-    return () => watch.disconnect();
-  }, [rows, services.length]);
+function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map<string, Route[]>; now: number; query: string }) {
+  const { cluster, services, routes, now, query } = props;
+  const [shown, end] = useRows(services);
   const address = Object.values(cluster.nodes).find((node) => node.name === cluster.host)?.address ?? "";
   return (
     <Section class="services" title="Services" note={count(services.length)}>
@@ -107,11 +118,11 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; now: number
             <span role="columnheader">Name</span>
             <span role="columnheader">Tasks</span>
             <span role="columnheader">Image</span>
-            <span role="columnheader">Ports</span>
+            <span role="columnheader">{routes.size ? "Names and ports" : "Ports"}</span>
             <span role="columnheader">Deployed</span>
           </div>
-          {services.slice(0, rows).map((service) => (
-            <ServiceRow key={service.id} service={service} deployed={ago(service.updated, now)} address={address} />
+          {shown.map((service) => (
+            <ServiceRow key={service.id} service={service} routes={routes.get(service.id)} deployed={ago(service.updated, now)} address={address} />
           ))}
           <div ref={end} />
         </div>
@@ -126,7 +137,14 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; now: number
   );
 }
 
-const ServiceRow = still(({ service, deployed, address }: { service: Service; deployed: string; address: string }) => (
+interface RowProps {
+  service: Service;
+  routes: Route[] | undefined;
+  deployed: string;
+  address: string;
+}
+
+const ServiceRow = still(({ service, routes, deployed, address }: RowProps) => (
   <div role="row" class="row">
     <span role="cell" class="name">
       <Swatch name={service.name} />
@@ -139,6 +157,7 @@ const ServiceRow = still(({ service, deployed, address }: { service: Service; de
       {shortImage(service.image)}
     </span>
     <span role="cell" class="ports">
+      {routes?.map((route) => <RouteLink key={route.id} route={route} />)}
       <Ports ports={service.ports} address={address} />
     </span>
     <span role="cell" class="time">
@@ -146,19 +165,6 @@ const ServiceRow = still(({ service, deployed, address }: { service: Service; de
     </span>
   </div>
 ));
-
-function Count({ service }: { service: Service }) {
-  const { running, wanted, mode } = service;
-  if (mode.endsWith("job")) return <>{running ? `${running} running` : "job"}</>;
-  const level = running >= wanted ? "ok" : running ? "warning" : "bad";
-  return (
-    <>
-      <Dot level={level} />
-      {running}
-      <span class="of">/{wanted}</span>
-    </>
-  );
-}
 
 export const Ports = ({ ports, address }: { ports: Port[]; address: string }) => (
   <>

@@ -1,10 +1,10 @@
 // Small parts that several pages share.
 
 import { Component, type ComponentChildren, type VNode } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { hue } from "./format";
 import type { Action } from "./actions";
-import type { Cluster, Problem } from "./model";
+import type { Cluster, Problem, Service } from "./model";
 
 /** What every page gets. `act` opens the dialog of an action; it is missing for those who may only look. */
 export interface PageProps {
@@ -27,15 +27,53 @@ export function still<P extends object>(draw: (props: P) => VNode): new () => Co
 
 export const serviceLink = (name: string): string => `#/services/${encodeURIComponent(name)}`;
 export const hostLink = (name: string): string => `#/hosts/${encodeURIComponent(name)}`;
+export const listLink = (page: string, query: string): string => `#/${page}${query && `?${new URLSearchParams({ q: query }).toString()}`}`;
+
+const ROWS = 30;
+
+/** Of a thousand rows, those that one can see soon. The element that ends the list asks for more when it comes near. */
+export function useRows<T>(all: T[]) {
+  const [rows, setRows] = useState(ROWS);
+  const end = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    const watch = new IntersectionObserver(([entry]) => entry?.isIntersecting && setRows(rows + ROWS), {
+      rootMargin: "1000px",
+    });
+    if (rows < all.length) watch.observe(end.current!);
+    return () => watch.disconnect();
+  }, [rows, all.length]);
+  return [all.slice(0, rows), end] as const;
+}
 
 /** The square in a service's colour. */
 export const Swatch = ({ name }: { name: string }) => <i class={`swatch ${hue(name)}`} aria-hidden="true" />;
 
 export const Dot = ({ level }: { level: string }) => <i class={`dot ${level}`} aria-hidden="true" />;
 
+/** How many tasks of a service run. */
+export function Count({ service }: { service: Service }) {
+  const { running, wanted, mode } = service;
+  if (mode.endsWith("job")) return <>{running ? `${running} running` : "job"}</>;
+  const level = running >= wanted ? "ok" : running ? "warning" : "bad";
+  return (
+    <>
+      <Dot level={level} />
+      {running}
+      <span class="of">/{wanted}</span>
+    </>
+  );
+}
+
 /** What is wrong with the service or host of a page, and why. */
 export const Trouble = ({ problem }: { problem: Problem | undefined }) =>
   problem ? <span class="reason">{[problem.text, problem.reason].filter(Boolean).join(": ")}</span> : null;
+
+export const Remark = ({ children }: { children: ComponentChildren }) => (
+  <p class="remark">
+    <Dot level="warning" />
+    {children}
+  </p>
+);
 
 export function Section(props: { title: string; note?: ComponentChildren; children: ComponentChildren; class?: string }) {
   return (

@@ -7,7 +7,9 @@ import { ago, counted, duration, local, shortImage } from "./format";
 import { type Line, followLogs, merged } from "./logs";
 import { type Service, type Task, compare, isWanted, look, taskName } from "./model";
 import { CopyButton, Dot, Facts, type PageProps, Section, Swatch, Trouble, hostLink } from "./parts";
+import { OwnRoutes } from "./routes";
 import { ShellDialog } from "./shell";
+import { OwnVolumes } from "./volumes";
 
 type Props = PageProps & { service: Service };
 
@@ -17,7 +19,10 @@ export function ServicePage({ cluster, now, act, service }: Props) {
     service,
   ]);
   const [shell, setShell] = useState<Task>();
-  const problem = cluster.summary.problems.find((one) => one.id === service.id);
+  const volumes = Object.values(cluster.volumes).filter((volume) => volume.services.includes(service.id));
+  // The sections below give the reasons for the problems of its routes and data.
+  const [worst] = cluster.summary.problems.filter((one) => one.id === service.id || volumes.some(({ id }) => id === one.id));
+  const problem = cluster.summary.problems.find((one) => one.id === service.id && one.kind === "service");
   const job = service.mode.endsWith("job");
   const state = `${service.running} of ${job ? `${counted(service.wanted, "run")} done or running` : counted(service.wanted, "task runs", "tasks run")}`;
   return (
@@ -29,9 +34,9 @@ export function ServicePage({ cluster, now, act, service }: Props) {
             {service.name}
           </h1>
           <p aria-live="polite">
-            <Dot level={problem?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
+            <Dot level={worst?.severity ?? (service.update?.state === "updating" ? "busy" : "ok")} />
             {state}
-            <Trouble problem={problem} />
+            <Trouble problem={problem ?? (worst && { ...worst, text: `${worst.name}: ${worst.text}`, reason: "" })} />
           </p>
         </div>
         {act && (
@@ -44,6 +49,8 @@ export function ServicePage({ cluster, now, act, service }: Props) {
         )}
       </header>
       <Deployment detail={detail} service={service} act={act} now={now} />
+      <OwnRoutes service={service} cluster={cluster} now={now} />
+      <OwnVolumes volumes={volumes} warnings={detail?.data_warnings} cluster={cluster} now={now} />
       <div class="columns">
         <div>
           <Section title="Tasks">

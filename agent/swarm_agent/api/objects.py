@@ -14,12 +14,13 @@ from functools import partial
 from msgspec import Raw
 from msgspec.structs import replace
 
-from swarm_agent.manager.control import cluster, networks, nodes, secrets, services
+from swarm_agent.manager.control import cluster, networks, nodes, routes, secrets, services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
 from swarm_agent.manager.orchestrator.defaults import with_defaults
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
+from swarm_agent.manager.volumes.unmanaged import on_declaration
 from swarm_agent.model import overlaps, times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import BadRequest
@@ -213,7 +214,9 @@ async def create_service(context: Context) -> Response:
     service = await context.store.update(
         lambda tx: services.create_service(tx, spec, RNG, registry_auth=auth, gossip_port=context.manager.gossip_port)
     )
-    return json_response({"ID": service.id, "Warnings": None}, status=201)
+    view = context.store.view()
+    warnings = routes.warnings(view, service.spec) + on_declaration(view, service)
+    return json_response({"ID": service.id, "Warnings": warnings or None}, status=201)
 
 
 remove_service = change(services.remove_service, EMPTY)
@@ -230,7 +233,7 @@ async def update_service(context: Context) -> Response:
     request = context.request
     spec = request.json(ServiceSpec)
     version = request.object_version("service")
-    await context.store.update(
+    service = await context.store.update(
         lambda tx: services.update_service(
             tx,
             context.term,
@@ -243,7 +246,8 @@ async def update_service(context: Context) -> Response:
             gossip_port=context.manager.gossip_port,
         )
     )
-    return json_response({"Warnings": None})
+    view = context.store.view()
+    return json_response({"Warnings": routes.warnings(view, service.spec) + on_declaration(view, service) or None})
 
 
 # --- /tasks: read-only, because the orchestrators create and stop tasks -----------------------------------------------

@@ -13,12 +13,16 @@ import asyncio
 import time
 from functools import partial
 
-from swarm_agent.manager.control import page_tokens, services
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import page_tokens, routes, services
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.explain import ClusterFacts, explain
 from swarm_agent.manager.orchestrator.rebalance import simulate_moves
 from swarm_agent.manager.orchestrator.rebalancer import set_requests
 from swarm_agent.manager.orchestrator.tasks import age_order
+from swarm_agent.manager.routes import status
+from swarm_agent.manager.volumes.facts import facts_about
 from swarm_agent.model.errors import BadRequest, NotFound
 from swarm_agent.model.explanation import LeftAlone, PlannedMove, RebalanceAnswer, RebalanceRequest
 from swarm_agent.model.objects import Node, PageToken, Service, Task
@@ -36,9 +40,10 @@ async def explain_object(context: Context) -> Response:
     """Explain the current state of a service, task or node."""
     view = await context.store.read()
     obj = _resolve(view, context.term, context.request.query.get("kind", ""))
-    facts = ClusterFacts(view)
+    facts, of_volumes = ClusterFacts(view), facts_about(view, obj)
     # Run in a thread: with 100,000 tasks this would block the event loop for too long.
-    return json_response(await asyncio.to_thread(explain, facts, obj, time.time_ns()))
+    told = await asyncio.to_thread(explain, facts, obj, time.time_ns())
+    return json_response(replace(told, facts=told.facts + of_volumes + status.sentences(view, obj, time.time_ns())))
 
 
 def _resolve(view: View, term: str, kind: str) -> Service | Task | Node:
@@ -51,6 +56,8 @@ def _resolve(view: View, term: str, kind: str) -> Service | Task | Node:
     for one in _KINDS.values():
         if candidates(view, one, term):
             return find(view, one, term)
+    if named := routes.claimants(view, term.lower()):  # the name of a site
+        return named[0][0]
     if newest is None:
         raise NotFound(f"no service, task or node {term}")
     return newest

@@ -76,6 +76,10 @@ async def samples(context: LocalContext) -> Response:
     return json_response(context.node.samples())
 
 
+async def traffic(context: LocalContext) -> Response:
+    return json_response(context.node.traffic(context.term))
+
+
 async def explain(context: LocalContext) -> Response:
     return json_response({"Lines": context.node.introspection.explain(context.request.query.get("term", ""))})
 

@@ -22,16 +22,20 @@ from swarm_agent.background import end, is_set_within
 from swarm_agent.engine import EngineHttp
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.explain import ClusterFacts, explain
+from swarm_agent.manager.predicates import node_is_lost
+from swarm_agent.manager.volumes.unmanaged import drain_warnings
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import ClusterError, NotFound, Unavailable, reason_of
 from swarm_agent.model.objects import Node, Service
+from swarm_agent.model.traffic import TrafficHistory
 from swarm_agent.node.cluster_node import ClusterNode
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.overview.hosts import host_of
-from swarm_agent.overview.schema import HostPage, MemberRow, ServicePage
+from swarm_agent.overview.schema import HostPage, MemberRow, ServicePage, TrafficCharts
 from swarm_agent.overview.service_page import service_page
 from swarm_agent.overview.services import host_name
 from swarm_agent.overview.tracker import OverviewTracker
+from swarm_agent.overview.traffic import charts
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, View
 
@@ -46,6 +50,7 @@ PAUSE_FACTOR = 50  # updates may use 1/50 of the time, so a busy cluster adds de
 REFRESH_INTERVAL = 3.0  # seconds after which the overview is refreshed even if the store has not changed
 KEEP_ALIVE = 15.0  # idle seconds after which a page gets a keep-alive comment
 AGENT_TIMEOUT = 3.0  # seconds for a node's own agent to answer
+ROUTERS_AT_ONCE = 16  # that are asked for a service's requests
 MAX_BEHIND = 100  # changes that a slow page may miss before it gets the full state instead
 
 _feeds: dict[Store, OverviewFeed] = {}
@@ -59,6 +64,9 @@ async def handle(context: LocalContext) -> Response | Stream:
         case ["state"]:
             async with _subscribed(manager, context.node) as feed:
                 return json_response(Raw(feed.state()))
+        case ["summary"]:
+            async with _subscribed(manager, context.node) as feed:
+                return json_response(feed.tracker.summary)
         case ["stream"]:
             parts = _stream(manager, context.node)
             await anext(parts)  # raises before the response starts if the feed is unavailable
@@ -66,7 +74,9 @@ async def handle(context: LocalContext) -> Response | Stream:
         case ["services", term]:
             return json_response(await _service(manager.store.view(), term, context.request))
         case ["nodes", term]:
-            return json_response(await _host(context, find(manager.store.view(), Node, term)))
+            return json_response(await _host(context, manager.store.view(), term))
+        case ["traffic", term]:
+            return json_response(await _traffic(context, manager.store.view(), term))
     raise NotFound("page not found")
 
 
@@ -79,12 +89,11 @@ async def _service(view: View, term: str, request: Request) -> ServicePage:
     return service_page(view, facts, service, why.facts, now=now, redact_env=request.flag("secretive"))
 
 
-async def _host(context: LocalContext, node: Node) -> HostPage:
+async def _host(context: LocalContext, view: View, term: str) -> HostPage:
     """Combine the stored node with live data from its agent."""
-    hears, samples = [], None
-    connect = partial(context.node.connect_engine, node.id, agent=True)
+    node, hears, samples = find(view, Node, term), [], None
     try:
-        async with asyncio.timeout(AGENT_TIMEOUT), EngineHttp(f"agent of node {node.id}", connect) as agent:
+        async with _agent_of(context, node) as agent:
             members = (await agent.get(dict[str, Any], "/swarm-agent/v1/members"))["Members"][1:]
             hears = [MemberRow(node=one["Id"], state=one["State"], heard=one["Heard"]) for one in members]
             samples = Raw(await agent.ask("GET", "/swarm-agent/v1/samples"))
@@ -96,7 +105,37 @@ async def _host(context: LocalContext, node: Node) -> HostPage:
         labels=node.spec.labels,
         hears=hears,
         samples=samples,
+        data_warnings=[warning.text for warning in drain_warnings(view, node.id)],
     )
+
+
+async def _traffic(context: LocalContext, view: View, term: str) -> TrafficCharts:
+    """Ask all routers for the service's requests."""
+    service, slots = find(view, Service, term), asyncio.Semaphore(ROUTERS_AT_ONCE)
+
+    async def ask(node: Node) -> TrafficHistory | None:
+        if node_is_lost(node):
+            return None
+        try:
+            async with slots, _agent_of(context, node) as agent:
+                return await agent.get(TrafficHistory, f"/swarm-agent/v1/traffic/{service.id}")
+        except (ClusterError, TimeoutError) as error:
+            log.debug("cannot read the requests of node %s: %s", node.id, reason_of(error))
+            return None
+
+    routers = view.find(Node, router="yes")
+    histories = await asyncio.gather(*map(ask, routers))
+    return await asyncio.to_thread(
+        charts, list(zip((host_name(view, node.id) for node in routers), histories, strict=True))
+    )
+
+
+@contextlib.asynccontextmanager
+async def _agent_of(context: LocalContext, node: Node) -> AsyncIterator[EngineHttp]:
+    """A client of the node's agent, for AGENT_TIMEOUT. Its calls raise ClusterError or TimeoutError."""
+    connect = partial(context.node.connect_engine, node.id, agent=True)
+    async with asyncio.timeout(AGENT_TIMEOUT), EngineHttp(f"agent of node {node.id}", connect) as agent:
+        yield agent
 
 
 @contextlib.asynccontextmanager
@@ -148,14 +187,14 @@ class OverviewFeed:
         self.recent: deque[bytes] = deque(maxlen=MAX_BEHIND)  # their latest messages
         self.next_change = asyncio.Event()  # replaced after each change; also set when the task ends
         self.ready = asyncio.Event()
-        self._tracker = OverviewTracker(host_name(manager.store.view(), manager.node_id))
+        self.tracker = OverviewTracker(host_name(manager.store.view(), manager.node_id))
         self._changes: list[Change] = []
         self._changed = asyncio.Event()
         self.task = asyncio.create_task(self._follow(manager, node), name="feed")
 
     def state(self) -> bytes:
         """The full state as JSON. Wait for `ready` first."""
-        return encode(self._tracker.state(time.time_ns()))
+        return encode(self.tracker.state(time.time_ns()))
 
     def _store_changed(self, changes: list[Change]) -> None:
         self._changes += changes
@@ -183,7 +222,7 @@ class OverviewFeed:
 
     async def _load(self, manager: ManagerRole) -> None:
         view, past = manager.store.view(), manager.history.between(0, 0)
-        for _ in self._tracker.load(view, past, now=time.time_ns(), has_leader=bool(manager.leader_addr)):
+        for _ in self.tracker.load(view, past, now=time.time_ns(), has_leader=bool(manager.leader_addr)):
             await asyncio.sleep(0)
         self.ready.set()
 
@@ -191,7 +230,7 @@ class OverviewFeed:
         self._changed.clear()
         changes, self._changes = self._changes, []
         view, has_leader = manager.store.view(), bool(manager.leader_addr)
-        delta = self._tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
+        delta = self.tracker.update(view, changes, now=time.time_ns(), has_leader=has_leader)
         if delta is not None:
             self.published += 1
             self.recent.append(message("change", encode(delta)))

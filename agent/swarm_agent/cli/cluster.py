@@ -14,6 +14,7 @@ from swarm_agent.model.words import counted
 
 from .client import Agent, CommandError, Commands, NoAnswer, add_command, plain_table
 from .overlaps import show_overlaps
+from .problems import show_problems
 
 NODES = 20  # maximum number of nodes that `explain` shows
 
@@ -55,6 +56,7 @@ def status(agent: Agent, console: Console) -> None:
     else:
         console.print(nodes_table(agent))
         console.print(services_table(agent))
+        show_problems(agent, console)
     show_overlaps(agent, console)
 
 

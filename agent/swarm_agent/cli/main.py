@@ -12,7 +12,7 @@ from rich.console import Console
 
 from swarm_agent import __version__
 
-from . import cluster, image, limits, network, snapshot, top, ui
+from . import cluster, image, limits, network, route, snapshot, top, ui, volume
 from .client import Agent, CommandError
 
 DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
@@ -25,7 +25,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
     parser.add_argument("--version", action="version", version=f"swarmctl {__version__}")
     commands = parser.add_subparsers(required=True, metavar="VERB")
-    for module in (cluster, limits, top, image, snapshot, network, ui):
+    for module in (cluster, limits, top, image, route, snapshot, network, volume, ui):
         module.add_commands(commands)
     return parser
 

@@ -54,7 +54,7 @@ class HostColumn(NamedTuple):
 
 
 def apply(state: State, change: State) -> None:
-    """Apply a change from the stream to the state. An object replaces the old one; None removes it."""
+    """Apply a change from the stream to the parts that the screen shows. None removes an object."""
     for kind in ("nodes", "services", "tasks"):
         for id, new in change.get(kind, {}).items():
             if new is None:

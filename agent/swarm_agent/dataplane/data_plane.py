@@ -32,6 +32,7 @@ from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT
 from swarm_agent.model.constraints import node_satisfies
 from swarm_agent.model.errors import Unavailable
 from swarm_agent.model.objects import Network, Node
+from swarm_agent.model.routes import is_router
 from swarm_agent.model.rows import ENDPOINTS, PEERS, EndpointRow, PeerRow, decode_endpoint, decode_peer, encode_row
 from swarm_agent.model.session import Assignments, DataPath, Welcome
 from swarm_agent.network.plan.names import DNS_PORT
@@ -294,6 +295,10 @@ class DataPlane:
             raise Unavailable("the data plane of this host has not started yet; see the agent's log")
         return await self.parts.network.report()
 
+    async def tables_in_kernel(self, timeout: float) -> NetworkTables | None:
+        """The tables that the kernel has, after waiting up to `timeout` seconds for the newest; None at the start."""
+        return None if self.parts is None else await self.parts.network.tables_in_use(timeout)
+
     async def attach(self, network_id: str) -> str:
         """The engine network for a task. Raises NetworkUnavailable, and TimeoutError before all parts have started."""
         async with asyncio.timeout(START_TIMEOUT):
@@ -367,6 +372,7 @@ class DataPlane:
             endpoints=[(owner, published_here(row, self._welcome.node)) for owner, row in rows],
             peers=peers,
             members={one.host: f"node {one.id}" for one in members} | manager_addresses(self._welcome.managers),
+            router=is_router(self._welcome.node),
         )
         self.consumers.update(tables, partial(gossip.mark_applied, token))
         self._publish_peer_rows(gossip, network.public_key)

@@ -40,7 +40,7 @@ class Settings:
     metrics_addr: str = ""  # HOST:PORT for GET /metrics, e.g. 127.0.0.1:9323; empty: only on the API socket
     balancer: str = "auto"  # for VIPs and published ports: "ipvs", "iptables", or "auto" (IPVS if available)
     unused_image_days: int = 7  # days until unused images from other hosts are removed
-    log_level: str = "info"
+    log_level: str = "info"  # the least important kind of line that the agent logs
 
 
 def split_metrics_addr(address: str) -> tuple[str, int] | None:

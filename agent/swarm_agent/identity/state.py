@@ -87,6 +87,7 @@ class StateFolder:
         self.raft_key = root / "raft-keys.json"
         self.worker = root / "worker"
         self.images = root / "images"
+        self.router = root / "router"
         self._state = root / "state.json"
 
     def load(self) -> SavedState | None:
@@ -130,5 +131,5 @@ class StateFolder:
         """Remove everything. state.json goes first, so that an interrupted removal still ends the membership."""
         self._state.unlink(missing_ok=True)
         self.forget_raft()
-        for folder in (self.certificates, self.worker, self.images):
+        for folder in (self.certificates, self.worker, self.images, self.router):
             shutil.rmtree(folder, ignore_errors=True)

@@ -33,6 +33,7 @@ from .predicates import (
 )
 from .scheduler.filters import Demand, objections
 from .scheduler.node_set import NodeSet
+from .scheduler.pins import StoreLedger, pin_of
 
 MAX_HISTORY = 20
 """Maximum number of tasks in an explanation's history."""
@@ -48,6 +49,7 @@ class ClusterFacts:
         self.nodes: dict[str, Node] = {node.id: node for node in reader.all(Node)}
         self.services: dict[str, Service] = {service.id: service for service in reader.all(Service)}
         self.tasks: list[Task] = reader.all(Task)
+        self.pins = {task.id: pin_of(StoreLedger(reader), task) for task in self.tasks if _waits_for_node(task)}
         self._of_service: dict[str, list[Task]] = {}
         for task in self.tasks:
             self._of_service.setdefault(task.service_id, []).append(task)
@@ -102,11 +104,21 @@ def _verdicts(facts: ClusterFacts, task: Task) -> list[NodeVerdict]:
     nodes, demand = NodeSet(), Demand(task, {})
     nodes.load([*facts.nodes.values(), *facts.tasks], now=0)
     found = [
-        NodeVerdict(node_id=info.id, hostname=facts.host(info.id), objections=objections(demand, info))
+        NodeVerdict(info.id, facts.host(info.id), _pinned(facts, task, info.id) + objections(demand, info))
         for info in nodes.nodes.values()
         if task.node_id in ("", info.id)
     ]
     return sorted(found, key=lambda node: (len(node.objections), node.hostname))
+
+
+def _pinned(facts: ClusterFacts, task: Task, node_id: str) -> list[str]:
+    """How the task's managed volumes keep it from this node."""
+    pin = facts.pins.get(task.id)
+    if pin is None:
+        return []
+    if pin.node_id not in ("", node_id):
+        return [pin.where]
+    return ["the task waits for its volumes"] if pin.wait else []
 
 
 def _waits_for_node(task: Task) -> bool:
@@ -157,6 +169,8 @@ def why_made(facts: ClusterFacts, task: Task, before: Task | None) -> str:
             return f"node {node or 'of the previous task'} was lost"
         case Cause.REBALANCE:
             return f"node {node or 'of the previous task'} had more than its share of tasks (rebalancing)"
+        case Cause.VOLUME:
+            return "a volume of the previous task moved, or got other data"
         case Cause.RESTART if before is not None:
             what = f"{before.status.state}{': ' + before.status.err if before.status.err else ''}"
             return f"the previous task ended on node {node}: {what}" if node else f"the previous task ended: {what}"

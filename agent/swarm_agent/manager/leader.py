@@ -17,8 +17,11 @@ from swarm_agent.raft.driver import RaftNode
 from swarm_agent.store.store import Store
 
 from .allocator.core import Allocator
+from .backups import orders as backup_orders
+from .backups.loop import BackupLoop
 from .dispatcher.dispatcher import Dispatcher
 from .dispatcher.liveness import Gossip
+from .feeds import Feed
 from .gossip_keys import GossipKeys
 from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
@@ -27,13 +30,21 @@ from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
 from .root_rotation import RootRotation
+from .routes import table as route_table
+from .routes.keeper import CertificateKeeper
+from .routes.routers import RouterStates
 from .row_signing import RowSigning
 from .scheduler.core import Scheduler
+from .volumes import orders as volume_orders
+from .volumes.keeper import VolumeLoop
 
 log = logging.getLogger(__name__)
 
 KeysSettled = Callable[[Sequence[bytes], Container[str]], bool]
 """Whether all live hosts of these nodes hold exactly these gossip keys (DataPlane.all_hold)."""
+
+FEEDS: list[Feed] = [route_table.FEED, volume_orders.FEED, backup_orders.FEED]
+"""What the hosts get besides Welcome and Assignments."""
 
 
 class Leader:
@@ -56,15 +67,19 @@ class Leader:
         keys_settled: KeysSettled = lambda keys, nodes: False,
     ) -> None:
         self._store, self._raft = store, raft
-        self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port)
+        self.dispatcher = Dispatcher(store, clock=clock, liveness=liveness, gossip_port=gossip_port, feeds=FEEDS)
         # Tasks pass through the loops in this order. The start order does not matter: each depends only on the store.
         self._loops: list[BackgroundLoop | Orchestrator] = [
             Orchestrator(store, clock=clock, rng=rng, is_connected=self.dispatcher.is_connected),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
+            VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),
+            CertificateKeeper(store, clock=clock),
+            RouterStates(store, self.dispatcher.reports),
+            BackupLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             LevelRaiser(store, self.dispatcher.is_connected),
             self.dispatcher,
             GossipKeys(store, lambda keys: keys_settled(keys, {node.id for node in store.view().all(Node)})),

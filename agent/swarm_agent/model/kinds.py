@@ -9,7 +9,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from .backups import BackupState
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
+from .routes import Certificate, Issuers, RouterState, is_router, routing
+from .volumes import HostVolumes, Volume, mounts_of
 
 Kind = type[Any]
 
@@ -46,6 +49,11 @@ def _network_ids(service: Service) -> tuple[str, ...]:
     return tuple(dict.fromkeys(network.target for network in networks))
 
 
+def _http_hosts(service: Service) -> tuple[str, ...]:
+    wanted = routing(service.spec.labels)
+    return wanted.hosts if wanted is not None else ()
+
+
 KINDS: dict[Kind, Traits] = {
     # First in a snapshot, so that an agent that is too old stops before it misreads anything.
     FeatureLevel: Traits(listed=False),
@@ -55,16 +63,41 @@ KINDS: dict[Kind, Traits] = {
             NAME: lambda node: _key(node.description.hostname.lower()),
             "role": lambda node: _key(node.spec.role),
             "manages": lambda node: ("yes",) if node.manager_status is not None else (),
+            "router": lambda node: ("yes",) if is_router(node) else (),
         },
         events=True,
     ),
-    Service: _named("name conflicts with an existing object: service {} already exists", network_id=_network_ids),
+    Service: _named(
+        "name conflicts with an existing object: service {} already exists",
+        network_id=_network_ids,
+        http_host=_http_hosts,
+        routed=lambda service: ("yes",) if _http_hosts(service) else (),
+    ),
     Task: Traits(
-        indexes={"service_id": lambda task: _key(task.service_id), "node_id": lambda task: _key(task.node_id)}
+        indexes={
+            "service_id": lambda task: _key(task.service_id),
+            "node_id": lambda task: _key(task.node_id),
+            "volume": lambda task: tuple(mounts_of(task)),
+        }
     ),
     Network: _named("network with name {} already exists"),
     Secret: _named("secret {} already exists"),
     Config: _named("config {} already exists"),
+    Volume: Traits(
+        indexes={
+            "volume": lambda volume: (volume.name,),
+            "node_id": lambda volume: _key(volume.node_id) + _key(volume.move.target if volume.move else ""),
+            "state": lambda volume: (volume.state,),
+        }
+    ),
+    HostVolumes: Traits(
+        indexes={"volume": lambda host: host.names},
+        listed=False,
+    ),
+    BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
+    Certificate: Traits(),
+    Issuers: Traits(listed=False),
+    RouterState: Traits(listed=False),
 }
 
 BY_NAME: dict[str, Kind] = {kind.KIND: kind for kind in KINDS}

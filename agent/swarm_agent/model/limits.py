@@ -49,6 +49,8 @@ NETWORKS = Limit("networks", 10_000, label="swarm.limits.networks")
 SECRETS = Limit("secrets", 20_000, label="swarm.limits.secrets")
 CONFIGS = Limit("configs", 20_000, label="swarm.limits.configs")
 PAGE_TOKENS = Limit("tokens for the web page", 200)
+ROUTES = Limit("routes (names of services)", 4_000)  # with their certificates they must fit into one session message
+CERTIFICATE = Limit("size of a site's certificate chain and key", 15 * KIB, "bytes")
 
 # A log entry (store/tx.py) must hold a service with two specs and two more copies of its ports.
 SERVICE_SIZE = Limit("size of a service's spec as JSON", 512 * KIB, "bytes")
@@ -84,10 +86,10 @@ REQUEST_HEAD = Limit("head of an API request", 256 * KIB, "bytes")
 REQUEST_BODY = Limit("body of an API request that the cluster answers", 8 * MIB, "bytes")
 
 ALL: dict[str, tuple[Limit, ...]] = {
-    "Objects in a cluster": (TASKS, SERVICES, NETWORKS, SECRETS, CONFIGS, PAGE_TOKENS),
+    "Objects in a cluster": (TASKS, SERVICES, NETWORKS, SECRETS, CONFIGS, PAGE_TOKENS, ROUTES),
     "One service": (
         SERVICE_SIZE, PORTS, SERVICE_NETWORKS, ENV, MOUNTS, SERVICE_SECRETS, SERVICE_CONFIGS, CONSTRAINTS, DEPENDENCIES,
-        IMAGE,
+        IMAGE, CERTIFICATE,
     ),
     "Cluster settings": (HISTORY, HEARTBEAT, SNAPSHOT_INTERVAL, OLD_SNAPSHOTS, SLOW_FOLLOWERS, TICKS, POOLS),
     "All objects": (DNS_NAME, OBJECT_NAME, SECRET_DATA, CONFIG_DATA, SPEC_SIZE, LABELS, ENTRIES, TEXT, NUMBER),

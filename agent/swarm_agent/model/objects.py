@@ -159,6 +159,14 @@ class TaskStatus(Object, frozen=True):
     port_status: PortStatus = always(PortStatus)
 
 
+class VolumeClaim(Object, frozen=True):
+    """The data that a task must find on its node (volumes.py)."""
+
+    name: str
+    id: str
+    generation: int
+
+
 class Task(Stored, frozen=True):
     """One run of a service's template in one slot. A task never moves and never restarts: a new task replaces it."""
 
@@ -195,6 +203,8 @@ class Task(Stored, frozen=True):
     attempts: list[tuple[int, int]] | None = msgspec.field(default=None, name="_Attempts")
     # The jobs that the service depends on have completed for this task's spec; see orchestrator/dependencies.py.
     cleared: bool = msgspec.field(default=False, name="_Cleared")
+    # The managed volumes that the task mounts, as of its assignment.
+    claims: list[VolumeClaim] = msgspec.field(default_factory=list, name="_Claims")
 
     @property
     def name(self) -> str:

@@ -6,6 +6,7 @@ cluster network. Only the owner writes its rows. The rows of a dead owner are hi
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated
 
 import msgspec
@@ -13,10 +14,15 @@ import msgspec
 from .addresses import ip_of, mac_of
 from .extensions import publish_addresses, publish_nodes
 from .objects import Network, Task
+from .routes import routing
 from .specs import NetworkAttachmentConfig
 
 ENDPOINTS = "endpoint"
 PEERS = "peer"
+
+MAX_EXPOSED = 8  # ports in a row; an image may expose a range of thousands
+HTTP_PORT = 80
+ROUTER_PORTS = (HTTP_PORT, 443)  # TCP, on all addresses of a router
 
 PortNumber = Annotated[int, msgspec.Meta(ge=0, le=65535)]  # checked when a row is decoded
 
@@ -54,6 +60,10 @@ class EndpointRow(msgspec.Struct, frozen=True, array_like=True):
     # address on the ingress network.
     answers_from: str = ""
     signature: bytes = b""  # the leader's signature; see pki.row_signatures
+    # For routers: TCP ports that the image exposes, and the labels' port and protocol when the task was created.
+    exposed: tuple[PortNumber, ...] = ()
+    web_port: PortNumber = 0
+    web_protocol: str = ""  # "": the service had no route then
 
 
 class PeerRow(msgspec.Struct, frozen=True, array_like=True):
@@ -109,6 +119,7 @@ def row_of_task(task: Task) -> EndpointRow:
         for port in (endpoint.ports if endpoint is not None else [])
         if port.publish_mode != "host"
     ]  # fmt: skip
+    routed = routing(task.service_labels)
     return EndpointRow(
         task_id=task.id,
         service_id=task.service_id,
@@ -117,4 +128,23 @@ def row_of_task(task: Task) -> EndpointRow:
         container_id="",
         addresses=tuple(addresses),
         ports=tuple(ports),
+        web_port=routed.port if routed else 0,
+        web_protocol=routed.protocol if routed else "",
     )
+
+
+def exposed_ports(ports: Iterable[int]) -> tuple[int, ...]:
+    """The value for `EndpointRow.exposed`."""
+    valid = (port for port in ports if 0 < port < 65536)
+    return tuple(sorted(valid, key=lambda port: (port != HTTP_PORT, port))[:MAX_EXPOSED])
+
+
+def web_port(row: EndpointRow, labelled: int = 0) -> int:
+    """The port to which routers connect; 0 if the choice is open. `labelled` is the service's present label, which
+    counts only for a task that is older than the route."""
+    if port := row.web_port if row.web_protocol else labelled:
+        return port
+    ports = set(row.exposed) or {port.target for port in row.ports if port.protocol == "tcp"}
+    if not ports or HTTP_PORT in ports:
+        return HTTP_PORT
+    return ports.pop() if len(ports) == 1 else 0

@@ -12,24 +12,17 @@ from typing import Any, TypeVar, get_args
 import msgspec
 
 from . import levels
-from .base import redacted_repr
+from .backups import BackupOrders, BackupReport
 from .host_use import HostUse
+from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus
+from .routes import RouterNews, Routes
 from .rows import PeerRow
+from .volumes import VolumeOrders, VolumeReport
 
 T = TypeVar("T")
 
 MAX_MESSAGE = 64 * 1024 * 1024  # bytes; fits the complete assignment of a busy node, with a margin
-
-
-class _SessionMessage(msgspec.Struct, frozen=True, kw_only=True, tag_field="type", omit_defaults=True):
-    def __repr__(self) -> str:
-        return redacted_repr(self)
-
-    @property
-    def needs(self) -> int:
-        """The feature level that the receiver must have."""
-        return levels.V0_3
 
 
 class DataPath(msgspec.Struct, frozen=True, array_like=True):
@@ -49,7 +42,7 @@ class Origin(msgspec.Struct, frozen=True):
     moves: int = 0
 
 
-class Hello(_SessionMessage, frozen=True, tag="hello"):
+class Hello(SessionMessage, frozen=True, tag="hello"):
     """The first message, which describes the node. `advertise`: its gossip address (no port). `agent`: its build."""
 
     description: NodeDescription
@@ -67,17 +60,17 @@ class Hello(_SessionMessage, frozen=True, tag="hello"):
         return levels.V0_3 if self.data_path is None else levels.V0_4
 
 
-class Heartbeat(_SessionMessage, frozen=True, tag="beat"):
+class Heartbeat(SessionMessage, frozen=True, tag="beat"):
     pass
 
 
-class Proof(_SessionMessage, frozen=True, tag="proof"):
+class Proof(SessionMessage, frozen=True, tag="proof"):
     """The answer to `Challenge`."""
 
     nonce: str
 
 
-class Describe(_SessionMessage, frozen=True, tag="describe"):
+class Describe(SessionMessage, frozen=True, tag="describe"):
     """The node's description (resources, labels, plugins, certificate), data path or addresses in use changed."""
 
     description: NodeDescription
@@ -90,7 +83,7 @@ class TaskStatusUpdate(msgspec.Struct, frozen=True, array_like=True):
     status: TaskStatus
 
 
-class Statuses(_SessionMessage, frozen=True, tag="statuses"):
+class Statuses(SessionMessage, frozen=True, tag="statuses"):
     """New observed states of tasks."""
 
     updates: list[TaskStatusUpdate]
@@ -101,7 +94,7 @@ class ManagerPeer(msgspec.Struct, frozen=True, array_like=True):
     addr: str  # host:port of the management plane
 
 
-class Welcome(_SessionMessage, frozen=True, tag="welcome"):
+class Welcome(SessionMessage, frozen=True, tag="welcome"):
     """The cluster information that a node needs. It is sent again in full when any part changes."""
 
     node: Node
@@ -120,7 +113,7 @@ class Welcome(_SessionMessage, frozen=True, tag="welcome"):
     level: int = 0  # the cluster's feature level; leaders before 0.5 send none
 
 
-class Assignments(_SessionMessage, frozen=True, tag="assignments"):
+class Assignments(SessionMessage, frozen=True, tag="assignments"):
     """The tasks that the node must run. With `complete`, the lists replace its state; otherwise they are changes.
 
     A task stays assigned while the node may hold its resources. It appears in `gone_tasks` when the store drops it.
@@ -144,7 +137,7 @@ class Assignments(_SessionMessage, frozen=True, tag="assignments"):
         known.update(news)
 
 
-class OpenStream(_SessionMessage, frozen=True, tag="open-stream"):
+class OpenStream(SessionMessage, frozen=True, tag="open-stream"):
     """Open a byte stream from this node's engine to the requesting manager (GET /v1/stream/ID). With `agent`, use the
     agent's socket instead."""
 
@@ -156,7 +149,7 @@ class OpenStream(_SessionMessage, frozen=True, tag="open-stream"):
         return levels.V0_4 if self.agent else levels.V0_3
 
 
-class GetImage(_SessionMessage, frozen=True, tag="get-image"):
+class GetImage(SessionMessage, frozen=True, tag="get-image"):
     """Download this image from another host before any task needs it."""
 
     reference: str
@@ -166,7 +159,7 @@ class GetImage(_SessionMessage, frozen=True, tag="get-image"):
         return levels.V0_4
 
 
-class Challenge(_SessionMessage, frozen=True, tag="challenge"):
+class Challenge(SessionMessage, frozen=True, tag="challenge"):
     """Prove that this session is alive now. A heartbeat does not, because it may have waited in a buffer."""
 
     nonce: str
@@ -176,7 +169,7 @@ class Challenge(_SessionMessage, frozen=True, tag="challenge"):
         return levels.V0_5
 
 
-class NotWelcome(_SessionMessage, frozen=True, tag="refused"):
+class NotWelcome(SessionMessage, frozen=True, tag="refused"):
     """The leader's last message to a node that it does not accept. `reason` says why. With `clone`, another host has
     this node's identity, and the receiver must stop using it."""
 
@@ -190,8 +183,8 @@ class UnknownMessage(msgspec.Struct, frozen=True):
     type: str
 
 
-FromNode = Hello | Heartbeat | Describe | Statuses | Proof
-ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge
+FromNode = Hello | Heartbeat | Describe | Statuses | Proof | VolumeReport | RouterNews | BackupReport
+ToNode = Welcome | Assignments | OpenStream | GetImage | NotWelcome | Challenge | VolumeOrders | Routes | BackupOrders
 
 encode_message = msgspec.msgpack.Encoder().encode
 

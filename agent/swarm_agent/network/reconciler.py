@@ -117,6 +117,12 @@ class NetworkReconciler:
         """This host's public WireGuard key for encrypted networks, or "" if it has none."""
         return self._facts.key
 
+    async def tables_in_use(self, timeout: float) -> NetworkTables | None:
+        """The tables of the last round, with saved and draining rows; None before the first. It waits up to `timeout`
+        seconds for the newest tables."""
+        await self.wait_applied(self._generation, timeout)
+        return self._used if self._used.networks or self.applied_generation else None
+
     async def report(self) -> MeshReport:
         """The ports and VIPs that this host balances, as of the last round."""
         tables, state = self._used, self._planned

@@ -40,6 +40,7 @@ from swarm_agent.model.errors import BadRequest, ClusterError, Conflict, Unautho
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.requests import InitRequest, JoinRequest, RestoreRequest
 from swarm_agent.model.session import ManagerPeer
+from swarm_agent.model.traffic import TrafficHistory
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate
@@ -183,6 +184,10 @@ class ClusterNode:
     def samples(self) -> Mapping[str, object]:
         """The last hour of this host's CPU, memory, disk and network. Raises Unavailable outside a cluster."""
         return self._require_membership().samples.answer()
+
+    def traffic(self, service_id: str) -> TrafficHistory:
+        """The last hour of a service's requests through this host's router. Raises Unavailable outside a cluster."""
+        return self._require_membership().traffic.history(service_id)
 
     async def save_snapshot(self, secret: bytes) -> AsyncGenerator[bytes, None]:
         """A backup file of the cluster, in chunks (backup.py). Raises ClusterError."""

@@ -6,6 +6,8 @@ worker knows only what was gossiped.
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections.abc import Callable, Iterable
 
 from swarm_agent.gossip import GossipNode, inspect
@@ -18,7 +20,7 @@ from swarm_agent.model.rows import ENDPOINTS
 from swarm_agent.store.view import View
 from swarm_agent.worker.container_config import attaches
 
-from . import metrics
+from . import metrics, router_metrics
 from .membership import Membership
 from .metrics import LoopLag, gauge, gauges
 
@@ -62,7 +64,10 @@ class Introspection:
     async def metrics(self) -> str:
         """All metrics in Prometheus' text format. Omits parts that are not running, and an engine that hangs."""
         of_engine = await metrics.engine()
-        return "".join(self._families()) + of_engine
+        membership, view = self._membership(), self._view()
+        of_router = await router_metrics.read(membership.workload.router) if membership is not None else []
+        of_store = await asyncio.to_thread(_of_store, view) if view is not None else []
+        return "".join((*self._families(), *of_router, *of_store, of_engine))
 
     def _gossip(self) -> GossipNode:
         membership = self._membership()
@@ -94,6 +99,12 @@ class Introspection:
             yield from metrics.raft(manager.raft.status())
             yield from metrics.store(manager.store)
             yield from metrics.cluster(manager.store.counts(), manager.counts, manager.is_leader)
+
+
+def _of_store(view: View) -> list[str]:
+    from . import cluster_metrics  # imported lazily: it loads the manager's code, which workers do not need
+
+    return cluster_metrics.families(view, time.time_ns())
 
 
 def _nodes_like(gossip: GossipNode, view: View | None, term: str) -> list[str]:

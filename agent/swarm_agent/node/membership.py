@@ -29,6 +29,7 @@ from .local_node import Host, LocalNode
 from .news import NodeNews
 from .role_switch import RoleSwitch
 from .session import SessionClient
+from .traffic import TrafficSamples
 from .workload import Workload
 
 if TYPE_CHECKING:
@@ -48,6 +49,7 @@ class Membership:
         plane = self.workload.data_plane
         self.streams = EngineStreams(settings.engine_socket, settings.socket, node.certificates.client_context)
         self.samples = Samples(self.workload.worker.statuses, self.workload.worker.data_root)
+        self.traffic = TrafficSamples(self.workload.router.statistics)
         self.renewal = Renewal(node.certificates, node.leader.renew, news.description_changed)
         self.role = RoleSwitch(node, self.renewal, partial(_new_manager_role, host, node, plane, self.renewal))
         self._describer = Describer(node, self.workload, news.description_changed)
@@ -120,6 +122,7 @@ class Membership:
         spawn(running, self.renewal.run(), "renewal")
         spawn(running, self.role.run(), "role")
         spawn(running, self.samples.run(), "samples")
+        spawn(running, self.traffic.run(), "traffic")
 
     async def stop(self, *, leave: bool = False) -> None:
         """Stop the parts that started. With `leave`, they remove their tasks; otherwise containers keep running."""
@@ -154,6 +157,8 @@ class Membership:
                 self.workload.images.order(message.reference)
             case NotWelcome(clone=True):
                 self._give_up_identity()
+            case _ if handle := self.workload.handlers.get(type(message)):
+                handle(message)
 
     def _welcome(self, message: Welcome) -> None:
         self.workload.welcome(message)

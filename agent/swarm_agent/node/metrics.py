@@ -54,7 +54,7 @@ def counter(name: str, help: str, value: float) -> str:
 
 def gauges(name: str, help: str, label: str, values: Mapping[str, float], kind: str = "gauge") -> str:
     """A gauge with one sample per label value."""
-    return family(name, kind, help, {_labels(**{label: key}): value for key, value in sorted(values.items())})
+    return family(name, kind, help, {labelled(**{label: key}): value for key, value in sorted(values.items())})
 
 
 counters = partial(gauges, kind="counter")
@@ -63,11 +63,12 @@ counters = partial(gauges, kind="counter")
 def histogram(name: str, help: str, values: Histogram) -> str:
     """A histogram. The bucket bounds use the unit that ends the metric's name."""
     bounds, counts = (*map(_number, values.bounds), "+Inf"), list(values.cumulative())
-    buckets = {f"_bucket{_labels(le=bound)}": count for bound, count in zip(bounds, counts, strict=True)}
+    buckets = {f"_bucket{labelled(le=bound)}": count for bound, count in zip(bounds, counts, strict=True)}
     return family(name, "histogram", help, {**buckets, "_sum": values.total, "_count": counts[-1]})
 
 
-def _labels(**labels: str) -> str:
+def labelled(**labels: str) -> str:
+    """The labels of a sample, in braces."""
     return "{" + ",".join(f'{key}="{_escape(text, quotes=True)}"' for key, text in labels.items()) + "}"
 
 
@@ -224,7 +225,7 @@ def store(part: Store) -> list[str]:
 def node(cluster_id: str, node_id: str, manages: bool) -> list[str]:
     """This host's node id, cluster id and role."""
     return [
-        family("swarm_node_info", "gauge", "Cluster and node id.", {_labels(swarm_id=cluster_id, node_id=node_id): 1}),
+        family("swarm_node_info", "gauge", "Cluster and node id.", {labelled(swarm_id=cluster_id, node_id=node_id): 1}),
         gauge("swarm_node_manager", "1 on managers.", manages),
     ]
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from swarm_agent.model import levels
 from swarm_agent.model.objects import TaskStatus
-from swarm_agent.model.session import Assignments, TaskStatusUpdate
+from swarm_agent.model.session import Assignments, FromNode, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 
 # No manager acts on these states, and each report costs a log entry. So they wait for the next report, up to this time.
@@ -13,13 +14,16 @@ PROGRESS, PROGRESS_DELAY = (TaskState.ACCEPTED, TaskState.PREPARING, TaskState.S
 
 
 class NodeNews:
-    """The latest state of each task, and whether the description changed. `pending` is set when sending is due."""
+    """The latest state of each task, the latest report of each type, and whether the description changed. `pending`
+    is set when sending is due."""
 
     def __init__(self) -> None:
         self.pending = asyncio.Event()
         self._latest: dict[str, TaskStatus] = {}
         self._unsent: set[str] = set()
         self._new_description = False
+        self._reports: dict[type[FromNode], FromNode] = {}
+        self._unsent_reports: set[type[FromNode]] = set()
 
     def report(self, updates: list[TaskStatusUpdate]) -> None:
         """Send observed states to the leader, now or as soon as there is one."""
@@ -31,13 +35,21 @@ class NodeNews:
             self._latest[update.task_id] = update.status
             self._unsent.add(update.task_id)
 
+    def publish(self, report: FromNode) -> None:
+        """Send a complete report if it differs from the last of its type, and again in each new session."""
+        if self._reports.get(type(report)) != report:
+            self._reports[type(report)] = report
+            self._unsent_reports.add(type(report))
+            self.pending.set()
+
     def description_changed(self) -> None:
         """Send the node's description and data path again."""
         self._new_description = True
         self.pending.set()
 
     def resend(self) -> None:
-        """Send the latest state of every task again, for a new session."""
+        """Send the latest state of every task and the reports again, for a new session."""
+        self._unsent_reports = set(self._reports)
         self._unsent = set(self._latest)
         self.pending.set()
 
@@ -52,6 +64,14 @@ class NodeNews:
         """Whether the description changed since the last call."""
         changed, self._new_description = self._new_description, False
         return changed
+
+    def take_reports(self, level: int) -> list[FromNode]:
+        """The reports that changed since the last call. Those above the cluster's feature level wait for it."""
+        if level < levels.V0_5:  # an older leader would end the session
+            return []
+        due = [it for kind, it in self._reports.items() if kind in self._unsent_reports and it.needs <= level]
+        self._unsent_reports -= {type(report) for report in due}
+        return due
 
     def take_statuses(self) -> list[TaskStatusUpdate]:
         """The states that changed since the last call."""

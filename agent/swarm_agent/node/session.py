@@ -89,6 +89,7 @@ class SessionClient:
         self._preferred = ""  # the leader's address from the last redirect
         self._hints: list[str] = []
         self._interval = 1.0
+        self._level = 0  # of the cluster, from the last Welcome
         self.connected = asyncio.Event()  # set from the first Welcome of a session to its end
         self._last_error = ""
 
@@ -197,6 +198,9 @@ class SessionClient:
 
     def _welcome(self, message: Welcome) -> None:
         self._interval = message.heartbeat
+        if self._level != message.level:
+            self._level = message.level
+            self._news.pending.set()
         self._last_error, self._hints = "", []
         if not self.connected.is_set():
             self.connected.set()
@@ -219,6 +223,8 @@ class SessionClient:
                 return
             if self._news.take_description():
                 await self._post(socket, self._describe())
+            for report in self._news.take_reports(self._level):
+                await self._post(socket, report)
             if updates := self._news.take_statuses():
                 await self._post(socket, Statuses(updates=updates))
             if loop.time() >= next_beat:

@@ -5,17 +5,24 @@ from __future__ import annotations
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
-from typing import NoReturn
+from typing import Any, NoReturn
 
+from swarm_agent.backups.host import HostBackups
 from swarm_agent.dataplane.attachments import Attachments
 from swarm_agent.dataplane.container_names import configure_task
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity.state import SavedState
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
+from swarm_agent.model.backups import BackupOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
+from swarm_agent.model.routes import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome
+from swarm_agent.model.volumes import VolumeOrders
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.router.router import Router
+from swarm_agent.volumes import moves
+from swarm_agent.volumes.keeper import VolumeKeeper
 from swarm_agent.worker.worker import Worker
 
 from .local_node import Host
@@ -45,9 +52,9 @@ class Workload:
             settings.gossip_port,
             settings.unused_image_days * DAY,
         )
-        self.data_plane: DataPlane = DataPlane(
-            state, settings, on_data_path=news.description_changed, guests={GREETING: self.images.serve}
-        )
+        self.volumes = VolumeKeeper(engine, certificate, settings.gossip_port, news.publish)
+        guests = {GREETING: self.images.serve, moves.GREETING: self.volumes.serve}
+        self.data_plane: DataPlane = DataPlane(state, settings, on_data_path=news.description_changed, guests=guests)
         self.worker = Worker(
             engine=engine,
             node_id=state.node_id,
@@ -60,8 +67,17 @@ class Workload:
             inspected=configure_task,
             images=self.images,
             agent_socket=settings.socket,
+            volumes=self.volumes,
         )
         self.attachments = Attachments(engine, self.data_plane, post, news.report)
+        self.handlers: dict[type[Any], Callable[[Any], None]] = {}  # for the messages of manager/feeds.py
+        self.handlers[VolumeOrders] = self.volumes.order
+        self.router = Router(
+            self.data_plane, folder.router, lambda: certificate().key, lambda it: news.publish(RouterNews(report=it))
+        )
+        self.handlers[Routes] = lambda message: self.router.assign(message.table)
+        self.backups = HostBackups(engine, self.volumes, news.publish)
+        self.handlers[BackupOrders] = self.backups.order
         self.started = False
         self._leaving = False
         self._parts = AsyncExitStack()
@@ -72,12 +88,16 @@ class Workload:
         # Each stop is registered before its start, which may fail or be cancelled half-way.
         self._parts.push_async_callback(lambda: self.data_plane.stop(leave=self._leaving))
         self.data_plane.start()
+        self._parts.push_async_callback(lambda: self.router.stop(leave=self._leaving))
+        await self.router.start()
         self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
         await self.images.start()
+        self._parts.push_async_callback(self.volumes.stop)
         self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())
         await self.worker.start()
         self._parts.push_async_callback(lambda: self.attachments.stop(leave=self._leaving))
         await self.attachments.start()
+        self._parts.push_async_callback(self.backups.stop)
         self.started = True
 
     async def stop(self, *, leave: bool) -> None:
@@ -88,6 +108,7 @@ class Workload:
     def welcome(self, message: Welcome) -> None:
         self.worker.node(message.node)
         self.data_plane.welcome(message)
+        self.router.welcome(message)
 
     def assign(self, message: Assignments) -> None:
         self.data_plane.assigned(message)

@@ -13,7 +13,10 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Problem(Shape, frozen=True):
-    """Something that needs attention. `kind`: service, node or cluster. `severity`: warning or bad."""
+    """Something that needs attention. `severity`: warning or bad.
+
+    `kind`: cluster, node, service, route, volume, backup (of the volume `id`) or data (that the service `id` has left).
+    """
 
     kind: str
     id: str
@@ -98,6 +101,50 @@ class TaskBlock(Shape, frozen=True):
     container: str
 
 
+class MoveRow(Shape, frozen=True):
+    """A volume's move to `node`. `step` is a phrase. `done` and `total` are bytes."""
+
+    node: str
+    step: str
+    done: int
+    total: int
+
+
+class BackupRow(Shape, frozen=True):
+    """`state`: none (no schedule), ok, running, failed or overdue. `last`: the last good backup's time, or empty."""
+
+    state: str
+    last: str
+
+
+class VolumeRow(Shape, frozen=True):
+    """A managed volume. `node`: its owner. `services`: ids. `state`: as in `Summary`. `notes`: sentences."""
+
+    id: str
+    name: str
+    node: str
+    size: int | None
+    services: list[str]
+    state: str
+    notes: list[str]
+    move: MoveRow | None
+    backup: BackupRow
+
+
+class RouteRow(Shape, frozen=True):
+    """A name with its path. `url` is empty for a wildcard. `state`: as in `Summary`. `issuer` and `expires` describe
+    its certificate; `expires` is empty if it has none."""
+
+    id: str
+    name: str
+    url: str
+    service: str
+    state: str
+    reason: str
+    issuer: str
+    expires: str
+
+
 class EventRow(Shape, frozen=True):
     """An event as a sentence. `service` and `node`: ids, or empty."""
 
@@ -118,6 +165,8 @@ class Overview(Shape, frozen=True):
     nodes: dict[str, HostRow]
     services: dict[str, ServiceRow]
     tasks: dict[str, TaskBlock]
+    volumes: dict[str, VolumeRow]
+    routes: dict[str, RouteRow]
     events: list[EventRow]
 
 
@@ -129,6 +178,8 @@ class OverviewChange(Shape, frozen=True, omit_defaults=True):
     nodes: dict[str, HostRow | None] = {}
     services: dict[str, ServiceRow | None] = {}
     tasks: dict[str, TaskBlock | None] = {}
+    volumes: dict[str, VolumeRow | None] = {}
+    routes: dict[str, RouteRow | None] = {}
     events: list[EventRow] = []
 
 
@@ -144,12 +195,14 @@ class MemberRow(Shape, frozen=True):
 
 
 class HostPage(HostRow, frozen=True):
-    """`hears` is empty and `samples` None when the node's agent does not answer. `samples`: see worker/samples.py."""
+    """`hears` is empty and `samples` None when the node's agent does not answer. `samples`: see worker/samples.py.
+    `data_warnings`: about the data that a drain would leave behind."""
 
     certificate_expires: str
     labels: dict[str, str]
     hears: list[MemberRow]
     samples: msgspec.Raw | None
+    data_warnings: list[str]
 
 
 # --- one service -----------------------------------------------------------------------------------------------------
@@ -179,7 +232,8 @@ class UpdateProgress(UpdateState, frozen=True):
 
 
 class ServicePage(Shape, frozen=True):
-    """`reach`: addresses from outside, and names inside the cluster. `why`: see `swarmctl explain`."""
+    """`reach`: addresses from outside, and names inside the cluster. `why`: see `swarmctl explain`.
+    `data_warnings`: about its volumes that are not managed."""
 
     id: str
     name: str
@@ -189,3 +243,18 @@ class ServicePage(Shape, frozen=True):
     reach: list[str]
     compose: str
     why: list[str]
+    data_warnings: list[str]
+
+
+class TrafficCharts(Shape, frozen=True):
+    """A service's requests through the `routers` that answered; `silent` names the others. Each list has one value per
+    `step` and ends now. Counts are per second. `median` and `slow` (95th percentile) are latencies in milliseconds."""
+
+    step: int
+    routers: int
+    silent: list[str]
+    requests: list[float]
+    client_errors: list[float]
+    server_errors: list[float]
+    median: list[float | None]
+    slow: list[float | None]

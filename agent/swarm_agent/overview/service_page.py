@@ -9,6 +9,7 @@ from msgspec.structs import asdict
 from swarm_agent.manager.explain import ClusterFacts, state_of, why_made
 from swarm_agent.manager.orchestrator.tasks import age_order, is_dirty, predecessors
 from swarm_agent.manager.predicates import ACTIVE, is_live, is_running, mode_of
+from swarm_agent.manager.volumes.unmanaged import warnings_of
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.store.view import Reader
 
@@ -34,6 +35,7 @@ def service_page(
         reach=_reach(view, service),
         compose=compose(view, service, redact_env=redact_env),
         why=why,
+        data_warnings=[warning.text for warning in warnings_of(view, service)],
     )
 
 

@@ -18,8 +18,10 @@ from swarm_agent.store.view import Change, Reader
 
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
+from .routes import RouteRows
 from .schema import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
 from .services import ServiceSummary, summarize
+from .volumes import VolumeRows
 
 T = TypeVar("T")
 
@@ -29,7 +31,11 @@ EVENTS = 200
 BATCH_SIZE = 50
 """Number of services summarized between yields to the event loop."""
 
-_KINDS = ("cluster", "node", "service")
+_KINDS = ("cluster", "node", "volume", "service", "data", "backup", "route")
+"""The order of problems of one severity: causes come before their effects."""
+
+_NOUNS = {"service": ("service", "data"), "volume": ("volume",), "backup": ("backup",)}
+"""What the summary counts, with the kinds of their problems."""
 
 
 class OverviewTracker:
@@ -39,6 +45,7 @@ class OverviewTracker:
         self._host = host
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
+        self._volumes, self._routes = VolumeRows(), RouteRows()
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
@@ -53,7 +60,14 @@ class OverviewTracker:
         for start in range(0, len(ids), BATCH_SIZE):
             self._refresh_services(view, ids[start : start + BATCH_SIZE], now)
             yield
+        self._volumes.refresh(view, (), (), now)
+        yield
+        self._routes.refresh(view, (), (), now)
         self._summary = self._summarize(view, has_leader)
+
+    @property
+    def summary(self) -> Summary:
+        return self._summary
 
     def state(self, now: int) -> Overview:
         """The full state."""
@@ -64,6 +78,8 @@ class OverviewTracker:
             nodes=self._nodes,
             services={id_: service.row for id_, service in self._services.items()},
             tasks={id_: task for service in self._services.values() for id_, task in service.tasks.items()},
+            volumes=self._volumes.rows(),
+            routes=self._routes.rows(),
             events=list(reversed(self._events)),
         )
 
@@ -77,11 +93,13 @@ class OverviewTracker:
         service_ids |= dict.fromkeys(id_ for id_, service in self._services.items() if 0 < service.recheck_at <= now)
         nodes = self._refresh_nodes(view, node_ids)
         services, tasks = self._refresh_services(view, service_ids, now)
+        volumes = self._volumes.refresh(view, changes, service_ids, now)
+        routes = self._routes.refresh(view, changes, service_ids, now)
         events = self._record_events(view, changes, now)
         summary = self._summarize(view, has_leader)
         changed = summary != self._summary
         self._summary = summary
-        if not (changed or nodes or services or tasks or events):
+        if not (changed or nodes or services or tasks or volumes or routes or events):
             return None
         return OverviewChange(
             now=times.rfc3339(now),
@@ -89,6 +107,8 @@ class OverviewTracker:
             nodes=nodes,
             services=services,
             tasks=tasks,
+            volumes=volumes,
+            routes=routes,
             events=events,
         )
 
@@ -140,12 +160,12 @@ class OverviewTracker:
         problems = [managers] if managers is not None else []
         problems += self._node_problems.values()
         problems += [service.problem for service in services if service.problem is not None]
+        problems += (*self._volumes.problems(), *self._routes.problems())
         problems.sort(key=lambda one: (one.severity != "bad", _KINDS.index(one.kind), one.name))
         busy = sum(service.busy for service in services)
         state = problems[0].severity if problems else "busy" if busy else "ok"
-        return Summary(
-            state=state, text=_sentence(len(services), busy, problems), problems=problems, level=levels.current(view)
-        )
+        text = _sentence(len(services), busy, problems, len(self._routes.troubled()))
+        return Summary(state=state, text=text, problems=problems, level=levels.current(view))
 
 
 def _put(table: dict[str, T], id_: str, new: T | None) -> T | None:
@@ -156,17 +176,20 @@ def _put(table: dict[str, T], id_: str, new: T | None) -> T | None:
     return old
 
 
-def _sentence(services: int, busy: int, problems: Sequence[Problem]) -> str:
-    """The cluster in one sentence."""
+def _sentence(services: int, busy: int, problems: Sequence[Problem], routes: int) -> str:
+    """The cluster in one sentence. `routes`: how many need attention; several may share one problem."""
     if not problems:
         if busy:
             return f"{counted(busy, 'service is', 'services are')} starting or being updated"
         if services < 2:
             return "The service is running" if services else "The cluster is ready, and no services are declared"
         return f"All {services} services are running"
-    parts = []
-    for kind, one, many in (("node", "host is down", "hosts are down"), ("service", "service needs", "services need")):
-        count = sum(problem.kind == kind for problem in problems)
-        if count:
-            parts.append(counted(count, one, many) + (" attention" if kind == "service" else ""))
+    down = sum(problem.kind == "node" for problem in problems)
+    counts = {noun: len({one.id for one in problems if one.kind in kinds}) for noun, kinds in _NOUNS.items()}
+    counts["route"] = routes
+    nouns = [counted(count, noun) for noun, count in counts.items() if count]
+    parts = [counted(down, "host is down", "hosts are down")] if down else []
+    if nouns:
+        listed = " and ".join(filter(None, (", ".join(nouns[:-1]), nouns[-1])))
+        parts.append(f"{listed} {'needs' if sum(counts.values()) == 1 else 'need'} attention")
     return " and ".join(parts) or problems[0].text[0].upper() + problems[0].text[1:]

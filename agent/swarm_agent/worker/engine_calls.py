@@ -25,6 +25,11 @@ class _Reply(msgspec.Struct, frozen=True, rename="pascal"):
 
 class Health(_Reply, frozen=True):
     status: str = ""
+    failing_streak: int | None = None
+
+
+class Healthcheck(_Reply, frozen=True):
+    retries: int = 0
 
 
 class ContainerState(_Reply, frozen=True):
@@ -42,6 +47,7 @@ class ContainerConfig(_Reply, frozen=True):
     hostname: str = ""
     labels: dict[str, str] | None = None
     exposed_ports: dict[str, Any] | None = None
+    healthcheck: Healthcheck | None = None
 
 
 class PortBinding(_Reply, frozen=True):

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.model import objects, specs
-from swarm_agent.model.rows import EndpointRow, PortRow, row_of_task
+from swarm_agent.model.rows import EndpointRow, PortRow, exposed_ports, row_of_task
 
 from .container_config import host_ports
 from .engine_calls import Container
@@ -31,6 +31,7 @@ class HealthState(enum.Enum):
     STARTING = enum.auto()
     HEALTHY = enum.auto()
     UNHEALTHY = enum.auto()
+    UNKNOWN = enum.auto()  # paused, or not yet probed since a pause
 
 
 # External causes of a container's exit.
@@ -62,6 +63,7 @@ class ContainerView:
 
 
 _HEALTH = {state.name.lower(): state for state in HealthState}
+DEFAULT_RETRIES = 3  # the engine's number of failed probes that make a container unhealthy
 
 
 def view_of(container: Container) -> ContainerView:
@@ -73,11 +75,10 @@ def view_of(container: Container) -> ContainerView:
         life = Life.CREATED
     else:
         life = Life.ENDED
-    health = _HEALTH.get(state.health.status, HealthState.NONE) if state.health else HealthState.NONE
     return ContainerView(
         id=container.id,
         life=life,
-        health=health,
+        health=_health(container),
         pid=state.pid,
         exit_code=state.exit_code,
         error=state.error,
@@ -90,6 +91,16 @@ def view_of(container: Container) -> ContainerView:
         ),
         macs=tuple((one.ip_address, one.mac_address) for one in container.endpoints if one.mac_address),
     )
+
+
+def _health(container: Container) -> HealthState:
+    """The engine calls a container unhealthy from a pause until a probe passes. Only failed probes count here."""
+    health, check = container.state.health, container.config.healthcheck
+    if health is not None and health.status == "unhealthy" and health.failing_streak is not None:
+        retries = check.retries if check is not None and check.retries > 0 else DEFAULT_RETRIES
+        if health.failing_streak < retries:
+            return HealthState.UNKNOWN
+    return _HEALTH.get(health.status, HealthState.NONE) if health else HealthState.NONE
 
 
 def _bound_ports(container: Container) -> tuple[specs.PortConfig, ...]:
@@ -157,6 +168,7 @@ def endpoint_row(task: objects.Task, view: ContainerView, *, active: bool, gatew
         ports=row.ports + on_host,
         active=active,
         hostname=view.hostname,
+        exposed=exposed_ports(view.exposed),
         answers_from=address_towards(task, gateway) if len(addresses) > 1 else "",
     )
 

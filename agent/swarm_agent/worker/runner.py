@@ -9,26 +9,29 @@ newer one. A create call is never cancelled, because that would leave an unknown
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import logging
 import math
 import time
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 import msgspec
 
-from swarm_agent.background import end, spawn
+from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
-from swarm_agent.model.rows import EndpointRow
+from swarm_agent.model.rows import EndpointRow, web_port
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
+from swarm_agent.volumes.errors import VolumeBusy, VolumeError
+from swarm_agent.volumes.keeper import VolumeKeeper
 
 from . import container_config, task_state, templates
 from .engine_calls import Container, Engine
@@ -37,7 +40,7 @@ from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
 from .socket_mounts import redirected, wants_agent
-from .sockets import LISTEN_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
+from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
 
 log = logging.getLogger(__name__)
@@ -46,6 +49,8 @@ S = TypeVar("S")
 T = TypeVar("T")
 
 RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
+VOLUME_RETRY_SECONDS = 0.25  # between looks at a volume that is sealed or in use
+RESUME_SECONDS = 5.0  # between inspections of a container whose health is unknown after a pause
 
 
 class PrepareError(Exception):
@@ -88,6 +93,8 @@ class RunnerContext:
     changed: Callable[[Runner], None]
     engine_lost: Callable[[], None]
     agent_socket: Path | None
+    volumes: VolumeKeeper | None
+    is_wanted: Callable[[str], bool]  # whether the task with this id is assigned here and should keep running
     # Set while the engine is reachable and all containers have been inspected since it connected.
     up: asyncio.Event = field(default_factory=asyncio.Event)
     secrets: dict[str, Secret] = field(default_factory=dict)
@@ -190,7 +197,7 @@ class Runner:
                     return
                 decision = task_state.decide(self.facts())
                 if decision.step is Step.WAIT:
-                    await self._changed.wait()
+                    await self._wait()
                 else:
                     await self._carry_out(decision)
             except EngineGone as error:
@@ -200,6 +207,29 @@ class Runner:
                 continue
             except Exception as error:
                 await self._on_error(error)
+
+    async def _wait(self) -> None:
+        if self.view is None or self.view.life is not Life.RUNNING or self.view.health is not HealthState.UNKNOWN:
+            await self._changed.wait()
+        elif not await is_set_within(self._changed, RESUME_SECONDS):
+            await self.inspect()  # the engine sends no event if the probes keep failing
+
+    @contextlib.asynccontextmanager
+    async def _guarded(self, *, starting: bool) -> AsyncIterator[None]:
+        """Enter the block when the task's volumes allow it, and keep them as they are. Raises VolumeError."""
+        volumes, may_share = self.host.volumes, self.host.is_wanted if starting else None
+        async with contextlib.AsyncExitStack() as guard:
+            while volumes is not None:
+                try:
+                    await guard.enter_async_context(volumes.guard(self.task, may_share))
+                    break
+                except VolumeBusy as busy:
+                    if self.status.err != (text := f"Waiting: {busy}"):
+                        self._report(Decision(Step.REPORT, self.status.state, self.status.message, text))
+                    await self._interruptible(asyncio.sleep(VOLUME_RETRY_SECONDS))
+            if self.unwanted or self.status.state.is_terminal:
+                raise _Interrupted
+            yield
 
     async def _on_error(self, error: Exception) -> None:
         """Handle an unexpected error: fail the task, or retry the step if the task is stopping or has ended."""
@@ -274,7 +304,7 @@ class Runner:
                 self._fail(str(error))
             else:  # after an agent restart, secrets arrive with the next session
                 await self._changed.wait()
-        except (PrepareError, FilesError, TemplateError, BadRequest) as error:
+        except (PrepareError, FilesError, TemplateError, BadRequest, VolumeError) as error:
             self._fail(str(error))
         except EngineRefusal as error:
             await self._engine_alive(error)
@@ -308,10 +338,9 @@ class Runner:
         )
         if host.agent_socket is not None and wants_agent({**task.service_labels, **spec.labels}):
             body["HostConfig"] = redirected(body["HostConfig"], host.engine.socket, host.agent_socket)
-        if self.unwanted:
-            raise _Interrupted
         try:
-            created = await host.engine.create(task.name, body)
+            async with self._guarded(starting=False):
+                created = await host.engine.create(task.name, body)
         except EngineRefusal as error:
             if error.status != 409:
                 raise
@@ -368,8 +397,11 @@ class Runner:
 
     async def _start(self, view: ContainerView) -> None:
         try:
-            await self.host.engine.start(view.id)
+            async with self._guarded(starting=True):
+                await self.host.engine.start(view.id)
             await self.inspect()
+        except VolumeError as error:
+            self._fail(str(error))
         except EngineRefusal as error:
             await self._engine_alive(error)
             await self.inspect()
@@ -382,6 +414,8 @@ class Runner:
         if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
             published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
             wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
+            if row.web_protocol and (routed := web_port(row)):
+                wanted, timeout = {routed}, ROUTED_TIMEOUT
             if wanted:
                 ready = until_listening(view.pid, wanted, timeout)
                 if not await self._interruptible(ready, still=lambda: self.view == view):

@@ -29,6 +29,8 @@ IN_FLIGHT = 0.2
 sending new traffic to the task."""
 LISTEN_TIMEOUT = 5.0
 """Seconds to wait for a task with published ports to listen. A slower task needs a healthcheck."""
+ROUTED_TIMEOUT = 30.0
+"""The same for the port to which routers connect. Web applications often need longer, and that port must open."""
 SERVE_TIMEOUT = 0.5
 """The same for a task that is reached only through its VIP and whose image exposes ports."""
 QUIET = 0.25

@@ -101,7 +101,7 @@ def _alive(facts: TaskFacts) -> Decision:
         return _finish(facts, view)
     if view.health is HealthState.UNHEALTHY:
         return Decision(Step.STOP_UNHEALTHY)
-    if view.health is HealthState.STARTING and facts.state is TaskState.STARTING:
+    if view.health in (HealthState.STARTING, HealthState.UNKNOWN) and facts.state is TaskState.STARTING:
         return WAIT
     if not facts.active:
         return Decision(Step.ACTIVATE)

@@ -26,6 +26,7 @@ from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
+from swarm_agent.volumes.keeper import VolumeKeeper
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
 from .engine_calls import Container, Engine, Event
@@ -45,6 +46,7 @@ INSPECTIONS_AT_ONCE = 16
 # When the engine stops, it stops its containers, and programs may end with exit 0. That is not a success: a task has
 # failed when its container ends within ENGINE_STOP_WINDOW of a signal that was not ours (except HUP, USR1, USR2).
 ENGINE_STOP_WINDOW = 60.0
+ACTIONS = ("start", "health_status", "unpause", "kill", "die", "destroy")  # the events that are followed
 HARMLESS_SIGNALS = ("1", "10", "12")
 START_SECONDS = 10.0  # how long `start` waits for an engine that accepts connections but does not respond
 LEAVE_GRACE = 3  # seconds that tasks get to end when the host leaves (Swarm kills them at once)
@@ -67,6 +69,7 @@ class Worker:
     resolvers: Callable[[Task], list[str]]  # the DNS servers of a task on cluster networks
     inspected: Callable[[Task, Container], Awaitable[None]]  # called after each inspection of a task's container
     agent_socket: Path | None = None  # what tasks get when they mount the engine's socket
+    volumes: VolumeKeeper | None = None  # guards the starts of containers
 
     def __post_init__(self) -> None:
         self._file = StateFile(self.state_dir / STATE_FILE, self.node_id)
@@ -82,6 +85,8 @@ class Worker:
             changed=self._changed,
             engine_lost=self._engine_lost,
             agent_socket=self.agent_socket,
+            volumes=self.volumes,
+            is_wanted=self._is_wanted,
         )
         self._data_root = DATA_ROOT
         self._runners: dict[str, Runner] = {}
@@ -208,6 +213,10 @@ class Worker:
         self._signalled.pop(task_id, None)
         self._save_wanted.set()
 
+    def _is_wanted(self, task_id: str) -> bool:
+        runner = self._runners.get(task_id)
+        return runner is not None and not runner.unwanted and not runner.status.state.is_terminal
+
     def _changed(self, runner: Runner) -> None:
         if not self._dirty:
             asyncio.get_running_loop().call_soon(self._flush)
@@ -266,7 +275,7 @@ class Worker:
 
     async def _listen(self) -> None:
         await self.engine.negotiate()
-        async for event in self.engine.events([TASK_LABEL], "start", "health_status", "kill", "die", "destroy"):
+        async for event in self.engine.events([TASK_LABEL], *ACTIONS):
             if event is not None:
                 self._on_event(event)
                 continue

@@ -44,13 +44,20 @@ agent_unit: |
   # sets the owners of secret files, and listens on port 53.
   CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SYS_ADMIN CAP_SYS_PTRACE
   CapabilityBoundingSet=CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE
+  # rsync and restic copy volumes with their setuid bits, file capabilities and device files.
+  CapabilityBoundingSet=CAP_DAC_READ_SEARCH CAP_FSETID CAP_SETFCAP CAP_MKNOD CAP_KILL
+  # The receiving rsync is confined to its folder.
+  CapabilityBoundingSet=CAP_SYS_CHROOT CAP_SETGID
   NoNewPrivileges=yes
   ProtectSystem=strict
   # A drop-in adds the engine's data root and the folders of the settings.
   ReadWritePaths=/run
   ProtectHome=yes
   PrivateTmp=yes
-  PrivateDevices=yes
+  # Device files may be created, but not opened.
+  DevicePolicy=closed
+  DeviceAllow=char-* m
+  DeviceAllow=block-* m
   ProtectClock=yes
   ProtectControlGroups=yes
   ProtectKernelLogs=yes
@@ -60,9 +67,8 @@ agent_unit: |
   RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
   RestrictNamespaces=net
   RestrictRealtime=yes
-  RestrictSUIDSGID=yes
   SystemCallArchitectures=native
-  SystemCallFilter=@system-service setns
+  SystemCallFilter=@system-service setns chroot
   SystemCallErrorNumber=EPERM
 
   [Install]
@@ -101,6 +107,50 @@ agent_page_unit: |
   SystemCallArchitectures=native
   SystemCallFilter=@system-service
   SystemCallErrorNumber=EPERM
+
+  [Install]
+  WantedBy=multi-user.target
+
+agent_router_unit: |
+  # Managed by the Ansible role agent.
+  [Unit]
+  Description=HTTP router of the cluster
+  After=network.target
+  StartLimitIntervalSec=0
+
+  [Service]
+  Type=notify
+  # The agent writes the configuration. Until then, HAProxy listens on no port.
+  ExecStartPre=/bin/sh -c 'set -C; \
+    printf "global\\n  stats socket /run/swarm-router/admin.sock mode 600 level admin\\n  fd-hard-limit 1024\\n" \
+    2>/dev/null >/run/swarm-router/haproxy.cfg || true'
+  ExecStart=/usr/sbin/haproxy -Ws -f /run/swarm-router/haproxy.cfg -S /run/swarm-router/master.sock,mode,600
+  ExecReload=/bin/kill -USR2 $MAINPID
+  KillMode=mixed
+  SuccessExitStatus=143
+  Restart=always
+  RestartSec=200ms
+  RuntimeDirectory=swarm-router
+  RuntimeDirectoryMode=0700
+  # A restarted router finds its routes and certificates there.
+  RuntimeDirectoryPreserve=yes
+  LimitNOFILE=65536
+  # A core dump would contain keys.
+  LimitCORE=0
+  OOMScoreAdjust=-500
+  LogRateLimitIntervalSec=0
+  SyslogIdentifier=swarm-router
+  # The process that serves requests gives up root and all files.
+  CapabilityBoundingSet=CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_SYS_CHROOT CAP_CHOWN CAP_KILL
+  NoNewPrivileges=yes
+  ProtectSystem=strict
+  ProtectHome=yes
+  PrivateTmp=yes
+  PrivateDevices=yes
+  ProtectKernelTunables=yes
+  ProtectControlGroups=yes
+  RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
+  RestrictNamespaces=yes
 
   [Install]
   WantedBy=multi-user.target

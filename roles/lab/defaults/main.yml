@@ -10,6 +10,9 @@ lab_driver: container
 lab_hosts: 3
 lab_managers: 1
 
+# Whether the inventory makes all hosts HTTP routers.
+lab_router: false
+
 # A /24 for the hosts. Empty: a free subnet of 10.64.0.0/10, derived from the checkout's path.
 lab_subnet: ""
 

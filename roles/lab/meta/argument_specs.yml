@@ -26,6 +26,10 @@ argument_specs:
         description: Number of hosts in the group C(managers), starting at C(host1).
         type: int
         default: 1
+      lab_router:
+        description: Whether the inventory makes all hosts HTTP routers.
+        type: bool
+        default: false
       lab_subnet:
         description: A /24 for the hosts. Empty means one derived from the checkout's path.
         type: str

@@ -6,6 +6,7 @@
     data_path_address: "{{ swarm_cluster_data_path_address }}"
     alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
     manager: "{{ 'managers' in group_names }}"
+    router: "{{ swarm_router }}"
     engine_options: "{{ swarm_engine_daemon_options }}"
     controller_time: "{{ '%s' | ansible.builtin.strftime }}"
 

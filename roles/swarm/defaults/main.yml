@@ -23,7 +23,11 @@ swarm_agent_page: ""
 swarm_agent_archive: >-
   {{ agent_archive if q("ansible.builtin.varnames", "^agent_archive$")
      else "" }}
+swarm_agent_tools: ["rsync", "restic", "ssh"]
+swarm_backup_folders: ["/var/backups", "/mnt"]
 swarm_unlock_key: ""
+swarm_router: false
+swarm_router_firewall: true
 swarm_certificates_root_cert: >-
   {{ certificates_root_cert if q("ansible.builtin.varnames", "^certificates_root_cert$")
      else "" }}
@@ -70,6 +74,7 @@ swarm_availability: >-
 swarm_drain_timeout: >-
   {{ drain_timeout if q("ansible.builtin.varnames", "^drain_timeout$")
      else 300 }}
+swarm_abandon_volumes: false
 swarm_upgrade_serial: "1"
 swarm_upgrade_drain: >-
   {{ upgrade_drain if q("ansible.builtin.varnames", "^upgrade_drain$")

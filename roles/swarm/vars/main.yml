@@ -65,11 +65,40 @@ swarm_variables:
     description: Path of an agent archive on the controller. Empty means the archive that matches the playbooks.
     type: str
     default: ""
+  swarm_agent_tools:
+    description: >-
+      Programs to install for volumes: C(rsync) moves them, C(restic) backs them up, and C(ssh) reaches SFTP servers. A
+      host that cannot get one causes a warning.
+    type: list
+    elements: str
+    choices: [rsync, restic, ssh]
+    default: [rsync, restic, ssh]
+  swarm_backup_folders:
+    description: >-
+      Folders on the hosts below which backups of volumes may be stored. The agent's sandbox keeps other folders
+      read-only. Run C(site.yml) again after you create one.
+    type: list
+    elements: str
+    default: [/var/backups, /mnt]
   swarm_unlock_key:
     description: >-
       Unlock key for managers that are locked or have no quorum. Other managers provide it themselves. Keep it in a vault.
     type: str
     default: ""
+
+  # HTTPS
+  swarm_router:
+    description: >-
+      Whether a host serves the names of C(swarm.http.host) labels on its ports 80 and 443. Set it for all hosts or for
+      some. Each router gets the private keys of all names.
+    type: bool
+    default: false
+  swarm_router_firewall:
+    description: >-
+      Whether to open a router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is left
+      alone.
+    type: bool
+    default: true
 
   # Certificates
   swarm_certificates_root_cert:
@@ -123,14 +152,17 @@ swarm_variables:
   swarm_cluster_settings:
     old_name: cluster_settings
     description: >-
-      Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as C({task_history_limit: 5}). Managers on
+      Cluster settings, as parameters of M(swarm.cluster.swarm_cluster), such as
+      C({acme_contact: [ops@example.com], managed_volumes: true}). Omitted settings stay as they are. Managers on
       very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}). A key here
       wins over a variable for the same setting.
     type: dict
-    allowed_keys: [autolock, cert_expiry, cluster_id, data_path_port, default_addr_pool, election_tick, external_cas,
-                   heartbeat, heartbeat_tick, keep_old_snapshots, labels, listen_addr, log_driver,
-                   log_entries_for_slow_followers, log_options, signing_ca_cert, signing_ca_key, snapshot_interval,
-                   subnet_size, task_history_limit, wait_timeout]
+    allowed_keys: [access_log, acme_ca, acme_contact, acme_directory, acme_eab_id, acme_eab_key, autolock,
+                   cert_expiry, check_names, cluster_id, data_path_port, default_addr_pool, election_tick,
+                   external_cas, heartbeat, heartbeat_tick, keep_moved_volumes, keep_old_snapshots, labels,
+                   listen_addr, local_ca, log_driver, log_entries_for_slow_followers, log_options, managed_volumes,
+                   proxy_protocol, signing_ca_cert, signing_ca_key, snapshot_interval, subnet_size,
+                   task_history_limit, trusted_proxies, wait_timeout]
     keys_elsewhere:
       advertise_addr: swarm_cluster_address
       availability: swarm_cluster_node_availability
@@ -150,7 +182,7 @@ swarm_variables:
     default: 24
   swarm_cluster_wait_timeout:
     old_name: cluster_wait_timeout
-    description: Seconds to wait until a host has created or joined the cluster.
+    description: Seconds to wait until a host has created or joined the cluster, and until its router serves.
     type: int
     default: 180
   swarm_preflight_accept:
@@ -174,9 +206,15 @@ swarm_variables:
     default: drain
   swarm_drain_timeout:
     old_name: drain_timeout
-    description: Seconds to wait until a node's tasks have ended.
+    description: Seconds to wait until a node's tasks have ended and its managed volumes have moved.
     type: int
     default: 300
+  swarm_abandon_volumes:
+    description: >-
+      Whether C(remove_node.yml) may remove a node that still owns managed volumes. Their data stay on its disk, and
+      their tasks wait until you recover them.
+    type: bool
+    default: false
 
   # upgrade.yml
   swarm_upgrade_serial:

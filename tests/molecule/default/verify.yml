@@ -29,6 +29,21 @@
       ansible.builtin.debug:
         msg: "{{ verify_mesh.stdout_lines }}"
 
+- name: Verify routers and volume without the failed host
+  hosts: host2
+  gather_facts: false
+  tasks:
+    - name: Check that HTTPS works and that the volume's task waits
+      ansible.builtin.script:
+        cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py waiting host1"
+        executable: /usr/bin/python3
+      changed_when: false
+      register: verify_waiting
+
+    - name: Show the check results
+      ansible.builtin.debug:
+        msg: "{{ verify_waiting.stdout_lines }}"
+
 - name: Power on the failed host
   hosts: localhost
   gather_facts: false
@@ -71,3 +86,18 @@
     - name: Show the check results
       ansible.builtin.debug:
         msg: "{{ verify_mesh_all.stdout_lines }}"
+
+- name: Verify routers and volume on the host that has returned
+  hosts: host1
+  gather_facts: false
+  tasks:
+    - name: Check that all hosts serve HTTPS and that the task has its data
+      ansible.builtin.script:
+        cmd: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}/tests/molecule/shared/cluster_check.py resumed"
+        executable: /usr/bin/python3
+      changed_when: false
+      register: verify_resumed
+
+    - name: Show the check results
+      ansible.builtin.debug:
+        msg: "{{ verify_resumed.stdout_lines }}"

@@ -4,13 +4,16 @@
     cluster_check.py deploy               create an overlay network and a service with six tasks, published on 8080
     cluster_check.py without HOST         check the cluster after HOST has lost power
     cluster_check.py returned HOST        check the cluster after HOST is back
+    cluster_check.py extend               give the service a name on the routers; put a managed volume on this host
+    cluster_check.py waiting HOST         check routers and volume after HOST, the volume's owner, has lost power
+    cluster_check.py resumed              check routers and volume on that host after it is back
     cluster_check.py mesh                 check that this host balances the published port and the VIP with IPVS
     cluster_check.py whole N              check that there are N nodes, all ready, and that the service answers on each
     cluster_check.py remember             record when the service's containers were started
     cluster_check.py same N               like `whole`, and check that the recorded containers did not restart
 
 Each check retries until it passes. On timeout, it reports the last result. The program needs only the standard library
-and the docker command.
+and the commands docker, swarmctl and curl.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from pathlib import Path
 
 SERVICE, REPLICAS, PORT = "web", 6, 8080
 LABEL = "com.docker.swarm.service.name"
+NAME, KEEPER, VOLUME = "web.test", "keeper", "kept"
 NOTES = Path("/root/containers.json")
 LIMITS = {"memory.max": str(128 << 20), "cpu.max": "80000 100000", "pids.max": "100"}
 """The expected cgroup v2 values of a container of the service. `deploy` sets these limits."""
@@ -250,6 +254,90 @@ def returned(host: str) -> None:
     eventually("names in containers", names)
 
 
+def output(*command: str, stdin: str | None = None) -> str:
+    done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, f"{' '.join(command)}: {done.stderr.strip()}"
+    return done.stdout.strip()
+
+
+def api(path: str, *options: str) -> dict:
+    door = ("--unix-socket", "/run/swarm-agent/docker.sock", f"http://agent/swarm-agent/v1/{path}")
+    answer = json.loads(output("curl", "--silent", "--show-error", *options, *door))
+    assert "message" not in answer, answer["message"]
+    return answer
+
+
+def secure_answers(hosts: list[str]) -> dict[str, str]:
+    """Return a container that answers through each host's router. The certificate must be the local CA's."""
+    root, seen = api("routes/ca")["Certificate"], {}
+    for host in hosts:
+        trust = ("--cacert", "/dev/stdin", "--resolve", f"{NAME}:443:{peers()[host]}")
+        told = output("curl", "--fail", "-sS", "--max-time", "30", *trust, f"https://{NAME}/", stdin=root)
+        seen[host] = json.loads(told)["container"][:12]
+    return seen
+
+
+def keeper_hosts() -> list[str]:
+    """Return the hosts on which a task of the volume's service runs, as far as the managers know."""
+    return [row["Node"] for row in rows("service", "ps", KEEPER) if row["CurrentState"].startswith("Running")]
+
+
+def in_keeper(program: str) -> str:
+    """Run Python in this host's container of the volume's service."""
+    engine = ("docker", "--context", "default")
+    [container] = output(*engine, "ps", "--quiet", "--filter", f"label={LABEL}={KEEPER}").split()
+    return output(*engine, "exec", "--user", "0", container, "python3", "-c", f"import os; {program}")
+
+
+def has_its_data() -> bool:
+    return in_keeper("print(open('/data/d/note').read(), oct(os.stat('/data/d').st_mode))") == "kept 0o42770"
+
+
+def move_to(host: str) -> None:
+    request = ("--header", "Content-Type: application/json", "--data", json.dumps({"Node": host}))
+    eventually(f"the move to {host} is accepted", lambda: api(f"volumes/{VOLUME}/move", *request)["State"])
+
+    def arrived() -> bool:
+        volume = api(f"volumes/{VOLUME}")
+        assert (volume["Hostname"], volume["State"]) == (host, "ready"), volume
+        return keeper_hosts() == [host]
+
+    eventually(f"volume and task are on {host}", arrived)
+
+
+def extend() -> None:
+    here = os.uname().nodename
+    labels = ("--label-add", f"swarm.http.host={NAME}", "--label-add", "swarm.http.port=80")
+    docker("service", "update", "--detach", "--no-resolve-image", *labels, SERVICE)
+    eventually("containers that answer over HTTPS, by router", lambda: secure_answers(list(peers())))
+    docker(
+        "service", "create", "--detach", "--name", KEEPER, "--label", "swarm.volumes=managed", "--no-resolve-image",
+        "--mount", f"source={VOLUME},target=/data", "--restart-delay", "1s", "whoami",
+    )  # fmt: skip
+    eventually("the volume's task runs on", keeper_hosts)
+    move_to(here)
+    in_keeper("os.mkdir('/data/d'); os.chmod('/data/d', 0o2770); open('/data/d/note', 'w').write('kept')")
+    move_to(next(host for host in peers() if host != here))
+    move_to(here)
+    eventually("the task has its data after two moves", has_its_data)
+    os.sync()  # the power fails next
+    eventually("the service's tasks run on", all_running)
+
+
+def waiting(host: str) -> None:
+    left = [name for name in peers() if name != host]
+    eventually("containers that answer over HTTPS, by router", lambda: secure_answers(left))
+    eventually("the volume is unavailable", lambda: api(f"volumes/{VOLUME}")["State"] == "unavailable")
+    assert api(f"volumes/{VOLUME}")["Hostname"] == host, "the volume has another owner"
+    assert not set(keeper_hosts()) & set(left), f"the task runs without its volume, on {keeper_hosts()}"
+
+
+def resumed() -> None:
+    eventually("the task has its data", has_its_data)
+    eventually("it runs only here", lambda: keeper_hosts() == [os.uname().nodename])
+    eventually("containers that answer over HTTPS, by router", lambda: secure_answers(list(peers())))
+
+
 def whole(count: str) -> None:
     eventually("nodes", lambda: len(nodes()) == int(count) and all(n["Status"] == "Ready" for n in nodes().values())
                and sorted(nodes()))  # fmt: skip
@@ -282,6 +370,9 @@ if __name__ == "__main__":
         "deploy": deploy,
         "without": without,
         "returned": returned,
+        "extend": extend,
+        "waiting": waiting,
+        "resumed": resumed,
         "mesh": mesh,
         "whole": whole,
         "remember": remember,

@@ -98,6 +98,9 @@ class SmallNode:
     async def mesh_report(self) -> MeshReport:
         raise Unavailable(errors.NOT_IN_SWARM)
 
+    def traffic(self, service_id: str) -> object:
+        raise Unavailable(errors.NOT_IN_SWARM)
+
     def samples(self) -> dict[str, object]:
         raise Unavailable(errors.NOT_IN_SWARM)
 

@@ -73,6 +73,9 @@ RIGHT: dict[str, Any] = {
     "/swarm/init": {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "10.1.1.1", "Spec": {}, "SubnetSize": 24},
     "/swarm/join": {"ListenAddr": "0.0.0.0:2377", "RemoteAddrs": ["10.1.1.1:2377"], "JoinToken": "t"},
     "/swarm/unlock": {"UnlockKey": "SWMKEY-1-x"},
+    "/swarm-agent/v1/volumes/{id}/backups": {"Init": True},
+    "/swarm-agent/v1/volumes/{id}/backups/refresh": {"Node": "n"},
+    "/swarm-agent/v1/volumes/{id}/restore": {"Snapshot": "abcd", "To": "new", "Node": "n", "ReplaceGeneration": 1},
     "/networks/create": {
         "Name": "net",
         "Driver": "overlay",
@@ -81,6 +84,8 @@ RIGHT: dict[str, Any] = {
         "Options": {"x": "y"},
         "IPAM": {"Driver": "default", "Config": [{"Subnet": "10.9.0.0/24", "Gateway": "10.9.0.1"}]},
     },
+    "/swarm-agent/v1/volumes/{id}/adopt": {"Node": NODE_ID, "Copy": "", "Empty": True, "Force": True},
+    "/swarm-agent/v1/volumes/{id}/move": {"Node": NODE_ID},
     "/containers/create": {"Image": "alpine", "HostConfig": {"NetworkMode": "net"}},
     "/networks/{id}/connect": {"Container": "x", "EndpointConfig": {"Aliases": ["a"]}},
     "/networks/{id}/disconnect": {"Container": "x", "Force": True},

@@ -27,6 +27,11 @@ SERVICE = {
 ANSWERS = {
     "/info": {"Swarm": {"LocalNodeState": "active", "NodeID": "n1", "NodeAddr": "10.0.0.1", "ControlAvailable": True}},
     "/nodes": [NODE],
+    "/swarm-agent/v1/ui/summary": {
+        "problems": [
+            {"kind": "backup", "name": "rows", "text": "its backup failed", "reason": "[x]", "severity": "warning"}
+        ]
+    },
     "/swarm-agent/v1/overlaps": [{"Vital": False, "Problem": "subnet A overlaps B", "Remedy": "remove network A"}],
     "/v1.41/services?status=true": [SERVICE],
     "/swarm-agent/v1/explain/web": {
@@ -92,6 +97,7 @@ def test_status_shows_nodes_and_services(agent, capsys):
     printed = capsys.readouterr().out
     for word in ("host1", "drain", "leader", "web", "2/3", "whoami:1", "paused", "warning: subnet A overlaps B"):
         assert word in printed
+    assert "warning: rows: its backup failed\n  [x]\n" in printed
 
 
 def test_without_an_agent_it_says_where_to_look():

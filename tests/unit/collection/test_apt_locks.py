@@ -8,7 +8,7 @@ import shutil
 import subprocess
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import packages
+from ansible_collections.swarm.cluster.plugins.module_utils import data_tools, packages
 from ansible_collections.swarm.cluster.plugins.modules import swarm_engine
 
 STANZA = "Package: engine-for-tests\nVersion: 1.2\nArchitecture: all\nFilename: ./engine.deb\nSize: 1\n"
@@ -84,3 +84,37 @@ def test_a_missing_package_comes_with_the_error_of_the_update(module, tmp_path):
         Failed, match=r"(?s)cannot find the package engine-for-tests.*apt-get update failed.*repository"
     ):
         plan(module)
+
+
+@pytest.fixture
+def bare(module, monkeypatch):
+    """A host without rsync and restic. Its repository lists the package of rsync, but lacks its file."""
+    monkeypatch.setitem(data_tools.TOOLS["rsync"].packages, "apt", "engine-for-tests")
+    module.get_bin_path = lambda name: None if name in ("rsync", "restic") else name
+    module.warnings = []
+    module.warn = module.warnings.append
+    return module
+
+
+def test_tools_that_the_host_cannot_get_only_warn(bare):
+    assert data_tools.ensure(bare, ["rsync", "restic", "ssh"]) == []
+    rsync, restic = bare.warnings
+    assert "volumes cannot move" in rsync and "apt-get install" in rsync and "swarm_agent_tools" in rsync
+    assert "cannot be backed up" in restic and "cannot find the package restic" in restic
+
+
+def test_a_lock_that_stays_does_not_fail_the_tools(bare, lock, monkeypatch):
+    monkeypatch.setattr(packages, "LOCK_SECONDS", 0)
+    assert data_tools.ensure(bare, ["rsync"]) == []
+    assert "Could not get lock" in bare.warnings[0]
+
+
+def test_check_mode_announces_only_tools_that_the_index_has(bare):
+    packages.Packages(bare).refresh()
+    bare.check_mode = True
+    assert data_tools.ensure(bare, ["rsync", "restic"]) == ["installed the program rsync"]
+
+
+def test_a_host_with_all_tools_runs_no_command(module):
+    module.after_command = lambda: pytest.fail("a command ran")
+    assert data_tools.ensure(module, list(data_tools.TOOLS)) == []

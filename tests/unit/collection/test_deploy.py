@@ -131,7 +131,8 @@ async def test_a_second_run_changes_nothing(swarm, stack, mode):
     assert (await stack(mode))["actions"] == []
 
 
-async def test_a_service_with_a_volume_is_tied_to_a_host(swarm, stack):
+async def test_a_service_with_a_bind_mount_is_tied_to_a_host(swarm, stack, project):
+    (project / "compose.yaml").write_text(PROJECT.replace("[data:/data]", "[/srv/data:/data]"))
     await stack()
     _status, [node] = await swarm.call("GET", "/nodes")
     _status, db = await swarm.call("GET", "/services/shop_db")

@@ -53,7 +53,7 @@ def test_the_tarball_is_complete_and_has_no_lab_files(tree: Path) -> None:
         "CHANGELOG.md",
     ):
         assert (tree / needed).exists(), needed
-    assert not list(tree.rglob("*lab*"))
+    assert not [path for path in tree.rglob("*lab*") if "lab" in path.name.replace("label", "")]
     about = json.loads((tree / "MANIFEST.json").read_text())["collection_info"]
     assert "example" not in json.dumps(about)
 

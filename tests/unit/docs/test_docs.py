@@ -38,7 +38,7 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
 )
 def test_swarmctl_accepts_its_documented_commands(command: Command) -> None:
     try:
-        build_parser().parse_args(shlex.split(command.text.partition(" | ")[0])[1:])
+        build_parser().parse_args(shlex.split(re.split(r" [|>] ", command.text)[0])[1:])
     except SystemExit as end:
         if end.code:  # --help and --version end with 0
             pytest.fail("swarmctl refuses these arguments")
@@ -78,6 +78,11 @@ def test_files_that_a_design_page_names_exist(page: Path) -> None:
 def test_the_module_reference_is_current() -> None:
     done = subprocess.run([sys.executable, str(ROOT / "docs" / "module_reference.py"), "--check"], check=False)
     assert done.returncode == 0, "write it anew: make reference"
+
+
+def test_the_references_of_commands_and_settings_are_current() -> None:
+    done = subprocess.run([sys.executable, str(ROOT / "docs" / "commands.py"), "--check"], check=False)
+    assert done.returncode == 0, "write them anew: make reference"
 
 
 def test_the_table_of_clients_lists_the_tested_versions() -> None:

@@ -6,17 +6,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.report import OURS, SWARM, Figures, by_hand, picture
+from tests.bench.report import OURS, SWARM, Figures, by_hand, document, picture
 from tests.bench.web import read_report
 
 
-def test_only_the_handwritten_last_section_is_kept(tmp_path: Path) -> None:
-    document = tmp_path / "benchmarks.md"
-    assert by_hand(document) == ""
-    document.write_text("# Beside Docker Swarm\n\n| old | figures |\n")
-    assert by_hand(document) == ""
-    document.write_text("# Beside Docker Swarm\n\n| old | figures |\n\n## What falls short, and why\n\n- Much.\n")
-    assert by_hand(document) == "\n## What falls short, and why\n\n- Much.\n"
+def test_a_new_run_opens_with_the_main_rows_and_keeps_the_handwritten_section(tmp_path: Path) -> None:
+    page, reasons = tmp_path / "benchmarks.md", "\n## Where Swarm is ahead\n\n- Here.\n"
+    assert by_hand(page) == ""
+    figures = Figures({case: {OURS: [1.0], SWARM: [2.0]} for case in ("swarm init", "latency of a name")})
+    page.write_text(document(figures, rounds=1, engine="dockerd", load=[], date="today", reasons=reasons))
+    assert by_hand(page) == reasons
+    main, other = page.read_text().split(reasons)
+    assert "| latency of a name |" in main and "| latency of a name |" not in other
+    assert "| swarm init |" in other and "| swarm init |" not in main
 
 
 def test_the_picture_shows_a_lower_rate_as_more_time() -> None:

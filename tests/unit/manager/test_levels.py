@@ -170,7 +170,7 @@ def test_an_old_agent_gets_no_message_that_it_would_misread(message):
 
 
 @pytest.mark.parametrize(
-    ("kind", "text"), [("volume", "unknown kind 'volume'"), (FeatureLevel.KIND, f"has feature level {CURRENT + 1}")]
+    ("kind", "text"), [("comet", "unknown kind 'comet'"), (FeatureLevel.KIND, f"has feature level {CURRENT + 1}")]
 )
 def test_a_manager_stops_at_an_entry_of_a_newer_agent_and_applies_no_part_of_it(kind, text):
     store = Store()

@@ -8,13 +8,15 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.prometheus import ALERTS, DASHBOARD, promtool, queries
+from swarm_agent.node import cluster_metrics, router_metrics
+from tests.memory_store import memory_store
+from tests.prometheus import ALERTS, DASHBOARD, metrics_named, promtool, queries
 
 
 def test_the_alerts_are_valid_and_fire_when_they_should() -> None:
     checked = promtool("check", "rules", str(ALERTS))
     assert checked.returncode == 0, checked.stderr
-    tested = promtool("test", "rules", str(Path(__file__).with_name("alerts.yml")))
+    tested = promtool("test", "rules", *map(str, Path(__file__).parent.glob("*alerts.yml")))
     assert tested.returncode == 0, tested.stdout + tested.stderr
 
 
@@ -31,3 +33,10 @@ def test_prometheus_understands_the_dashboard(tmp_path: Path) -> None:
         (x, y) for at in places for x in range(at["x"], at["x"] + at["w"]) for y in range(at["y"], at["y"] + at["h"])
     ]
     assert len(set(taken)) == len(taken), "panels overlap"
+
+
+async def test_a_manager_without_routes_and_volumes_declares_their_metrics() -> None:
+    text = "".join((*cluster_metrics.families(memory_store().view(), 0), *router_metrics.families(None, ())))
+    named = {name.removesuffix("_bucket") for name in metrics_named()}
+    wanted = {name for name in named if name.startswith(("swarm_volume", "swarm_route", "swarm_cert", "swarm_http"))}
+    assert wanted and [name for name in wanted if f"# TYPE {name} " not in text] == []

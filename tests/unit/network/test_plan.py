@@ -211,3 +211,11 @@ def test_only_a_bridge_that_outlived_its_network_is_removed() -> None:
     unknown = KernelState(bridges={"swb-left": Bridge("02:00:00:00:00:02", "")})  # the engine has not answered yet
     assert [one for one in kernel_operations(unknown, wanted) if isinstance(one, Remove)] == []
     assert Remove("bridges", "swb-left") in kernel_operations(unknown, KernelState()), "this host leaves"
+
+
+def test_a_router_keeps_its_ports_from_published_ports() -> None:
+    rival, exemption = ("me", row(4, PortRow("tcp", 80, 443, "ingress"))), "-p tcp -m tcp --dport 443 -j RETURN"
+    assert exemption not in planned(rival).chains["nat", "SWARM-PUBLISH"]
+    state = planned(rival, router=True)
+    assert state.chains["nat", "SWARM-PUBLISH"][0] == exemption
+    assert "this host's router listens there" in state.problems[0]

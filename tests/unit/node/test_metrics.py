@@ -116,7 +116,8 @@ async def test_a_manager_has_the_metrics_of_docker_swarm() -> None:
     assert of_tasks['swarm_manager_tasks_total{state="running"}'] == 2
     assert found['swarm_tasks{state="running"}'] == 2 and 'swarm_tasks{state="new"}' not in found
     objects = {name.split('"')[1]: value for name, value in found.items() if name.startswith("swarm_store_objects")}
-    assert objects == {"cluster": 0, "node": 1, "service": 1, "task": 3, "network": 0, "secret": 0, "config": 0}
+    absent = ("cluster", "network", "secret", "config", "certificate", "volume")
+    assert objects == {"node": 1, "service": 1, "task": 3, **dict.fromkeys(absent, 0)}
     assert found['swarm_manager_nodes{state="ready"}'] == 1 and found['swarm_manager_nodes{state="down"}'] == 0
     assert found["swarm_manager_services_total"] == found["swarm_manager_leader"] == 1
     assert found["swarm_manager_secrets_total"] == found["swarm_manager_configs_total"] == 0

@@ -3,7 +3,8 @@
     networks   a subnet, a gateway and a VNI
     services   published ports that the spec leaves open; a VIP on each of their networks
     tasks      an address on each network; the task then moves from NEW to PENDING and can be scheduled
-    nodes      an address on ingress, and on each network that a task on the node is attached to
+    nodes      an address on ingress, and on each network that a task on the node is attached to; routers also on the
+               networks of routed services (routers.py)
 
 Each step depends on the previous one. Nodes come last, so services and tasks leave addresses for them (node_demand.py).
 An object that cannot be allocated waits, and its tasks show the reason in their error. Waiting objects are retried when
@@ -33,6 +34,7 @@ from swarm_agent.model.objects import (
     Task,
     TaskStatus,
 )
+from swarm_agent.model.routes import routing
 from swarm_agent.model.specs import EndpointSpec, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
@@ -319,7 +321,10 @@ class AllocatorCore:
 
     def _attachments(self, task: Task, service: Service | None) -> list[NetworkAttachment]:
         attachments = []
-        for network in self._networks_of(task.spec, service):
+        networks = self._networks_of(task.spec, service)
+        if service is not None and routing(service.spec.labels) and _lacks_overlay(networks):
+            networks.insert(0, self._ingress())  # routers reach the task there
+        for network in networks:
             addresses = with_ipv6(network, self._task_address(network, task)) if network.is_overlay else []
             attachments.append(NetworkAttachment(network=network, addresses=addresses))
         return attachments
@@ -353,6 +358,11 @@ def endpoint_of(service: Service) -> Endpoint | None:
         return service.endpoint
     spec = service.spec.endpoint_spec
     return Endpoint(spec=spec) if spec is not None and spec.mode == "dnsrr" else None
+
+
+def _lacks_overlay(networks: list[Network]) -> bool:
+    """Whether a task on these networks has no overlay, but could join one."""
+    return not any(network.is_overlay or network.spec.name in predefined.ALONE for network in networks)
 
 
 def _must_wait(service: Service, other: Service, port: tuple[str, int]) -> bool:

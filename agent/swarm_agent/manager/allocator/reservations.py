@@ -17,11 +17,13 @@ from swarm_agent.model.dualstack import dual_stack, ipv6_config
 from swarm_agent.model.host_use import span
 from swarm_agent.model.objects import Endpoint, Network, Node, Service, Task
 from swarm_agent.model.overlaps import uses_of
+from swarm_agent.model.routes import is_router, routing
 from swarm_agent.model.specs import IPAMConfig
 
 from .networks import held_vni, ipv4
 from .node_demand import ADDRESSED, UNPLACED, USING, NodeDemand
 from .pools import FIRST_VNI, LAST_VNI, AddressPool, NumberPool, Pool, to_int
+from .routers import RouterNetworks, router_network
 from .subnets import SubnetPool
 
 Holder = Network | Service | Node | Task
@@ -52,8 +54,8 @@ def _vips(endpoint: Endpoint) -> list[tuple[str, int]]:
 
 
 class NodeNetworks:
-    """The networks that the unfinished tasks of each node are attached to. An entry is (node id, network id). A node
-    whose set of networks changes is added to `changed`."""
+    """The networks that each node needs for its unfinished tasks, or as a router. An entry is (node id, network id). A
+    node whose set of networks changes is added to `changed`."""
 
     def __init__(self, changed: dict[str, None]) -> None:
         self.of: defaultdict[str, Pool[str]] = defaultdict(Pool)
@@ -76,7 +78,7 @@ class NodeNetworks:
         return self.demand.release((USING, network_id, node_id))
 
 
-Claim = tuple[Pool[Any] | NodeNetworks | NodeDemand, Any]
+Claim = tuple[Pool[Any] | NodeNetworks | NodeDemand | RouterNetworks, Any]
 """A pool, and an entry that an object holds in it."""
 
 
@@ -90,6 +92,7 @@ class Reservations:
         """The addresses of each stored, allocated overlay."""
         self.demand = node_networks.demand
         self._node_networks = node_networks
+        self._routers = RouterNetworks(node_networks)
         self._stored: dict[tuple[type[Holder], str], tuple[Holder, list[Claim]]] = {}
         self._expected: list[Claim] = []
 
@@ -104,14 +107,19 @@ class Reservations:
             return False
         # Hold before releasing, so that resources in both versions are never free in between.
         self._stored[key] = obj, _hold(self._claims(obj))
-        return _release(claims)
+        return _release(claims) | self._note_routing(obj, exists=True)
 
     def drop(self, obj: Holder) -> bool:
         """Release the reservations of a deleted object. Returns True if this freed something."""
         if isinstance(obj, Network):
             self.pools.pop(obj.id, None)
         _, claims = self._stored.pop((type(obj), obj.id), (None, []))
-        return _release(claims)
+        return _release(claims) | self._note_routing(obj, exists=False)
+
+    def _note_routing(self, obj: Holder, *, exists: bool) -> bool:
+        if isinstance(obj, Service):
+            return self._routers.set_routed(obj.id, exists and routing(obj.spec.labels) is not None)
+        return isinstance(obj, Node) and self._routers.set_router(obj.id, exists and is_router(obj))
 
     def expect(self, obj: Holder) -> None:
         """Reserve the resources of a planned version. The object holds both versions' resources until `settle`, because
@@ -132,6 +140,8 @@ class Reservations:
             claims += [(self.demand, (role, id_, obj.id)) for id_ in obj.attachments for role in (USING, ADDRESSED)]
         elif isinstance(obj, Task) and obj.networks_attachments and not obj.status.state.is_terminal:
             networks = [attachment.network for attachment in obj.networks_attachments]
+            if network_id := router_network(obj):
+                claims.append((self._routers, (obj.service_id, network_id)))
             if obj.node_id:
                 claims += [(self._node_networks, (obj.node_id, network.id)) for network in networks]
             else:

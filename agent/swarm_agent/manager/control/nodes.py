@@ -13,8 +13,10 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.store.tx import Tx
 
+from . import routes
 from .cluster import CERT_EXPIRY
 from .lookup import find
+from .volume_rules import check_removal
 
 CERTIFICATE_GRACE = 7 * 24 * 3600 * times.SECOND
 """How long a certificate stays blacklisted after it expires, as in Swarm."""
@@ -35,6 +37,7 @@ def update_node(tx: Tx, term: str, version: int, spec: NodeSpec, *, can_remove: 
     spec = replace(spec, role=spec.role.lower(), availability=spec.availability.lower())
     node = find(tx, Node, term)
     limits.check_spec(spec, node.spec)
+    routes.check_node(tx, spec.labels, node.spec.labels)
     if node.spec.role == "manager" and spec.role == "worker":
         managers = tx.find(Node, role="manager")
         if len(managers) == 1 and managers[0].id == node.id:
@@ -62,6 +65,7 @@ def remove_node(
         )
     if not force and node.status.state == "ready":
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
+    check_removal(tx, node)
     for cluster in tx.all(Cluster):
         tx.update(replace(cluster, blacklisted=_blacklist(cluster, node.id, tx.now), gossip_exposed=True))
     for task in tx.find(Task, node_id=node.id) if with_tasks else ():

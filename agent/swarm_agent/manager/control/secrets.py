@@ -18,6 +18,7 @@ from swarm_agent.model.objects import Config, Secret, Service, Version
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from swarm_agent.store.tx import Tx
 
+from . import backup_plans, routes
 from .capacity import check_room
 from .lookup import find
 from .names import validate_object_name
@@ -70,6 +71,9 @@ def remove(tx: Tx, kind: type[S], term: str) -> None:
             f"{kind.KIND} '{obj.spec.name}' is in use by the following service{'s' if len(users) > 1 else ''}: "
             f"{', '.join(users)}"
         )
+    if isinstance(obj, Secret):
+        routes.check_unused(tx, obj)
+        backup_plans.check_unused(tx, obj)
     tx.delete(kind, obj.id)
 
 

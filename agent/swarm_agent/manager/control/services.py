@@ -22,7 +22,7 @@ from swarm_agent.model.specs import EndpointSpec, NetworkAttachmentConfig, Servi
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import capacity, service_spec
+from . import backup_plans, capacity, routes, service_spec, volume_rules
 from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
@@ -34,7 +34,7 @@ def create_service(
     """Store a new service. `registry_auth` is the client's X-Registry-Auth header, passed on to the nodes that pull.
     Raises BadRequest, InvalidArgument, NotFound (network), AlreadyExists (name), FailedPrecondition (no ingress)."""
     spec = _resolve_networks(tx, spec)
-    spec = normalize_service(spec, rng)
+    spec = volume_rules.with_default(tx, normalize_service(spec, rng))
     limits.check_spec(spec)
     service_spec.validate(spec)
     _check_networks(tx, spec)
@@ -42,6 +42,9 @@ def create_service(
     _check_ingress(tx, spec)
     _check_references(tx, spec)
     check_dependencies(tx, spec)
+    routes.check_service(tx, spec)
+    volume_rules.check_service(tx, spec)
+    backup_plans.check_service(tx, spec)
     capacity.check_room(tx, Service)
     capacity.check_tasks(tx, spec)
     scheduled = CRON in spec.labels  # a scheduled job has not run yet
@@ -78,7 +81,7 @@ def update_service(
         raise BadRequest(f"unrecognized rollback option {rollback}")
     spec = _resolve_networks(tx, spec)
     service = find(tx, Service, term)
-    spec = normalize_service(spec, rng)
+    spec = volume_rules.with_default(tx, normalize_service(spec, rng), service.spec)
     limits.check_spec(spec, service.spec)
     auth = registry_auth or _kept_auth(service, registry_auth_from)
     service_spec.validate(spec)
@@ -106,6 +109,9 @@ def update_service(
         )
     _check_ingress(tx, changed.spec)
     check_dependencies(tx, changed.spec, service.spec)
+    routes.check_service(tx, changed.spec, service)
+    volume_rules.check_service(tx, changed.spec)
+    backup_plans.check_service(tx, changed.spec, service.spec)
     capacity.check_tasks(tx, changed.spec, service.spec)
     changed = next_run(service, changed, tx.now)
     return tx.update(replace(changed, version=service.version_read(version), registry_auth=auth))

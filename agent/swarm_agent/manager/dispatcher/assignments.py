@@ -12,12 +12,14 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Iterable, Iterator
+import logging
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.predicates import has_ended
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, ip_of, is_address, mac_of
 from swarm_agent.model.objects import Cluster, Config, Network, Node, NodeStatus, Secret, Task, Version
@@ -30,6 +32,8 @@ from swarm_agent.pki.row_signatures import public_key, sign, sign_member
 from swarm_agent.store.view import Reader
 
 from .liveness import BEATS_PER_PERIOD
+
+log = logging.getLogger(__name__)
 
 SEEDS = 5
 """Number of gossip seeds that a node gets. It gets more if there are more managers."""
@@ -91,7 +95,7 @@ def nodes_to_notify(old: Task | None, new: Task | None) -> set[str]:
 class Outbox:
     """Tracks what was sent to one node and computes the next messages. `gossip_port` is the same on all nodes."""
 
-    def __init__(self, node_id: str, gossip_port: int) -> None:
+    def __init__(self, node_id: str, gossip_port: int, feeds: Sequence[Feed] = ()) -> None:
         self._node_id = node_id
         self._gossip_port = gossip_port
         self._tasks: dict[str, Task] = {}
@@ -106,6 +110,8 @@ class Outbox:
         self._marked: set[str] = set()
         self._files_marked = False
         self._welcome_marked = True
+        self._fed: dict[Feed, ToNode | None] = dict.fromkeys(feeds)  # the last message of each feed
+        self._marked_feeds = set(feeds)
         self._queued: list[ToNode] = []
         self.pending = asyncio.Event()  # set when `next` may have messages
 
@@ -122,6 +128,10 @@ class Outbox:
         if (kind, id_) in self._referenced:
             self._files_marked = True
             self.pending.set()
+
+    def mark_feeds(self, feeds: Iterable[Feed]) -> None:
+        self._marked_feeds.update(feeds)
+        self.pending.set()
 
     def enqueue(self, message: ToNode) -> None:
         """Queue a one-off message. It follows the messages that bring the node up to date."""
@@ -146,11 +156,25 @@ class Outbox:
                 self._welcome = welcome
                 # Choosing seeds scans all nodes, so do it only when the Welcome is sent.
                 messages.append(replace(welcome, gossip_seeds=gossip_seeds(view, node.id, self._gossip_port)))
+        messages += self._feed(view, node)  # before the tasks that depend on them
         if assignments is not None:
             messages.append(assignments)
         messages += self._queued
         self._queued.clear()
         return messages
+
+    def _feed(self, view: Reader, node: Node) -> Iterator[ToNode]:
+        """The messages of the marked feeds that have changed and that the cluster's feature level allows."""
+        marked, self._marked_feeds = self._marked_feeds, set()
+        for feed in (feed for feed in self._fed if feed in marked):
+            try:
+                message = feed.compute(view, node)
+            except Exception:  # one feature's fault must not end the session
+                log.exception("cannot compute a message for node %s", node.id)
+                continue
+            if message is not None and message != self._fed[feed] and message.needs <= levels.current(view):
+                self._fed[feed] = message
+                yield message
 
     def _assignments(self, view: Reader, *, complete: bool) -> Assignments | None:
         """The changes to tasks, secrets and configs, or their complete set."""

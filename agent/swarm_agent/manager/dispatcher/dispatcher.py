@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.nodes import REMOVED_TEXT
+from swarm_agent.manager.feeds import Feed
 from swarm_agent.manager.predicates import node_is_lost, occupies_node
 from swarm_agent.manager.reconcile.single_loop import BackgroundLoop, SingleLoop
 from swarm_agent.model import levels
@@ -62,16 +63,19 @@ class Dispatcher(SingleLoop):
         clock: Callable[[], int] = time.time_ns,
         liveness: Gossip = lambda _: None,
         gossip_port: int = DEFAULT_GOSSIP_PORT,
+        feeds: Sequence[Feed] = (),
     ) -> None:
         super().__init__(store, retry=RETRY)
         self._gossip = liveness
         self._gossip_port = gossip_port
+        self._feeds = feeds
         self._sessions: dict[str, Session] = {}
         self._open: set[Session] = set()  # also those that wait for their Hello or for a rival
         self._reports = Reports(store)
         self._orphans = Orphans(store, clock)
         self._context = SessionContext(store, clock, self._reports, self._seat)
         self._nodes = self._context.liveness
+        self.reports = self._context.host_reports
         self._leads = False
 
     async def start(self) -> None:
@@ -99,7 +103,7 @@ class Dispatcher(SingleLoop):
         authenticates the node first and closes the channel afterwards."""
         if not self._leads:
             return
-        session = Session(node_id, channel, Outbox(node_id, self._gossip_port), self._context)
+        session = Session(node_id, channel, Outbox(node_id, self._gossip_port, self._feeds), self._context)
         self._open.add(session)
         try:
             await session.run()
@@ -107,6 +111,7 @@ class Dispatcher(SingleLoop):
             self._open.discard(session)
             if self._sessions.get(node_id) is session:
                 del self._sessions[node_id]
+                self.reports.forget(node_id)
                 if session.closed_by_node:
                     self._nodes.closed(node_id, self._now())
 
@@ -121,6 +126,7 @@ class Dispatcher(SingleLoop):
             if self._sessions.get(node_id) is holder:  # else a third connection came meanwhile
                 break
         self._sessions[node_id] = session
+        self.reports.forget(node_id)
 
     async def _dismiss_clone(self, holder: Session, newcomer: Session) -> None:
         clone = newcomer if rivals.newcomer_is_clone(holder.origin, newcomer.origin) else holder
@@ -179,6 +185,9 @@ class Dispatcher(SingleLoop):
         if everybody:
             for session in self._sessions.values():
                 session.outbox.mark_welcome()
+        if feeds := [feed for feed in self._feeds if feed.is_affected_by(changes)]:
+            for session in self._sessions.values():
+                session.outbox.mark_feeds(feeds)
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
         if new is not None:
@@ -186,6 +195,7 @@ class Dispatcher(SingleLoop):
                 self._expect(new)
             if node_id in self._sessions:
                 self._sessions[node_id].outbox.mark_welcome()
+                self._sessions[node_id].outbox.mark_feeds(self._feeds)
             return
         self._nodes.forget(node_id)
         self._context.descriptions.forget(node_id)

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from swarm_agent import background
 from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import HostReports
 from swarm_agent.model import overlaps
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.levels import of_node, too_old
@@ -91,6 +92,7 @@ class SessionContext:
     reports: Reports
     seat: Callable[[Session], Awaitable[None]]  # makes a session its node's only one; raises SessionError
     liveness: Liveness = field(default_factory=Liveness)
+    host_reports: HostReports = field(default_factory=HostReports)
     descriptions: reported.RateLimit = field(default_factory=reported.RateLimit)
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(WRITERS))
 
@@ -183,8 +185,10 @@ class Session:
                     answered.set_result(None)
             elif isinstance(message, UnknownMessage):
                 log.debug("skipped a message of the unknown type %.64r from node %s", message.type, self.node_id)
-            elif not isinstance(message, Heartbeat):
-                raise SessionError(f"unexpected {type(message).__name__} within a session")
+            elif isinstance(message, Hello):
+                raise SessionError("unexpected Hello within a session")
+            elif not isinstance(message, Heartbeat) and not self._ended.done():
+                self._context.host_reports.add(self.node_id, message)
         self.closed_by_node = True
 
     async def _register(self, hello: FromNode | UnknownMessage) -> None:

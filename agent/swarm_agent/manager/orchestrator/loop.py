@@ -16,6 +16,7 @@ from swarm_agent.model.extensions import DEPENDS_ON
 from swarm_agent.model.objects import Cluster, Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.model.volumes import mounts_of
 from swarm_agent.model.words import counted
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import TooLarge, Tx
@@ -30,6 +31,7 @@ from .services import plan_global, plan_replicated
 from .stop_first import is_unplaceable
 from .tasks import Cause, is_waiting
 from .update import UpdateMemory
+from .volumes import affected_services
 
 log = logging.getLogger(__name__)
 
@@ -99,6 +101,8 @@ class Orchestrator:
             old, new = change.old, change.new
             if self._waiters:
                 self._wake_waiters(change)
+            if change.kind is not Task or mounts_of(new or old):
+                self._services.mark_all(affected_services(self._store.view(), change))
             if change.kind is Task:
                 service_id = (new or old).service_id
                 if service_id and (old is None or new is None or self._matters(old, new)):

@@ -6,7 +6,7 @@ service's tasks than the target. If the service is balanced, it moves if its nod
 Each move reduces a sum of squares, so the process terminates.
 
 A service is skipped until it has converged. Volumes do not move with a task, so a service that keeps data on its nodes
-moves only if the user names it or labels it `swarm.rebalance=on`.
+moves only if the user names it or labels it `swarm.rebalance=on`. One with managed volumes never does.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ from swarm_agent.manager.scheduler.node_set import NodeInfo, NodeSet
 from swarm_agent.manager.scheduler.placement import Search, descriptors
 from swarm_agent.model.extensions import REBALANCE, may_rebalance
 from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.volumes import is_managed
 
 from .tasks import Cause, created_ns, is_waiting, replicas_of
 
@@ -55,6 +56,9 @@ def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
     """Why the service cannot be rebalanced now; empty if it can. `explicit`: the user named this service."""
     if mode_of(service.spec) is not Mode.REPLICATED:
         return "only replicated services can be rebalanced"
+    live = [task for task in tasks if is_live(task)]
+    if (is_managed(service.spec.labels) and _keeps_data(service)) or any(task.claims for task in live):
+        return "its tasks run where their managed volumes are; move those with swarmctl volume move"
     if not explicit:
         if not may_rebalance(service.spec.labels):
             return f"its label {REBALANCE} is off"
@@ -62,7 +66,6 @@ def why_not(service: Service, tasks: Iterable[Task], *, explicit: bool) -> str:
             return "its tasks keep data on their nodes; to move them, name the service or label it swarm.rebalance=on"
     if update_state(service) in ACTIVE:
         return "it is being updated"
-    live = [task for task in tasks if is_live(task)]
     if len(live) != replicas_of(service) or not all(is_running(task) and not is_waiting(task) for task in live):
         return "not all of its tasks are running"
     return ""

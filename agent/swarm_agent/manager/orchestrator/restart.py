@@ -8,6 +8,9 @@ All state is in the store: the delay is in `Task.restart_after`, and the count i
 continues where the old one stopped. Tasks that wait for other services start here too (dependencies.py).
 
 Unlike in Swarm, a drain is start-first if the service's update order is start-first (moby #34139).
+
+A task with managed volumes starts only when no rival can run, however long that takes. On a drained node, it runs until
+the move of its volumes stops it (volumes.py).
 """
 
 from __future__ import annotations
@@ -39,6 +42,7 @@ from .attempts import should_restart
 from .defaults import STOP_TIMEOUT, restart_policy, update_config
 from .service_plan import ServicePlan
 from .tasks import Cause, age_order, created_ns, is_waiting, restart_ns
+from .volumes import awaits_move, has_rival, is_bound, loses_volume
 
 
 def is_rolling_back(service: Service) -> bool:
@@ -72,6 +76,8 @@ def heal(plan: ServicePlan, tasks: Sequence[Task]) -> None:
                 _replace_ended(plan, task, tasks)
         elif task.node_id and node_is_lost(plan.node_of(task)):
             _evict(plan, task, tasks, Cause.NODE_LOST)
+        elif loses_volume(plan, task):
+            _follow_volume(plan, task, tasks)
         elif task.node_id and is_drained(plan.node_of(task)):
             _leave_drained(plan, task, tasks)
         elif task.cause == Cause.REBALANCE and not was_assigned(task):
@@ -87,6 +93,8 @@ def _is_settled(plan: ServicePlan, tasks: Sequence[Task]) -> bool:
     last = tasks[-1]
     if has_ended(last) or is_waiting(last) or not is_live(last) or _is_misplaced(plan, last):
         return False
+    if loses_volume(plan, last):
+        return False
     return len(tasks) == 1 or not any(is_live(task) for task in tasks[:-1])
 
 
@@ -96,7 +104,7 @@ def _is_misplaced(plan: ServicePlan, task: Task) -> bool:
 
 def _start_when_due(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
     """Start a waiting replacement if its delay is over, its predecessors have stopped and its dependencies are met."""
-    if _awaits_dependencies(plan, task) or not plan.is_due(restart_ns(task)):
+    if _awaits_dependencies(plan, task) or not plan.is_due(restart_ns(task)) or has_rival(plan, task):
         return
     if any(_still_stops(plan, other) for other in plan.current(tasks)) and not plan.is_due(
         created_ns(task) + STOP_TIMEOUT
@@ -178,9 +186,19 @@ def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -
         _replacement(plan, task, cause, 0)
 
 
+def _follow_volume(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
+    """Stop a task for the sake of its volume. The task did not fail, so no restart policy prevents its replacement."""
+    plan.desire(task, TaskState.SHUTDOWN)
+    if not _is_covered(plan, task, tasks):
+        plan.create_after(task, Cause.VOLUME, desired_state=TaskState.READY, update=task.update)
+
+
 def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
+    if awaits_move(plan, task):
+        return
     start_first = (
         plan.mode is Mode.REPLICATED
+        and not is_bound(plan, task)
         and _serves(plan, task)
         and update_config(plan.service).order == "start-first"
         and should_restart(task, tasks)

@@ -124,6 +124,10 @@ class ServicePlan:
         self._touch(task.id)
         return task
 
+    def successor_of(self, task: Task) -> Task:
+        """The task as it would be with the service's current spec."""
+        return replace(task, spec=self.service.spec.task_template, service_labels=self.service.spec.labels)
+
     def _gated(self, task: Task) -> Task:
         """The new task of a service with dependencies. While a job holds back the current spec, an empty slot gets the
         version that ran before."""

@@ -2,7 +2,7 @@
 
 A replicated service has the slots 1..N. Scaling up fills the lowest free slots. Scaling down removes slots from the
 nodes with the most tasks of the service: non-running ones first, then the highest numbers. All tasks of a removed slot
-get desired state REMOVE.
+get desired state REMOVE. A service with managed volumes loses its highest slots, because a slot names its volumes.
 
 For a global service, each node that is up, not drained, and meets the constraints is a slot. Its task is shut down when
 the node is no longer eligible, and removed when the node leaves the cluster. A paused node keeps its task even if its
@@ -18,6 +18,7 @@ from collections import Counter
 from swarm_agent.manager.predicates import accepts_tasks, evicts_tasks, is_live, is_paused, is_running
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
+from swarm_agent.model.volumes import is_managed
 
 from .reaper import reap_history
 from .restart import heal, is_rolling_back, updatable
@@ -52,7 +53,9 @@ def _scale(plan: ServicePlan, wanted: int) -> None:
     filled.update(key for key, tasks in slots.items() if updatable(tasks, rolling_back=is_rolling_back(plan.service)))
     if len(filled) > wanted:
         slots = plan.slots()
-        filled.difference_update(victims(_filled_slots(plan), len(filled) - wanted))
+        by_number = is_managed(plan.service.spec.labels)
+        surplus = sorted(filled)[wanted:] if by_number else victims(_filled_slots(plan), len(filled) - wanted)
+        filled.difference_update(surplus)
     free = itertools.filterfalse(filled.__contains__, itertools.count(1))
     for number in plan.while_room(itertools.islice(free, max(0, wanted - len(filled)))):
         plan.create(Cause.SCALE, slot=number)

@@ -18,6 +18,7 @@ from swarm_agent.manager.predicates import Mode, is_live, mode_of
 from swarm_agent.model import constraints
 from swarm_agent.model.extensions import publish_addresses, publish_nodes, task_options, wants_plain_engine
 from swarm_agent.model.objects import ZERO_TIME, Cluster, Endpoint, Node, Service, Task, TaskStatus, Version
+from swarm_agent.model.routes import routing
 from swarm_agent.model.specs import EndpointSpec, PortConfig, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import parse_rfc3339
@@ -37,6 +38,7 @@ class Cause(enum.StrEnum):
     NODE_LOST = "node-lost"  # its predecessor's node is down or gone
     JOB = "job"  # a job's run
     REBALANCE = "rebalance"  # its predecessor's node has more than its share of tasks
+    VOLUME = "volume"  # its predecessor's volume moved, or got other data
 
 
 def replicas_of(service: Service) -> int:
@@ -152,8 +154,20 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
     for read in (task_options, wants_plain_engine, publish_addresses, publish_nodes):
         if read(task.service_labels) != read(service.spec.labels):
             return True
+    if _routed_differently(service, task):
+        return True
     there = task.endpoint.spec if task.endpoint is not None else None
     return _published(there) != _published(service.spec.endpoint_spec)
+
+
+def _routed_differently(service: Service, task: Task) -> bool:
+    """A task keeps its routed port and protocol. One that is older than the route needs an overlay network."""
+    wanted, has = routing(service.spec.labels), routing(task.service_labels)
+    if wanted is None:
+        return False
+    if has is None:
+        return not any(attachment.network.is_overlay for attachment in task.networks_attachments)
+    return (wanted.port, wanted.protocol) != (has.port, has.protocol)
 
 
 def _has_image(task: Task) -> bool:

@@ -22,6 +22,8 @@ minutes by default). Swarm's update waits forever. A start-first task that only 
 replaces it stop-first (stop_first.py).
 
 No slot starts while a dependency is unmet (dependencies.py). A job that has failed for good fails the update.
+
+Tasks with managed volumes are always replaced stop-first, and not while a volume would keep the new task waiting.
 """
 
 from __future__ import annotations
@@ -53,6 +55,7 @@ from .dependencies import Wait
 from .service_plan import ServicePlan
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
+from .volumes import is_bound, update_obstacle
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
 STOP_FIRST = "; replacing tasks stop-first, because "
@@ -125,9 +128,11 @@ def plan_update(plan: ServicePlan, slots: Slots, memory: UpdateMemory) -> None:
     busy += sum(any(_is_starting(task) for task in slots[key]) for key in others)
     parallelism = config.parallelism or max(len(made) + len(waiting), 1)
     stuck = any(map(is_unplaceable, made.values()))
-    wait = plan.wait() if waiting or stuck or plan.gate.old_version else None
+    wait: Wait | str | None = plan.wait() if waiting or stuck or plan.gate.old_version else None
+    starting = waiting[: max(0, parallelism - busy)]
+    wait = wait or update_obstacle(plan, (task for key in starting for task in slots[key])) or None
     if wait is None:
-        for key in plan.while_room(waiting[: max(0, parallelism - busy)]):
+        for key in plan.while_room(starting):
             _start(plan, slots[key], update_id, config.order)
     status = _annotate(plan, status, wait, _make_way(plan, slots, made) if stuck and wait is None else "")
     if waiting or busy or wait or status.state not in ACTIVE:
@@ -163,7 +168,7 @@ def _make_way(plan: ServicePlan, slots: Slots, made: Mapping[SlotKey, Task]) -> 
     return blocked[0][2] if blocked else ""
 
 
-def _annotate(plan: ServicePlan, status: UpdateStatus, wait: Wait | None, stop_first: str) -> UpdateStatus:
+def _annotate(plan: ServicePlan, status: UpdateStatus, wait: Wait | str | None, stop_first: str) -> UpdateStatus:
     """Add to the update's message why it went stop-first, and what it waits for now."""
     message = status.message.partition(f"; {WAITING}")[0]
     if stop_first and STOP_FIRST not in message:
@@ -284,7 +289,7 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
     """Start updating one slot: bring up a task with the current spec, in the given update order."""
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
-    stop_first = order != "start-first"
+    stop_first = order != "start-first" or any(is_bound(plan, task) for task in outdated)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id)

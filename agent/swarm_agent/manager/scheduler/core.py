@@ -7,6 +7,9 @@ show the reason. It is retried when a node changes, or when a task ends or is be
 
 Preassigned tasks (global services, attachments) already have a node. They are only checked against it. Tasks that were
 stopped before they had a node get their final state here. Both kinds go first, and are decided one by one.
+
+A task with managed volumes is checked against their owner (pins.py). One with other volumes prefers the node that has
+their data (homes.py).
 """
 
 from __future__ import annotations
@@ -22,16 +25,22 @@ from swarm_agent.manager.reconcile.core_loop import CoreLoop
 from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
+from swarm_agent.model.volumes import HostVolumes, Volume, local_mounts
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 
 from . import generic_resources
-from .filters import Demand, explain
+from .filters import Demand, explain, objections
+from .homes import Homes
 from .node_set import FailureKey, NodeInfo, NodeSet, failure_key
+from .pins import CoreLedger, Pin, StoreLedger, pin_of
 from .placement import Search
 
 ASSIGNED = "scheduler assigned task to node"
 CONFIRMED = "scheduler confirmed task can run on preassigned node"
+
+REBALANCE = "rebalance"
+"""The cause of a task that is to leave its predecessor's node (orchestrator/tasks.py)."""
 
 SEARCH = 50
 """Checking this many nodes takes as long as placing one task."""
@@ -51,6 +60,8 @@ class SchedulerCore:
 
     def __init__(self) -> None:
         self.nodes = NodeSet()
+        self._ledger = CoreLedger(self.nodes)
+        self._homes = Homes(self.nodes)
         # OrderedDict, because items are taken from the front. A plain dict would scan past all deleted entries.
         self._queued: OrderedDict[GroupKey, dict[str, Task]] = OrderedDict()
         self._blocked: dict[GroupKey, dict[str, Task]] = {}
@@ -58,7 +69,10 @@ class SchedulerCore:
 
     def apply(self, changes: Iterable[Change], now: int) -> None:
         for change in changes:
-            self._retry_due |= self.nodes.apply(change, now)
+            if change.kind in (Node, Task):
+                self._retry_due |= self.nodes.apply(change, now)
+            self._retry_due |= self._ledger.apply(change)
+            self._homes.apply(change)
             if change.kind is Task:
                 self._requeue(change.old, change.new)
 
@@ -97,7 +111,8 @@ class SchedulerCore:
                     decisions += self._decide_single(task, stamp)
             else:
                 search = Search(self.nodes, Demand(tasks[0], self.nodes.verdicts), now)
-                decisions += self._place(tasks, search, stamp)
+                decided, free = self._follow_data(tasks, search.demand, now)
+                decisions += decided + self._place(free, search, stamp)
                 limit -= search.checked // SEARCH
             limit -= len(tasks)
         return decisions
@@ -110,10 +125,36 @@ class SchedulerCore:
         if info is None:
             return self._block([task], task.status.err, stamp)  # its node is gone; the task's creator handles that
         demand = Demand(task, self.nodes.verdicts)
+        if (pin := pin_of(self._ledger, task)) is not None:
+            return self._decide_pinned(task, pin, demand, stamp)
         refusal = demand.refuses(info)
         if refusal is not None:
             return self._block([task], explain([refusal]), stamp)
         return [self._assign(task, info, demand, CONFIRMED, stamp)]
+
+    def _follow_data(self, tasks: list[Task], demand: Demand, now: int) -> tuple[list[Task], list[Task]]:
+        """Decide the tasks of one group whose volumes tell their node. Returns the decisions and the other tasks."""
+        if not local_mounts(tasks[0].spec):
+            return [], tasks
+        decisions, free, stamp = [], [], rfc3339(now)
+        for task in tasks:
+            homes = () if task.cause == REBALANCE else self._homes.of(task)
+            fitting = (info for info in homes if demand.refuses(info) is None and not info.penalty(demand.key, now))
+            if (pin := pin_of(self._ledger, task)) is not None:
+                decisions += self._decide_pinned(task, pin, demand, stamp)
+            elif (home := next(fitting, None)) is not None:
+                decisions.append(self._assign(task, home, demand, ASSIGNED, stamp))
+            else:
+                free.append(task)
+        return decisions, free
+
+    def _decide_pinned(self, task: Task, pin: Pin, demand: Demand, stamp: str) -> list[Task]:
+        if pin.wait:
+            return self._block([task], pin.wait, stamp)
+        info = self.nodes.nodes[pin.node_id]
+        if reasons := objections(demand, info):
+            return self._block([task], f"{pin.where}, but {reasons[0]}", stamp)
+        return [self._assign(replace(task, claims=pin.claims), info, demand, ASSIGNED, stamp)]
 
     def _place(self, tasks: list[Task], search: Search, stamp: str) -> list[Task]:
         """Assign tasks of one group while nodes fit, and block the others."""
@@ -130,6 +171,7 @@ class SchedulerCore:
         status = TaskStatus(timestamp=stamp, state=TaskState.ASSIGNED, message=message)
         task = replace(task, node_id=info.id, status=status, generic_resources=given)
         self.nodes.charge(task)
+        self._ledger.note(task)
         return task
 
     def _block(self, tasks: list[Task], reason: str, stamp: str) -> list[Task]:
@@ -171,9 +213,12 @@ class Scheduler(CoreLoop):
     """Assigns pending tasks to nodes while this manager leads."""
 
     NAME = "scheduler"
-    KINDS = (Node, Task)
+    KINDS = (Node, Volume, HostVolumes, Task)
     CORE = SchedulerCore
 
     def still_right(self, tx: Tx, obj: Task) -> bool:
-        """An assignment is valid only if the node exists and accepts tasks at the time of the write."""
-        return obj.status.state is not TaskState.ASSIGNED or accepts_tasks(tx.get(Node, obj.node_id))
+        """An assignment is valid only if the node accepts tasks, and the volumes allow it, at the time of the write."""
+        if obj.status.state is not TaskState.ASSIGNED:
+            return True
+        pin = pin_of(StoreLedger(tx), obj) or Pin()
+        return accepts_tasks(tx.get(Node, obj.node_id)) and not pin.wait and pin.claims == obj.claims

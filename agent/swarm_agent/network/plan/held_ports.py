@@ -1,13 +1,15 @@
 """Keeps published ports from taking packets that are not meant for them (pure).
 
 A published port answers on every address of the host. That includes the addresses at which tasks ask our DNS server and
-at which the agent listens, and the bridges of internal networks, whose tasks must reach nothing outside.
+at which the agent and the router listen, and the bridges of internal networks, whose tasks must reach nothing outside.
 """
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Sequence
+
+from swarm_agent.model.rows import ROUTER_PORTS
 
 from .frontends import FrontendPort
 from .iptables_balancer import PUBLISH_CHAIN
@@ -18,7 +20,7 @@ from .tables import HeldPort, HostFacts
 _CHAINS = (("nat", PUBLISH_CHAIN), ("mangle", PUBLISH_CHAIN), ("nat", LOOPBACK_CHAIN))  # each balancer has some
 
 
-def add_exemptions(state: KernelState, facts: HostFacts, ports: Sequence[FrontendPort]) -> None:
+def add_exemptions(state: KernelState, facts: HostFacts, ports: Sequence[FrontendPort], *, router: bool) -> None:
     """Put the exemptions from these ports before the balancer's rules."""
     networks = state.networks.values()
     dns = [HeldPort(protocol, 53, network.gateway) for network in networks for protocol in ("udp", "tcp")]
@@ -26,6 +28,10 @@ def add_exemptions(state: KernelState, facts: HostFacts, ports: Sequence[Fronten
     rules = [f"-i {network.bridge} -j RETURN" for network in networks if network.internal]
     for protocol, number, address in (*_wanted(dns, ports), *own):
         rules.append(f"-d {address}/32 -p {protocol} -m {protocol} --dport {number} -j RETURN")
+    routed = [port.number for port in ports if router and port.protocol == "tcp" and port.number in ROUTER_PORTS]
+    for number in dict.fromkeys(routed):
+        rules.append(f"-p tcp -m tcp --dport {number} -j RETURN")
+        state.problems.append(f"published port {number}/tcp: this host's router listens there; publish another port")
     for key in _CHAINS:
         if rules and state.chains.get(key):
             state.chains[key] = (*rules, *state.chains[key])

@@ -66,11 +66,13 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     add_rules(state, facts, others, {port for part in parts for port in part.task_ports}, sources)
     if encrypted:
         add_guards(state, facts)
-    _add_frontends(state, facts, parts, context)
+    _add_frontends(state, facts, parts, context, router=tables.router)
     return state
 
 
-def _add_frontends(state: KernelState, facts: HostFacts, parts: list[ServicePart], context: PlanContext) -> None:
+def _add_frontends(
+    state: KernelState, facts: HostFacts, parts: list[ServicePart], context: PlanContext, *, router: bool
+) -> None:
     """Add the ports and VIPs, in a fixed order. For the same port, entries bound to addresses come first."""
     ports = merged(part.ports for part in parts)
     order = sorted(ports, key=lambda port: (port.protocol, port.number, not port.addresses, port.addresses))
@@ -82,7 +84,7 @@ def _add_frontends(state: KernelState, facts: HostFacts, parts: list[ServicePart
         ipvs_balancer.add_frontends(state, ports, vips, firewalld=facts.firewalld)
     else:
         iptables_balancer.add_frontends(state, ports, vips)
-    add_exemptions(state, facts, order)
+    add_exemptions(state, facts, order, router=router)
     # The tunnel answers ARP for a VIP with the MAC of this host's bridge, so no link needs the VIP as an address.
     for network_id, ip in (*vips, *vips6):
         state.neighbours[names.vxlan_name(network_id), ip] = state.bridges[state.networks[network_id].bridge].mac

@@ -31,6 +31,7 @@ class NetworkTables:
     endpoints  (owner's node id, row) of every visible endpoint row, own ones included
     peers      (owner's node id, row) of every visible peer row
     members    address → name of each host that this one must reach, also of those that seem dead
+    router     whether this host is a router, whose ports no published port may take
     """
 
     networks: Sequence[Network] = ()
@@ -39,6 +40,7 @@ class NetworkTables:
     endpoints: Sequence[tuple[str, EndpointRow]] = ()
     peers: Sequence[tuple[str, PeerRow]] = ()
     members: Mapping[str, str] = field(default_factory=dict)
+    router: bool = False
 
     @property
     def ingress_id(self) -> str:

@@ -22,3 +22,5 @@ action_groups:
     - swarm_service_info
     - swarm_stack
     - swarm_task_info
+    - swarm_volume
+    - swarm_volume_info

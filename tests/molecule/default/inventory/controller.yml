@@ -8,6 +8,7 @@ ungrouped:
 all:
   vars:
     molecule_managers: 3
+    swarm_router: true
     # An emulated CPU on a busy machine needs seconds for work that normally takes milliseconds, so failure detection
     # needs longer timeouts.
     swarm_cluster_settings:

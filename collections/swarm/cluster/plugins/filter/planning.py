@@ -90,6 +90,7 @@ def cluster_text(info, host):
     lines += [
         "  " + "  ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip() for row in rows
     ]
+    lines += [f"  router on {it['hostname']}: {it['state']} {it['error']}".rstrip() for it in info.get("routers", [])]
     return "\n".join(
         [*lines, f"next: on {host}, docker --context swarm service create --name hello alpine ping 127.0.0.1"]
     )

@@ -29,6 +29,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 CONTENT_LABEL = "swarm.cluster.content"
 ROUNDS = 100_000
 LARGEST = {"secret": 500 * 1024 - 1, "config": 1000 * 1024 - 1}
+BACKUP_PASSWORD = "swarm.backup.password"
+SECRET_LABELS = ("swarm.http.certificate", BACKUP_PASSWORD, "swarm.backup.keys")
+"""The labels of a service that name secrets, separated by commas."""
 SAME, DIFFERENT, UNKNOWN = "same", "different", "unknown"
 
 
@@ -61,15 +64,22 @@ def versions(name, objects):
     return sorted(((int(match.group(1)), item) for match, item in found if match), key=lambda pair: pair[0])
 
 
-def users_of(kind, object_id, services):
-    """Names of the services that use the secret or config."""
+def users_of(kind, item, services):
+    """Names of the services that mount the secret or config, or whose labels name the secret."""
     word = kind.capitalize()
-    return sorted(
+    mounting = {
         service["Spec"]["Name"]
         for service in services
         for entry in read(service, f"Spec.TaskTemplate.ContainerSpec.{word}s") or []
-        if entry.get(f"{word}ID") == object_id
-    )
+        if entry.get(f"{word}ID") == item["ID"]
+    }
+    naming = {it["Spec"]["Name"] for it in services if kind == "secret" and item["Spec"]["Name"] in _named_by(it)}
+    return sorted(mounting | naming)
+
+
+def _named_by(service):
+    labels = read(service, "Spec.Labels") or {}
+    return [name.strip() for label in SECRET_LABELS for name in labels.get(label, "").split(",")]
 
 
 @dataclass(frozen=True)
@@ -142,7 +152,7 @@ class Blobs:
         old = [item for _number, item in versions(name, self.listed())][: -(keep + 1)]
         services = self.declaration.ask("/services", []) if old else []
         for item in old:
-            if not users_of(self.kind, item["ID"], services):
+            if not users_of(self.kind, item, services):
                 self._remove(item)
 
     def _create(self, name, wanted, verb):
@@ -160,7 +170,7 @@ class Blobs:
 
     def _remove_for_replacement(self, found):
         name = found["Spec"]["Name"]
-        users = users_of(self.kind, found["ID"], self.declaration.ask("/services", []))
+        users = users_of(self.kind, found, self.declaration.ask("/services", []))
         if users:
             raise ClientError(
                 f"{self.kind} {name} has different content and is in use by {', '.join(users)}. The content of a "

@@ -74,6 +74,22 @@ class Declaration:
             last = error.last if isinstance(error.last, str) else "; ".join(map(str, error.last)) or "nothing"
             raise ClientError(f"{subject} after {self.params['wait_timeout']} s; last seen: {last}") from None
 
+    def wait_for_level(self):
+        """Wait until the cluster has this agent's feature level, if all nodes allow it. The leader raises it a moment
+        after the last upgrade. With an older node, the next request gets the cluster's own refusal."""
+
+        def ask():
+            found = self.client.get("/swarm-agent/v1/level")
+            is_held = any(node["Level"] < found["Agent"] for node in found.get("Nodes") or [])
+            return is_held or found["Cluster"] >= found["Agent"], f"level {found['Cluster']}"
+
+        try:
+            self.wait_until(ask, "the cluster has not raised its feature level")
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise ClientError("this host's agent is too old for that; upgrade it with playbooks/upgrade.yml") from None
+
     def guard_cluster(self, wanted):
         """Raise ClientError if this host manages a cluster other than `wanted`."""
         if not wanted:

@@ -26,6 +26,7 @@ COMMANDS = ("dockerd", "ip", "iptables", "modprobe")
 APPARMOR = ("/sys/kernel/security/apparmor", "/sys/module/apparmor/parameters/enabled")
 ENGINE_SOCKET = "/run/docker.sock"
 AGENT = "/opt/swarm-agent/current"
+ROUTER = "swarm-router"
 VIRTUAL = re.compile(r"^(lo|docker|br-|veth|virbr|vxlan|cni|flannel|sw)")
 RESOLVER_FILES = ("/etc/resolv.conf", "/run/systemd/resolve/resolv.conf")
 OVERLAY_LABEL = "com.docker.swarm.network.id"  # on the engine's bridge network of each overlay
@@ -140,7 +141,11 @@ def listening(ports, everywhere=False):
             if link.startswith("socket:[") and link[8:-1] in inodes:
                 command = contents(f"/proc/{pid}/cmdline").replace("\0", " ")
                 name = "swarm-agent" if "swarm-agent" in command else contents(f"/proc/{pid}/comm")
-                found[inodes[link[8:-1]]] = name
+                port = inodes[link[8:-1]]
+                if f"/{ROUTER}.service" not in contents(f"/proc/{pid}/cgroup"):
+                    found[port] = name
+                elif found[port] == "the kernel":  # another HAProxy can share the port, and must be named
+                    found[port] = ROUTER
     for port in ("4789/udp", "4790/udp") if os.path.exists(AGENT) else ():
         if found.get(port) == "the kernel":
             found[port] = "swarm-agent"

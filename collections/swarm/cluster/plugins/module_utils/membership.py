@@ -17,7 +17,7 @@ def membership_plan(hosts, managers, settings=None):
 
     `hosts` maps each host's name to its swarm_info result (local_state, control_available, cluster_id, node_id,
     node_ids). A result without local_state means that the host did not answer, so its membership is unknown. `managers`
-    lists the inventory's managers in order. `settings` holds the inventory's availability and labels for each host of
+    lists the inventory's managers in order. `settings` holds the availability, labels and router for each host of
     this run. The result has seed (the host to talk to), found (whether the seed must create the cluster), newcomers
     (the other hosts outside any cluster, clones, and members that reach no manager), differing (hosts of this run that
     must join or whose node differs from the inventory), and problem (a sentence, or "").
@@ -29,6 +29,7 @@ def membership_plan(hosts, managers, settings=None):
     ruling.sort(key=lambda name: managers.index(name) if name in managers else len(managers))
     seed = ruling[0] if ruling else next(iter(managers), "")
     nodes = {node["id"]: node for node in hosts.get(seed, {}).get("nodes") or []}
+    routers = {router["id"]: router["state"] for router in hosts.get(seed, {}).get("routers") or []}
     # Joining gives a clone its own identity, and tells a pending member where the managers are.
     returning = [name for name, info in inside.items() if ruling and name != seed and _can_return(info, nodes)]
     found = not inside
@@ -42,7 +43,9 @@ def membership_plan(hosts, managers, settings=None):
         "differing": [
             name
             for name, wanted in (settings or {}).items()
-            if name in returning or not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
+            if name in returning
+            or not _is_as_wanted(nodes.get(hosts[name].get("node_id")), name in managers, wanted)
+            or routers.get(hosts[name].get("node_id")) != ("ready" if wanted.get("router") else None)
         ],
         "problem": _state_problem(states)
         or _unreachable_problem(silent, ruling)

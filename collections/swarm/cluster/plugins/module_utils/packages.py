@@ -100,17 +100,17 @@ class Packages:
             return madison(self._run(["apt-cache", "madison", name])[1])
         return dnf_versions(self._run(["dnf", "--quiet", "list", "--showduplicates", name])[1], name)
 
-    def refresh(self):
-        """Update the package index. The module fails if the index stays locked. Other errors are kept in
-        `refresh_error`, because one unreachable mirror matters only if a package is missing."""
+    def refresh(self, optional=False):
+        """Update the package index. The module fails if the index stays locked, unless this is `optional`. Other errors
+        are kept in `refresh_error`, because one unreachable mirror matters only if a package is missing."""
         command = ["apt-get", "update"] if self.manager == "apt" else ["dnf", "--quiet", "makecache"]
-        code, _output, errors = self._run_unlocked(command)
+        code, _output, errors = self._run_unlocked(command, optional)
         failed = code or "Failed to fetch" in errors  # apt only warns about a mirror that it cannot reach
         self.refresh_error = f"{' '.join(command)} failed:\n{_last_lines(errors)}" if failed else ""
 
-    def install(self, versions, replace=False):
+    def install(self, versions, replace=False, optional=False):
         """Install {name: version}, where "" means the default version. Without `replace`, apt removes or downgrades no
-        package. On error, the module fails with the package manager's output."""
+        package. On error, the module fails with the package manager's output; `optional` returns that instead."""
         if self.manager == "apt":
             command = ["apt-get", "install", "--yes", "--no-install-recommends"]
             command += ["--allow-downgrades", "--allow-change-held-packages"] if replace else ["--no-remove"]
@@ -119,19 +119,24 @@ class Packages:
             command = ["dnf", "--assumeyes", "--setopt=install_weak_deps=False", "install"]
         between = "=" if self.manager == "apt" else "-"
         command += [f"{name}{between}{version}" if version else name for name, version in versions.items()]
-        code, output, errors = self._run_unlocked(command)
-        if code:
-            said = "\n".join(filter(None, (_last_lines(errors or output), self.refresh_error)))
-            self.module.fail_json(msg=f"{' '.join(command)} failed with code {code}:\n{said}")
+        code, output, errors = self._run_unlocked(command, optional)
+        if not code:
+            return ""
+        said = "\n".join(filter(None, (_last_lines(errors or output), self.refresh_error)))
+        error = f"{' '.join(command)} failed with code {code}:\n{said}"
+        if not optional:
+            self.module.fail_json(msg=error)
+        return error
 
-    def _run_unlocked(self, command):
+    def _run_unlocked(self, command, optional):
         """Run a command again while another program holds one of apt's locks. apt itself waits only for dpkg's."""
         deadline = time.monotonic() + LOCK_SECONDS
         while True:
             code, output, errors = self._run(command)
-            if not code or _LOCKED not in errors:
+            is_late = time.monotonic() >= deadline
+            if not code or _LOCKED not in errors or (is_late and optional):
                 return code, output, errors
-            if time.monotonic() >= deadline:
+            if is_late:
                 self.module.fail_json(
                     msg=f"Another program has held a lock of apt for {LOCK_SECONDS} s. On a new host this is usually "
                     f"cloud-init or apt-daily. Run the playbook again when it has ended.\n{_last_lines(errors)}"

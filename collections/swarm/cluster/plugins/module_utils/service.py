@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import rollout
+from ansible_collections.swarm.cluster.plugins.module_utils import rollout, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError, Unreachable, by_name
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL, Logins, registry_of
@@ -119,6 +119,14 @@ class Services:
                 return None
             raise
         return next((service for service in found if service["Spec"]["Name"] == name), None)
+
+    def with_default_label(self, params, current):
+        """Add the label for managed volumes if the cluster's default would keep it, so that it is no difference."""
+        label, given = (read(current, "Labels") or {}).get(volumes.LABEL), params["labels"]
+        if label != volumes.MANAGED or given is None or volumes.LABEL in given:
+            return params
+        default = (read(self.client.get("/swarm"), "Spec.Labels") or {}).get(volumes.LABEL)
+        return {**params, "labels": {**given, volumes.LABEL: label}} if default == volumes.MANAGED else params
 
     def client_for(self, image):
         """Return a client that sends the credentials for the image's registry, if there are any."""

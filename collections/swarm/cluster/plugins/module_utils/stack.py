@@ -13,7 +13,13 @@ import base64
 import time
 
 from ansible_collections.swarm.cluster.plugins.module_utils import networks
-from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted, users_of
+from ansible_collections.swarm.cluster.plugins.module_utils.blobs import (
+    BACKUP_PASSWORD,
+    SECRET_LABELS,
+    Blobs,
+    Wanted,
+    users_of,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
@@ -36,6 +42,10 @@ def full_params(service, given, names):
             {**{key: value for key, value in entry.items() if key != "key"}, "name": names[kind][entry["key"]]}
             for entry in given.get(kind) or []
         ]
+    labels = params["labels"] = dict(given.get("labels") or {})
+    for label in set(SECRET_LABELS) & set(labels):
+        keys = [key.strip() for key in labels[label].split(",")]
+        labels[label] = ",".join(names["secrets"].get(key, key) for key in keys)
     try:
         return defaults(FIELDS, params)
     except ValueError as error:
@@ -120,7 +130,13 @@ class Stack(Declaration):
         params = self.services.resolved(name, full_params(name, given, names))
         service = self.services.find(name)
         current = service["Spec"] if service else None
-        change = service_plan(name, params, current, whole=True)
+        change = service_plan(name, self.services.with_default_label(params, current), current, whole=True)
+        old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, change.wanted))
+        if old and new and old != new:
+            self.warnings.append(
+                f"service {name} gets another backup password, which opens its existing backups only after "
+                f"`restic key add`. Keep the old password."
+            )
         self._pin(name, change, current, params)
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})
@@ -176,11 +192,7 @@ class Stack(Declaration):
             for item in self._mine(f"/{kind}s"):
                 if not condition(kind, item):
                     continue
-                users = (
-                    networks.users_of(item["Id"], services)
-                    if kind == "network"
-                    else users_of(kind, item["ID"], services)
-                )
+                users = networks.users_of(item["Id"], services) if kind == "network" else users_of(kind, item, services)
                 if users and tolerant:
                     self.warnings.append(f"{kind} {self._name(item)} was kept: it is in use by {', '.join(users)}")
                     continue

@@ -9,28 +9,32 @@ cluster, so the next run continues an interrupted one.
 
 from __future__ import annotations
 
+import contextlib
 import graphlib
 import time
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import networks
+from ansible_collections.swarm.cluster.plugins.module_utils import networks, stack_volumes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils import stack_progress as progress
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import users_of
-from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Plan, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL, route_list
 from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, PLATFORMS, platforms_of
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name, mode_of
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, Stack
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import Builder, BuiltImages
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import Status, Watch
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_reports import addresses_of, failure_of
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_reports import addresses_of, failure_of, urls_of
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import ON_HOST
 
 Json = dict[str, Any]
 Observer = Callable[[dict[str, Status]], None]
 """Gets the status of all services, by their names in the file, several times a second."""
 POLL = 0.15
-_ON_HOST = "node.hostname=="
+SETTLE_SECONDS = 20
+"""How long a deployment waits for the owners of volumes, and for certificates."""
 
 
 class Deployment(Stack):
@@ -41,14 +45,18 @@ class Deployment(Stack):
         self.desired: Json = self.params["desired"]
         self.images = BuiltImages(self.client, self.name, self.desired["builds"])
         self.addresses: list[Json] = []
+        self.urls: list[Json] = []
         self.versioned = True
         self._order = list(graphlib.TopologicalSorter(self._steps("after")).static_order())
         self._hosts: dict[str, str] = {}
+        self._volume_labels: dict[str, str] = {}
+        self._adoptions: dict[str, str] = {}
+        self._volumes: set[str] = set()
         self._due: set[str] = set()
 
     def result(self) -> Json:
-        """Return the task counts and the addresses."""
-        return {**super().result(), "addresses": self.addresses}
+        """Return the task counts, the addresses and the URLs."""
+        return {**super().result(), "addresses": self.addresses, "urls": self.urls}
 
     def plan(self, externals_exist: bool = True) -> None:
         """Record what `apply` would change, and change nothing. Raises ClientError if it cannot work."""
@@ -57,7 +65,7 @@ class Deployment(Stack):
         self._check_modes(existing)
         if externals_exist:
             self._check_externals()
-        self._choose_hosts(existing)
+        self._choose_hosts(existing, self._choose_volumes(existing))
         self.images.look_up(_image_ids(list(existing.values()), "Spec"))
         self._note_builds()
         names = self._objects()
@@ -74,9 +82,13 @@ class Deployment(Stack):
         has_built = bool(self.images.missing())
         self.images.build(builder, pull)
         names = self._objects() if planned else {}
+        if planned:
+            self._adopt()
         self._roll_out(names, observer)
         if planned:
             self._tidy(names)
+        self._check_volumes()
+        self._read_urls()
         if has_built and self.params["wait"]:
             services = self._mine("/services")
             self.images.remove_old(_image_ids(services, "Spec") | _image_ids(services, "PreviousSpec"))
@@ -113,21 +125,46 @@ class Deployment(Stack):
                         f"with `{command or f'docker {kind} create {name} FILE'}`."
                     )
 
-    def _choose_hosts(self, existing: Json) -> None:
-        """Choose a host for each service with local data: where it is, else where the others are, else this one."""
-        staying = [short for short, stays in self._steps("stays").items() if stays]
+    def _choose_volumes(self, existing: Json) -> dict[str, str]:
+        """Choose which volumes are managed. Returns the services that need a fixed host, with their volumes' owners."""
+        users = [
+            stack_volumes.User.of(short, self._full(short), self.desired["services"][short], step)
+            for short, step in self.desired["steps"].items()
+        ]
+        owners = self._owners() if any(user.volumes for user in users) else {}
+        decision = stack_volumes.decide(users, owners)
+        self.warnings += decision.warnings
+        self._volume_labels = decision.labels
+        managed = [it for it in users if it.name in decision.labels or it.label in (volumes.MANAGED, volumes.SHARED)]
+        specs = {it.name: existing[self._full(it.name)]["Spec"] for it in users if self._full(it.name) in existing}
+        self._adoptions = stack_volumes.adoptions(managed, specs, owners or {})
+        self._volumes = {name for user in managed for name in user.names}
+        return decision.pinned
+
+    def _choose_hosts(self, existing: Json, staying: dict[str, str]) -> None:
+        """Choose each fixed host: where the service's data are, else where the others are, else this one."""
         known = {
-            short: self._host_of(existing[self._full(short)]) for short in staying if self._full(short) in existing
+            short: owner or self._host_of(existing[self._full(short)])
+            for short, owner in staying.items()
+            if owner or self._full(short) in existing
         }
         home = next(filter(None, known.values()), "")
         if staying and not home:
             home = self._own_host()
         self._hosts = {short: known.get(short) or home for short in staying}
 
+    def _owners(self) -> dict[str, str] | None:
+        """The host of each managed volume; None if the cluster's feature level has none."""
+        if self.ask("/swarm") is None:
+            return {}
+        if volumes.is_available(self.client):
+            return {volume["Name"]: volume["Hostname"] for volume in volumes.managed_volumes(self.client)}
+        self.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
+        return None
+
     def _host_of(self, service: Json) -> str:
-        for constraint in read(service, "Spec.TaskTemplate.Placement.Constraints") or []:
-            if constraint.replace(" ", "").startswith(_ON_HOST):
-                return str(constraint.partition("==")[2].strip())
+        if host := stack_volumes.former_host(service["Spec"]):
+            return host
         tasks = [task for task in self._tasks([service], current=False) if task.get("NodeID")]
         tasks.sort(key=lambda task: (task["Status"]["State"] == "running", task["Version"]["Index"]))
         hosts = {node["ID"]: read(node, "Description.Hostname") for node in self.client.get("/nodes")}
@@ -150,8 +187,10 @@ class Deployment(Stack):
 
     def _declare(self, short: str, names: Json) -> None:
         given = self.desired["services"][short]
+        if short in self._volume_labels:
+            given = {**given, "labels": {**given["labels"], volumes.LABEL: self._volume_labels[short]}}
         if self._hosts.get(short):
-            given = {**given, "placement": {**given["placement"], "constraints": [_ON_HOST + self._hosts[short]]}}
+            given = {**given, "placement": {**given["placement"], "constraints": [ON_HOST + self._hosts[short]]}}
         self.retry(lambda: self._service(self._full(short), given, names))
 
     def _pin(self, name: str, change: Plan, current: Json | None, params: Json) -> None:
@@ -196,7 +235,7 @@ class Deployment(Stack):
         services = self.ask("/services", [])
         for kind in KINDS:
             for item in self._mine(f"/{kind}s"):
-                if self._name(item) not in names[f"{kind}s"].values() and not users_of(kind, item["ID"], services):
+                if self._name(item) not in names[f"{kind}s"].values() and not users_of(kind, item, services):
                     self._remove(kind, item)
         wanted = {entry["name"] for entry in self.desired["networks"].values()}
         for item in self._mine("/networks") if self.params["prune"] else ():
@@ -241,6 +280,34 @@ class Deployment(Stack):
             {"name": self._full(short), "running": status.running, "desired": status.desired}
             for short, status in statuses.items()
         ]
+
+    def _adopt(self) -> None:
+        for name, host in self._adoptions.items():
+            # If that host is down or lacks the volume, the cluster searches for it, and says what it found.
+            with contextlib.suppress(ApiError):
+                self.client.post(f"{volumes.PATH}/{name}/adopt", {"Node": host})
+
+    def _check_volumes(self) -> None:
+        """Warn about volumes that need attention. A task that was already running does not show that."""
+        deadline = time.monotonic() + SETTLE_SECONDS
+        while self._volumes and self.params["wait"]:
+            found = [volume for volume in volumes.managed_volumes(self.client) if volume["Name"] in self._volumes]
+            if time.monotonic() >= deadline or all(volume["State"] != "searching" for volume in found):
+                self.warnings += [volume["Problem"] for volume in found if volume.get("Problem")]
+                return
+            time.sleep(POLL)
+
+    def _read_urls(self) -> None:
+        """Give new routes a moment to get their certificates, and warn about those that do not work."""
+        routed = {self._full(short) for short, it in self.desired["services"].items() if HOST_LABEL in it["labels"]}
+        deadline = time.monotonic() + (SETTLE_SECONDS if self.params["wait"] else 0)
+        while routed:
+            self.urls = urls_of(route_list(self.client)["Routes"], routed)
+            if time.monotonic() >= deadline or all(entry["state"] != "pending" for entry in self.urls):
+                break
+            time.sleep(POLL)
+        if self.params["wait"]:
+            self.warnings += [f"{entry['url']}: {text}" for entry in self.urls for text in entry["problems"]]
 
     def _awaited(self, short: str, statuses: dict[str, Status]) -> list[str]:
         """Return the direct and indirect dependencies that are not up."""

@@ -39,6 +39,20 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
     return found
 
 
+def urls_of(routes: list[Json], services: set[str]) -> list[Json]:
+    """Return one entry for each route of these services."""
+    return [
+        {
+            "service": route["ServiceName"],
+            "url": f"https://{route['Host']}{route['Path'] or '/'}",
+            "state": route["State"],
+            "problems": [*route["Problems"], *route["Warnings"]],
+        }
+        for route in routes
+        if route["ServiceName"] in services
+    ]
+
+
 def failure_of(client: Client, service: Json, earlier: frozenset[str]) -> list[str]:
     """Return the error and the last log lines of the task that best explains a service's failure."""
     tasks = client.get("/tasks", filters={"service": {service["ID"]: True}})

@@ -27,7 +27,12 @@ ENGINES = ("20.10", "26.1", "28.5")
 
 DISTRIBUTIONS = (
     Distribution("Debian 12", "3.11", "`docker.io` 20.10", "before each release, in containers"),
-    Distribution("Debian 13", "3.13", "`docker.io` 26.1", "on every change, in containers, with engine 28.5"),
+    Distribution(
+        "Debian 13",
+        "3.13",
+        "`docker.io` 26.1",
+        "in containers: engine 28.5 on every change, 26.1 by `make engines`",
+    ),
     Distribution("Ubuntu 24.04", "3.12", "`docker.io`", "no"),
     Distribution("RHEL 9 and derivatives", "3.9, too old: install `python3.12`", "Docker's repository", "no"),
 )

@@ -30,7 +30,7 @@ options:
   state:
     description:
       - Whether the agent should be installed. V(absent) stops the agent and removes its versions, unit, settings and
-        commands. The host should leave its cluster first.
+        commands, and the router. The host should leave its cluster first.
     type: str
     choices: [present, absent]
     default: present
@@ -69,6 +69,20 @@ options:
       - Content of the systemd unit that serves the cluster's web page. If empty, the host does not serve the page.
     type: str
     default: ""
+    version_added: 0.5.0
+  router_unit:
+    description:
+      - Content of the systemd unit of the HTTP router. The module installs HAProxy if it is missing, and leaves
+        C(haproxy.service) alone. The router serves once M(swarm.cluster.swarm_node) has set the option C(router).
+      - If empty, the router is removed. If omitted, it stays as it is. An upgrade of the agent does not restart it.
+    type: str
+    version_added: 0.5.0
+  router_firewall:
+    description:
+      - Whether to open the router's ports 80 and 443 in ufw and in firewalld's default zone. A port that has a rule is
+        left alone. The module removes its rules with the router.
+    type: bool
+    default: true
     version_added: 0.5.0
   home:
     description:
@@ -118,6 +132,22 @@ options:
     description:
       - The engine's data root. The agent may write there, even if O(unit) has a sandbox that hides the directory.
     type: path
+    version_added: 0.5.0
+  backup_folders:
+    description:
+      - Folders in which the agent may write backups of volumes. A folder that does not exist is left out.
+    type: list
+    elements: path
+    default: []
+    version_added: 0.5.0
+  tools:
+    description:
+      - Programs for moving and backing up volumes, to install if they are missing. If the host cannot get one, the
+        module warns and continues. O(state=absent) does not remove them.
+    type: list
+    elements: str
+    choices: [rsync, restic, ssh]
+    default: []
     version_added: 0.5.0
 seealso:
   - module: swarm.cluster.swarm_engine
@@ -172,7 +202,14 @@ import shutil
 from typing import NamedTuple
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import agent_units, autolock, contexts, feature_level
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    agent_units,
+    autolock,
+    contexts,
+    data_tools,
+    feature_level,
+    router_host,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.agent_units import SERVICE, AgentUnits
 from ansible_collections.swarm.cluster.plugins.module_utils.agenthome import Home, toml
 from ansible_collections.swarm.cluster.plugins.module_utils.client import SOCKET, Client, ClientError
@@ -266,7 +303,7 @@ def setting(module, name, default):
 def remove(module, home, units):
     """Uninstall the agent completely. Returns the actions, which check mode only plans."""
     page = PageUnit(module, "")
-    actions, state = page.plan(False), units.service.state()
+    actions, state = [*router_host.absent(module, agent_stays=False), *page.plan(False)], units.service.state()
     # The socket goes first, or a client could start the agent again.
     stopping = [unit for unit in (units.socket, units.service) if unit.state()["exists"]]
     actions += [f"stopped {unit.name}" for unit in stopping if unit.state()["active"]]
@@ -308,6 +345,9 @@ class Installation:
         self.config = TextFile(params["config"], settings, 0o600)
         own = [setting(module, name, "") for name in ("state_dir", "run_dir") if name in params["settings"]]
         writable = [folder for folder in (*own, params["engine_root"]) if folder]
+        if params["engine_root"] and os.path.islink(volumes := os.path.join(params["engine_root"], "volumes")):
+            writable.append(volumes)
+        writable += filter(os.path.isdir, params["backup_folders"])
         texts = agent_units.files(
             params["unit"], home.path, socket, setting(module, "socket_group", "docker"), writable
         )
@@ -400,10 +440,10 @@ class Installation:
 
 
 def install(module, job):
-    """Carry out an Installation and exit. Everything that can refuse comes before the first change to the agent."""
+    """Carry out an Installation and return its result. All that can refuse comes before any change to the agent."""
     params, result = module.params, job.result()
     if not result["changed"]:
-        module.exit_json(**result)
+        return result
     if not job.found.installed and not params["remote_archive"] and not module.check_mode:
         # Nothing has changed yet. The action plugin copies the archive and calls again.
         module.exit_json(**{**result, "changed": False, "needs_archive": True})
@@ -417,17 +457,26 @@ def install(module, job):
     if job.plan.restart and job.home.has(job.version):
         job.check_version()
     if module.check_mode:
-        module.exit_json(**result)
+        return result
     # A locked manager is no part of the quorum, and the others may need it for their own restarts.
     if params["defer_restart"] and before != INACTIVE and before[0] != "locked":
-        module.exit_json(**{**result, "changed": False, "actions": [], "diff": [], "deferred": True})
+        return {**result, "actions": [], "diff": [], "deferred": True}
     try:
         job.apply(result["actions"], key)
     except autolock.UnlockError as error:
         module.fail_json(msg=str(error))
     wait_for_return(module, job.client, before)
     job.home.prune(params["keep"])
-    module.exit_json(**result)
+    return result
+
+
+def companions(module):
+    """Install the programs that work beside the agent. They need no restart of it. Returns the actions."""
+    params = module.params
+    actions = data_tools.ensure(module, params["tools"])
+    if params["router_unit"]:
+        return actions + router_host.present(module, params["router_unit"], params["router_firewall"])
+    return actions + ([] if params["router_unit"] is None else router_host.absent(module, agent_stays=True))
 
 
 def main():
@@ -441,6 +490,8 @@ def main():
             "settings": {"type": "dict", "default": {}},
             "unit": {"type": "str"},
             "page_unit": {"type": "str", "default": ""},
+            "router_unit": {"type": "str"},
+            "router_firewall": {"type": "bool", "default": True},
             "home": {"type": "path", "default": "/opt/swarm-agent"},
             "config": {"type": "path", "default": "/etc/swarm-agent/agent.toml"},
             "context": {"type": "str", "default": ""},
@@ -449,6 +500,8 @@ def main():
             "wait_timeout": {"type": "int", "default": 120},
             "unlock_key": {"type": "str", "no_log": True},
             "engine_root": {"type": "path"},
+            "backup_folders": {"type": "list", "elements": "path", "default": []},
+            "tools": {"type": "list", "elements": "str", "choices": list(data_tools.TOOLS), "default": []},
         },
         required_if=[("state", "present", ("archive", "unit"))],
         supports_check_mode=True,
@@ -467,7 +520,9 @@ def main():
         settings = toml(module.params["settings"])
     except ValueError as error:
         module.fail_json(msg=str(error))
-    install(module, Installation(module, home, units, version, settings))
+    result = install(module, Installation(module, home, units, version, settings))
+    actions = [*result["actions"], *companions(module)]
+    module.exit_json(**{**result, "actions": actions, "changed": bool(actions)})
 
 
 if __name__ == "__main__":

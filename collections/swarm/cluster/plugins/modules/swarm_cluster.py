@@ -170,9 +170,73 @@ options:
     type: str
   labels:
     description:
-      - Cluster labels. Replaces the existing labels, except for limits that you do not list (C(swarm.limits.NAME)).
-        C(swarmctl limits NAME default) removes such a label.
+      - Cluster labels. Replaces the existing labels, except for settings that you do not list (C(swarm.limits.NAME),
+        C(swarm.http.NAME), C(swarm.volumes)). C(swarmctl limits NAME default) removes a limit.
     type: dict
+  acme_directory:
+    description:
+      - URL of the ACME directory that signs the routers' certificates. Empty means Let's Encrypt.
+    type: str
+    version_added: 0.5.0
+  acme_ca:
+    description:
+      - Root certificates (PEM) that verify the server of O(acme_directory). Empty means the public roots.
+    type: str
+    version_added: 0.5.0
+  acme_contact:
+    description:
+      - Mail addresses for the ACME account.
+    type: list
+    elements: str
+    version_added: 0.5.0
+  acme_eab_id:
+    description:
+      - Key ID for a CA that requires external account binding. Empty means none.
+    type: str
+    version_added: 0.5.0
+  acme_eab_key:
+    description:
+      - The key of O(acme_eab_id), in base64url. It is stored as the secret C(acme_eab_key_vN). Empty means none.
+    type: str
+    version_added: 0.5.0
+  check_names:
+    description:
+      - Whether the leader checks that a name reaches the routers before it orders a certificate. A new cluster does.
+        Turn it off if the leader cannot reach the cluster's public addresses.
+    type: bool
+    version_added: 0.5.0
+  local_ca:
+    description:
+      - Whether the local CA signs names in reserved domains such as C(.test) and C(.internal), as in a new cluster.
+        Otherwise O(acme_directory) signs them too.
+    type: bool
+    version_added: 0.5.0
+  trusted_proxies:
+    description:
+      - Addresses or networks of load balancers in front of the routers. Their C(X-Forwarded-For) headers are kept.
+    type: list
+    elements: str
+    version_added: 0.5.0
+  proxy_protocol:
+    description:
+      - Whether the O(trusted_proxies) pass TCP connections on and name the client with the PROXY protocol.
+    type: bool
+    version_added: 0.5.0
+  access_log:
+    description:
+      - Whether the routers log each request to the journal of C(swarm-router.service).
+    type: bool
+    version_added: 0.5.0
+  managed_volumes:
+    description:
+      - Whether new services get the label C(swarm.volumes=managed) if they have one replica or a volume for each slot.
+    type: bool
+    version_added: 0.5.0
+  keep_moved_volumes:
+    description:
+      - How long the source of a move keeps its copy of the volume, such as V(48h). Empty means seven days.
+    type: str
+    version_added: 0.5.0
   wait_timeout:
     description:
       - Seconds to wait for the host to enter or leave the cluster, and for a root rotation to complete.
@@ -188,6 +252,12 @@ EXAMPLES = r"""
   swarm.cluster.swarm_cluster:
     advertise_addr: 10.77.0.11
     task_history_limit: 5
+
+- name: Configure HTTPS and volumes
+  swarm.cluster.swarm_cluster:
+    acme_contact: [ops@example.com]
+    trusted_proxies: [10.77.0.0/28]
+    managed_volumes: true
 
 - name: Join the cluster
   swarm.cluster.swarm_cluster:
@@ -230,12 +300,16 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import label_settings
+from ansible_collections.swarm.cluster.plugins.module_utils.blobs import Blobs, Wanted
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import MEMBERSHIP_SPEC, LocalNode
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan, read
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
 from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, format_duration, texts
+
+EAB_KEY = "acme_eab_key"
 
 
 def external_cas(wanted):
@@ -261,10 +335,10 @@ def same_cas(found):
 
 
 def with_limits(params, spec):
-    """Add the cluster's limits to the declared labels. `swarmctl limits` stores them as labels."""
+    """Add the cluster's limits and other settings to the declared labels. `swarmctl` stores them as labels."""
     if params["labels"] is None:
         return params
-    limits = {key: text for key, text in (spec.get("Labels") or {}).items() if key.startswith("swarm.limits.")}
+    limits = {key: text for key, text in (spec.get("Labels") or {}).items() if label_settings.is_setting(key)}
     return {**params, "labels": {**limits, **params["labels"]}}
 
 
@@ -305,6 +379,8 @@ class Cluster(LocalNode):
             if not self.check:
                 self.client.post("/swarm/init", self._init_request(settings.wanted))
                 self.wait_for("active")
+                if any(self.params[name] is not None for name in (*label_settings.SETTINGS, "acme_eab_key")):
+                    self._update(rotate=False)
             return
         self.check_cluster(swarm)
         if not swarm.get("ControlAvailable"):
@@ -313,7 +389,7 @@ class Cluster(LocalNode):
                 "(swarm_node, role manager), or leave the cluster first"
             )
         self._warn_about_fixed_settings(swarm.get("Cluster") or {})
-        self.retry(self._keep)
+        self._update(rotate=self.params["rotate_root"])
         if self.params["rotate_root"] and not self.check:
             self._wait_for_root()
 
@@ -334,13 +410,24 @@ class Cluster(LocalNode):
             "local_state": self.state(swarm),
         }
 
-    def _keep(self):
+    def _update(self, rotate):
+        key = secret = self.params["acme_eab_key"]
+        if key:
+            secret = Blobs(self, "secret").present(Wanted(EAB_KEY, key.strip().encode(), versioned=True))
+        self.retry(lambda: self._keep(rotate, secret))
+        if key:
+            Blobs(self, "secret").prune(EAB_KEY, keep=0)
+
+    def _keep(self, rotate, eab_secret):
         """Make one attempt to update the settings and the root certificate."""
         cluster = self.client.get("/swarm")
         settings = plan(SETTINGS, with_limits(self.params, cluster["Spec"]), cluster["Spec"])
+        if label_settings.apply(settings, self.params, eab_secret) and not self.check:
+            self.wait_for_level()
         if settings.changed:
             self.note(f"set {', '.join(sorted(settings.after))}", settings.before, settings.after)
-        if self.params["rotate_root"] and not self._has_root(cluster):
+        rotates = rotate and not self._has_root(cluster)
+        if rotates:
             self.note("rotated the root certificate", {"root": "the current one"}, {"root": "a new one"})
             ca = settings.wanted.setdefault("CAConfig", {})
             if self.params["signing_ca_cert"]:
@@ -349,7 +436,7 @@ class Cluster(LocalNode):
                 )
             else:
                 ca["ForceRotate"] = ca.get("ForceRotate", 0) + 1
-        if self.actions and not self.check:
+        if (settings.changed or rotates) and not self.check:
             self.client.post("/swarm/update", settings.wanted, version=cluster["Version"]["Index"])
 
     def _warn_about_fixed_settings(self, cluster):
@@ -431,6 +518,8 @@ def main():
             "autolock": {"type": "bool"},
             "unlock_key": {"type": "str", "no_log": True},
             "labels": {"type": "dict"},
+            **label_settings.SPEC,
+            "acme_eab_key": {"type": "str", "no_log": True},
             "wait_timeout": {"type": "int", "default": 60},
         },
         required_by={"signing_ca_key": "signing_ca_cert"},

@@ -46,6 +46,12 @@ options:
       - Whether the host becomes a manager, which needs port 2377.
     type: bool
     default: false
+  router:
+    description:
+      - Whether the host becomes an HTTP router, which needs HAProxy and the ports 80 and 443.
+    type: bool
+    default: false
+    version_added: 0.5.0
   engine_options:
     description:
       - The C(daemon.json) options that will be passed to M(swarm.cluster.swarm_engine).
@@ -104,8 +110,10 @@ ansible_facts:
               fix: "stop nginx, or give it another port: ss -lnp sport = :7946"
 """
 
+import os
+
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, hostfacts, preflight
+from ansible_collections.swarm.cluster.plugins.module_utils import engineconfig, hostfacts, preflight, router_host
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 
 ENGINE_CONFIG = "/etc/docker/daemon.json"
@@ -121,6 +129,7 @@ def main():
             "data_path_address": {"type": "str", "default": ""},
             "alone": {"type": "bool", "default": False},
             "manager": {"type": "bool", "default": False},
+            "router": {"type": "bool", "default": False},
             "engine_options": {"type": "dict", "default": {}},
             "controller_time": {"type": "float", "default": 0},
         },
@@ -148,6 +157,9 @@ def main():
         options = {}
     facts["manager"], facts["uses"] = module.params["manager"], hostfacts.uses(options.get("dns"))
     facts["findings"] = preflight.host_findings(facts, ports) + ([wrong] if wrong else [])
+    facts["has_router"] = os.path.exists(router_host.UNIT_FILE)
+    if module.params["router"]:
+        facts["findings"] += router_host.findings(router_host.gather(module))
     for warning in preflight.software_warnings(facts):
         module.warn(f"{facts['hostname']}: {warning}")
     module.exit_json(changed=False, ansible_facts={"swarm_host": facts})

@@ -102,6 +102,14 @@ nodes:
       message: ""
       agent: 0.5.0
       feature_level: 3
+routers:
+  description: The HTTP routers. C(state) is V(ready), V(updating), V(failing) or V(down). Empty on a worker.
+  type: list
+  elements: dict
+  returned: always
+  version_added: 0.5.0
+  sample:
+    - {id: 8q2s1c4k0w8m3v7t5x9z2b4n6, hostname: host1, state: ready, version: 3.0.11, error: ""}
 services:
   description: The services, sorted by name.
   type: list
@@ -125,6 +133,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     Unreachable,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import is_clone, node_summary, service_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import routers_of
 
 OUTSIDE = {
     "local_state": "absent",
@@ -135,6 +144,7 @@ OUTSIDE = {
     "cluster_id": "",
     "node_ids": [],
     "nodes": [],
+    "routers": [],
 }
 
 
@@ -142,7 +152,8 @@ def gather(client, services):
     """Read the node's state and, on a manager, the cluster's state."""
     info = client.get("/info").get("Swarm") or {}
     manager = bool(info.get("ControlAvailable"))
-    nodes = [node_summary(node) for node in client.get("/nodes")] if manager else []
+    listed = client.get("/nodes") if manager else []
+    nodes = [node_summary(node) for node in listed]
     result = {
         "local_state": info.get("LocalNodeState") or "inactive",
         "clone": is_clone(info),
@@ -152,6 +163,7 @@ def gather(client, services):
         "cluster_id": (info.get("Cluster") or {}).get("ID", ""),
         "node_ids": [node["id"] for node in nodes],
         "nodes": sorted(nodes, key=lambda node: (node["hostname"], node["id"])),
+        "routers": routers_of(client, listed),
     }
     if services:
         found = [service_summary(service) for service in client.get("/services", status=True)] if manager else []

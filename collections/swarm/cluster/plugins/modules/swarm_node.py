@@ -43,16 +43,23 @@ options:
   availability:
     description:
       - V(active) accepts new tasks. V(pause) keeps existing tasks but accepts no new ones. V(drain) moves tasks to
-        other nodes.
+        other nodes, with their managed volumes. The module warns about the data that a drain leaves behind.
     type: str
     choices: [active, pause, drain]
+  router:
+    description:
+      - Whether the node is an HTTP router, which gets all routes and their private keys. This sets the node label
+        C(swarm.http.router). The host needs the router's unit, which C(site.yml) installs.
+    type: bool
+    version_added: 0.5.0
   labels:
     description:
       - Node labels. Values must be strings, so quote numbers and booleans.
     type: dict
   labels_state:
     description:
-      - V(merge) adds O(labels) to the existing labels. V(replace) also removes all other labels.
+      - V(merge) adds O(labels) to the existing labels. V(replace) also removes all other labels, except
+        C(swarm.http.router).
     type: str
     choices: [merge, replace]
     default: merge
@@ -95,9 +102,18 @@ options:
       - With O(state=left), leave even if the host is the last manager. This destroys the cluster.
     type: bool
     default: false
+  abandon_volumes:
+    description:
+      - With O(state=absent) or O(state=left), consent to removing a node that owns managed volumes. Their data stay on
+        its disk, and their tasks wait until you recover them. O(force) does not give this consent.
+      - A worker cannot see who owns volumes, so O(state=left) checks only on a manager.
+    type: bool
+    default: false
+    version_added: 0.5.0
   wait:
     description:
-      - Whether to wait until a drained node has no running tasks, and until a role change takes effect.
+      - Whether to wait until a drained node has no running tasks and its volumes have moved, until a role change takes
+        effect, and until a router serves.
     type: bool
     default: true
   wait_timeout:
@@ -160,7 +176,8 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ApiError, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
@@ -169,6 +186,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.local_node import (
     removal_problem,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option, plan
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import ROUTER_LABEL, router_problem, routers_of
 from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 
 OPTIONS = (
@@ -181,10 +199,15 @@ RUNNING = ("assigned", "accepted", "preparing", "ready", "starting", "running")
 
 def wanted_labels(params, current):
     """Return all desired labels of the node, or None if no label option is given."""
-    if params["labels"] is None and params["labels_to_remove"] is None:
+    router, given = params.get("router"), texts(params["labels"])
+    has_labels = params["labels"] is not None or params["labels_to_remove"] is not None
+    if not has_labels and router is None:
         return None
-    kept = {} if params["labels_state"] == "replace" else dict(current)
-    kept.update(texts(params["labels"]))
+    if router is not None and ROUTER_LABEL in given:
+        raise ClientError(f"remove the label {ROUTER_LABEL}: the option router (the variable swarm_router) sets it")
+    replaces = has_labels and params["labels_state"] == "replace"
+    kept = {key: value for key, value in current.items() if (router is None if key == ROUTER_LABEL else not replaces)}
+    kept.update({**given, ROUTER_LABEL: "true"} if router else given)
     return {key: value for key, value in kept.items() if key not in (params["labels_to_remove"] or [])}
 
 
@@ -216,6 +239,7 @@ class NodeState(LocalNode):
         if self.params["wait"] and not self.check:
             self._wait_for_role(self.params["role"])
             self._wait_for_drain()
+            self._wait_for_router()
 
     def absent(self):
         """Remove the node's record."""
@@ -223,11 +247,20 @@ class NodeState(LocalNode):
         node = self.find()
         if node is None:
             return
+        owned = self._abandoned(node)
         if node["Spec"].get("Role") == "manager":
             self.retry(lambda: self._demote(self.find()))
         self.note(f"removed {self.name}", {"node": node_summary(node)}, {"node": None})
-        if not self.check:
+        if self.check:
+            return
+        if owned:
+            self.retry(lambda: self._set_consent(True))
+        try:
             self.client.delete(f"/nodes/{node['ID']}", force=1 if self.params["force"] else None)
+        except ApiError:
+            if owned:  # the consent was for this removal only
+                self.retry(lambda: self._set_consent(False))
+            raise
 
     def joined(self):
         """Join this host to the cluster."""
@@ -243,6 +276,7 @@ class NodeState(LocalNode):
             self.check_cluster(swarm)
             self.name = swarm["NodeID"]
             if not (self.params["force"] and len(self._managers()) == 1):
+                self._abandoned(self.find())
                 self.retry(lambda: self._demote(self.find()))
         if not self.check and self.actions:
             self.wait_until(lambda: (not self.swarm().get("ControlAvailable"), "a manager"), "this host is not demoted")
@@ -260,6 +294,26 @@ class NodeState(LocalNode):
     def _managers(self):
         return [node for node in self.client.get("/nodes") if node["Spec"].get("Role") == "manager"]
 
+    def _abandoned(self, node):
+        """Return the names of the volumes that the node owns. Raises ClientError if it owns some without consent."""
+        names = ", ".join(volume["Name"] for volume in volumes.owned_by(self.client, node["ID"]))
+        host = node_summary(node)["hostname"] or self.name
+        if names and not self.params["abandon_volumes"]:
+            raise ClientError(
+                f"node {host} owns the volumes {names}, so it stays in the cluster. Move them with `swarmctl volume "
+                f"move`, or restore them elsewhere with `swarmctl volume recover`. To remove the node with their "
+                f"data, set abandon_volumes: true."
+            )
+        if names:
+            self.warnings.append(f"the volumes {names} stay on {host}; their tasks wait until you recover them")
+        return names
+
+    def _set_consent(self, given):
+        node = self.find()
+        labels = {key: value for key, value in (node["Spec"].get("Labels") or {}).items() if key != volumes.LABEL}
+        spec = dict(node["Spec"], Labels={**labels, **({volumes.LABEL: volumes.ABANDON} if given else {})})
+        self.client.post(f"/nodes/{node['ID']}/update", spec, version=node["Version"]["Index"])
+
     def _declare(self):
         node = self.find()
         if node is None and not self.check:
@@ -269,9 +323,13 @@ class NodeState(LocalNode):
         change = plan(OPTIONS, params, spec)
         if node and change.after.get("role") == "worker":
             self._guard(node)
+        if node and self.params["availability"] == "drain":
+            self.warnings += volumes.left_behind(self.client, node["ID"])
         for key, value in change.after.items():
             self.note(f"set {key} of {self.name} to {value}", {key: change.before[key]}, {key: value})
         if change.changed and not self.check:
+            if self.params["router"]:
+                self.wait_for_level()
             self.client.post(f"/nodes/{node['ID']}/update", change.wanted, version=node["Version"]["Index"])
 
     def _guard(self, node):
@@ -310,11 +368,25 @@ class NodeState(LocalNode):
         def ask():
             tasks = self.client.get("/tasks", filters={"node": {node["ID"]: True}})
             services = {item["ID"]: item["Spec"]["Name"] for item in self.client.get("/services")}
-            left = left_running(tasks, services)
-            return not left, left
+            left, owned = left_running(tasks, services), volumes.owned_by(self.client, node["ID"])
+            return not left and not any(map(volumes.is_leaving, owned)), [*left, *map(volumes.volume_status, owned)]
 
         if (node.get("Status") or {}).get("State") != "down":
             self.wait_until(ask, f"{self.name} is not drained")
+        self.warnings += [
+            f"data stay on {volume['Hostname']}: {volumes.volume_status(volume)}"
+            for volume in volumes.owned_by(self.client, node["ID"])
+        ]
+
+    def _wait_for_router(self):
+        def ask():
+            node = self.find()
+            found = [router for router in routers_of(self.client, [node]) if router["id"] == node["ID"]]
+            problem = router_problem(found[0]) if found else "the managers do not list it"
+            return not problem, problem
+
+        if self.params["router"]:
+            self.wait_until(ask, f"the router on {self.name} does not serve")
 
 
 def main():
@@ -330,6 +402,8 @@ def main():
             "labels_state": {"type": "str", "choices": ["merge", "replace"], "default": "merge"},
             "labels_to_remove": {"type": "list", "elements": "str"},
             "tokens": {"type": "dict", "no_log": True},
+            "router": {"type": "bool"},
+            "abandon_volumes": {"type": "bool", "default": False},
             "force": {"type": "bool", "default": False},
             "wait": {"type": "bool", "default": True},
             "wait_timeout": {"type": "int", "default": 120},

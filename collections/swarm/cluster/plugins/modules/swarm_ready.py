@@ -32,6 +32,12 @@ options:
       - Whether all tasks of each service must be running.
     type: bool
     default: true
+  routers:
+    description:
+      - Whether the HTTP routers on these nodes must serve the latest routes.
+    type: bool
+    default: false
+    version_added: 0.5.0
   ignore_services:
     description:
       - Names of services to ignore.
@@ -72,6 +78,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.health import problems
 from ansible_collections.swarm.cluster.plugins.module_utils.polling import TimedOut, until
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import router_problem, routers_of
 
 
 def look(client, params):
@@ -79,9 +86,12 @@ def look(client, params):
     try:
         nodes = client.get("/nodes")
         services = client.get("/services", status=True) if params["services"] else []
+        routers = routers_of(client, nodes) if params["routers"] else []
     except ClientError as error:
         return False, (0, [str(error)])
     found = problems(nodes, services, params["nodes"], params["ignore_services"])
+    chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
+    found += filter(None, map(router_problem, chosen))
     return not found, (len(nodes), found)
 
 
@@ -91,6 +101,7 @@ def main():
             **CONNECTION_SPEC,
             "nodes": {"type": "list", "elements": "str"},
             "services": {"type": "bool", "default": True},
+            "routers": {"type": "bool", "default": False},
             "ignore_services": {"type": "list", "elements": "str", "default": []},
             "wait_timeout": {"type": "int", "default": 120},
         },

@@ -233,7 +233,8 @@ class Service(Declaration):
         service = service or self.services.find(self.name)
         params = self.params if params is None else params
         current = service["Spec"] if service else None
-        change = service_plan(self.name, self.services.resolved(self.name, params), current)
+        resolved = self.services.with_default_label(self.services.resolved(self.name, params), current)
+        change = service_plan(self.name, resolved, current)
         platforms = read(params, "placement.platforms")
         self.services.pin(change, current, params["image"], params.get("resolve_image"), platforms)
         self.services.log_in(change)

@@ -175,6 +175,14 @@ addresses:
   version_added: 0.5.0
   sample:
     - {service: shop_web, hosts: [192.0.2.11], port: 8080, target: 80, protocol: tcp}
+urls:
+  description: The names that the routers serve for the stack. C(state) is V(ready), V(pending) or V(failing).
+  type: list
+  elements: dict
+  returned: with O(mode=compose)
+  version_added: 0.5.0
+  sample:
+    - {service: shop_web, url: "https://shop.example.com/", state: ready, problems: []}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list

@@ -14,6 +14,7 @@ from difflib import get_close_matches
 
 from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
+from ansible.module_utils.parsing.convert_bool import boolean
 
 PREFIX = "swarm_"
 
@@ -107,11 +108,12 @@ def setting(variables, name, default):
 
 
 def node_settings(hosts, hostvars):
-    """Return each host's node settings from the inventory: {name: {"availability": …, "labels": …}}."""
+    """Return each host's node settings: {name: {"availability": …, "labels": …, "router": …}}."""
     return {
         host: {
             "availability": setting(hostvars[host], "swarm_cluster_node_availability", ""),
             "labels": setting(hostvars[host], "swarm_cluster_node_labels", {}),
+            "router": boolean(value(hostvars[host], "swarm_router", False), strict=False),
         }
         for host in hosts
     }

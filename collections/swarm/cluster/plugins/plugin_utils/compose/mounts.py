@@ -13,6 +13,7 @@ import posixpath
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import LARGEST
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.labels import warn_about_misplaced
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
 
@@ -60,6 +61,13 @@ def ties_to_a_host(mount: Entry) -> bool:
     options = driver.get("options") or {}
     is_local = (driver.get("name") or "local") == "local" and options.get("type", "none") in ("none", "ext4", "xfs")
     return mount["type"] == "volume" and bool(mount.get("source")) and is_local
+
+
+def is_plain_volume(mount: Entry) -> bool:
+    """Whether a mount is a named volume that the cluster can manage."""
+    driver = mount.get("driver_config") or {}
+    is_plain = (driver.get("name") or "local") == "local" and not driver.get("options")
+    return mount["type"] == "volume" and bool(mount.get("source")) and is_plain
 
 
 def _is_local(item: Node, objects: Objects) -> bool:
@@ -138,6 +146,7 @@ def _mount(item: Node, objects: Objects) -> Entry:
     }
     if kind == "volume" and item["source"]:
         declared = objects.declared("volumes", item.get("source"), item)
+        warn_about_misplaced(declared["labels"], objects.findings, "put it on the service that mounts the volume")
         entry["source"] = objects.name(item.get("source"), declared)
         if not declared["external"]:
             entry["labels"] = {**objects.labels(volume["labels"]), **objects.labels(declared["labels"])}

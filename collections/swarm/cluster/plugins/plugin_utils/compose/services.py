@@ -10,6 +10,7 @@ import shlex
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import IMAGE_LABEL
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.labels import labels_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.mounts import mounts_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.networking import networks_of, ports_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Node
@@ -32,6 +33,7 @@ def service_of(name: str, service: Node, image: str, is_job: bool, objects: Obje
     deploy = service["deploy"]
     mounts, files = mounts_of(service, objects)
     ports, port_labels = ports_of(service, objects)
+    labels, container_labels = labels_of(service, objects)
     params = {
         "image": image,
         **{key: service.get(key) for key in _SAME_NAME},
@@ -39,8 +41,8 @@ def service_of(name: str, service: Node, image: str, is_job: bool, objects: Obje
         **_command(service, objects),
         "env": _environment(service["environment"], objects),
         "sysctls": service.get("sysctls") or None,
-        "container_labels": objects.labels(service["labels"]),
-        "labels": {**objects.labels(deploy["labels"]), **port_labels, IMAGE_LABEL: image},
+        "container_labels": container_labels,
+        "labels": {**labels, **port_labels, IMAGE_LABEL: image},
         "hosts": _hosts(service["extra_hosts"], objects),
         "networks": networks_of(name, service, objects),
         "publish": ports,

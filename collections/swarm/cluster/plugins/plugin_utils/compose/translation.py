@@ -12,7 +12,7 @@ from typing import Any
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import Build, build_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.keys import FILE
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.mounts import ties_to_a_host
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.mounts import is_plain_volume, ties_to_a_host
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.networking import check_published_once
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
@@ -132,9 +132,14 @@ def _described(builds: dict[str, Build], built: dict[str, str], services: Node, 
 def _step(service: Node, params: dict[str, Any], after: list[str], build: str | None) -> dict[str, Any]:
     """Return what a deployment needs to know about a service, beyond its spec."""
     is_placed = params["placement"]["constraints"] or params.get("mode", "").startswith("global")
+    plain = [mount for mount in params["mounts"] if is_plain_volume(mount)]
+    tied = bool(params.get("devices")) or any(ties_to_a_host(it) for it in params["mounts"] if it not in plain)
     return {
         "after": after,
         "build": build,
         "pull": service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
-        "stays": not is_placed and (bool(params.get("devices")) or any(map(ties_to_a_host, params["mounts"]))),
+        "stays": not is_placed and (tied or bool(plain)),
+        "tied": tied and not is_placed,
+        "volumes": [mount["source"] for mount in plain],
+        "external": any("labels" not in mount for mount in plain),  # the project's own have the stack's label
     }

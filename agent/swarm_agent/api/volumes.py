@@ -1,0 +1,65 @@
+"""The routes of managed volumes. model/volumes.py lists them."""
+
+from __future__ import annotations
+
+import time
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.volumes import commands, listing, unmanaged
+from swarm_agent.manager.volumes.records import find_volume
+from swarm_agent.model.volumes import AdoptRequest, MoveRequest, VolumeInfo
+from swarm_agent.store.view import View
+
+from .context import Context
+from .message import EMPTY, Response, json_response
+from .objects import RNG
+
+
+async def list_volumes(context: Context) -> Response:
+    view = await context.store.read()
+    return json_response([_with_backup(view, info) for info in listing.listing(view)])
+
+
+async def inspect(context: Context) -> Response:
+    view = await context.store.read()
+    return json_response(_with_backup(view, listing.describe(view, find_volume(view, context.term))))
+
+
+def _with_backup(view: View, info: VolumeInfo) -> VolumeInfo:
+    found = health(view, info.id, time.time_ns())
+    return replace(info, last_backup=found.last.time if found.last is not None else "", backup_problem=found.problem)
+
+
+async def move(context: Context) -> Response:
+    node = context.request.json(MoveRequest).node
+    info = await context.store.update(
+        lambda tx: listing.describe(tx, commands.request_move(tx, context.term, node, RNG))
+    )
+    return json_response(info)
+
+
+async def cancel_move(context: Context) -> Response:
+    return json_response(
+        await context.store.update(lambda tx: listing.describe(tx, commands.cancel_move(tx, context.term)))
+    )
+
+
+async def adopt(context: Context) -> Response:
+    request = context.request.json(AdoptRequest)
+    info = await context.store.update(lambda tx: listing.describe(tx, commands.adopt(tx, context.term, request, RNG)))
+    return json_response(info)
+
+
+async def remove(context: Context) -> Response:
+    keep_data = context.request.strict_flag("keep_data")  # a misspelled value must not delete the data
+    await context.store.update(lambda tx: commands.remove(tx, context.term, keep_data=keep_data))
+    return EMPTY
+
+
+async def list_warnings(context: Context) -> Response:
+    view, node = await context.store.read(), context.request.query.get("node", "")
+    if node:
+        return json_response(unmanaged.drain_warnings(view, commands.find_node(view, node).id))
+    return json_response(unmanaged.all_warnings(view))

@@ -1,0 +1,1 @@
+"""A host's part of volume backups: makes a consistent copy, and lets restic store or restore it."""

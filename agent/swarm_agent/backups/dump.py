@@ -1,0 +1,110 @@
+"""Runs a backup command in a container and writes its output to a file.
+
+The file counts only if the command succeeded and its whole output arrived. So the output goes to a file first: through
+a pipe, restic would also store the first half of a failed dump. The engine drops output that is not read soon after a
+command ends, so the command's shell prints a random mark last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import secrets
+import shutil
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import aiohttp
+
+from swarm_agent.engine import EngineHttp, decoded, refusal
+
+from .copies import RESERVE
+from .errors import BackupError
+
+MAX_ERROR = 300  # bytes of the command's error output that are kept
+_PIECE = 1 << 20
+_STDOUT = 1
+
+# $1 is the command, $2 the mark, and $3 is not empty if the command has a pipe.
+_SCRIPT = """
+if (set -o pipefail) 2>/dev/null; then sh -e -o pipefail -c "$1"
+elif command -v bash >/dev/null; then bash -e -o pipefail -c "$1"
+elif [ -z "$3" ]; then sh -e -c "$1"
+else echo "the image's shell would hide a failure before a pipe; remove the pipe, or install bash" >&2; false
+fi && printf %s "$2"
+"""
+_PIPE = re.compile(r"(?<!\|)\|(?!\|)")
+
+
+async def write(engine: EngineHttp, container: str, command: str, path: Path) -> int:
+    """Return the output's size. Raises BackupError or EngineError."""
+    mark = secrets.token_hex(16)
+    arguments = ["sh", "-c", _SCRIPT, "sh", command, mark, "pipe" if _PIPE.search(command) else ""]
+    request = {"Cmd": arguments, "AttachStdout": True, "AttachStderr": True}
+    exec_id = decoded(dict[str, Any], await engine.ask("POST", f"/containers/{container}/exec", body=request))["Id"]
+    with path.open("w+b") as file:
+        os.fchmod(file.fileno(), 0o644)  # the user of any container may load it
+        errors = await _receive(engine, exec_id, file)
+        size = max(0, file.tell() - len(mark))
+        file.seek(0 if size < MAX_ERROR else size)
+        end = file.read()
+        file.truncate(size)
+    if code := await _exit_code(engine, exec_id):
+        # The engine reports a missing shell as the command's output. Any other output is the user's data.
+        reason = errors or (end if end.startswith(b"OCI runtime") else b"")
+        text = " ".join(reason.decode(errors="replace").split())
+        raise BackupError(f"the backup command failed with exit code {code}{': ' if text else ''}{text}")
+    if not end.endswith(mark.encode()):
+        raise BackupError("the engine did not deliver the whole output of the backup command")
+    if size == 0:
+        raise BackupError("the backup command printed nothing; it must write the backup to its standard output")
+    return size
+
+
+async def _receive(engine: EngineHttp, exec_id: str, file: BinaryIO) -> bytes:
+    """Write the command's output to the file, and return the end of its error output."""
+    errors, pending = b"", bytearray()
+    body = json.dumps({"Detach": False, "Tty": False}).encode()
+    async with engine.open("POST", f"/exec/{exec_id}/start", body=body, timeout=None) as reply:
+        if reply.status >= 400:
+            raise refusal(reply.status, await reply.read())
+        async for stream, data in _frames(reply.content):
+            if stream != _STDOUT:
+                errors = (errors + data)[-MAX_ERROR:]
+                continue
+            pending += data
+            if len(pending) >= _PIECE:
+                await asyncio.to_thread(_append, file, pending)
+                pending = bytearray()
+    await asyncio.to_thread(_append, file, pending)
+    return errors
+
+
+async def _frames(content: aiohttp.StreamReader) -> AsyncIterator[tuple[int, bytes]]:
+    """The engine's frames: one byte for the stream, three zeros, four bytes for the length, and the data."""
+    try:
+        while True:
+            header = await content.readexactly(8)
+            yield header[0], await content.readexactly(int.from_bytes(header[4:]))
+    except asyncio.IncompleteReadError:
+        return
+
+
+def _append(file: BinaryIO, data: bytearray) -> None:
+    try:
+        if shutil.disk_usage(file.name).free - len(data) < RESERVE:
+            raise BackupError(f"the host's disk has no room for the dump after {file.tell() / 1e6:.0f} MB")
+        file.write(data)
+    except OSError as error:  # the engine's client would take it for a broken connection
+        raise BackupError(f"cannot write the dump: {error.strerror}") from None
+
+
+async def _exit_code(engine: EngineHttp, exec_id: str) -> int:
+    while True:
+        state = await engine.get(dict[str, Any], f"/exec/{exec_id}/json")
+        if not state["Running"] and state["ExitCode"] is not None:
+            return int(state["ExitCode"])
+        await asyncio.sleep(0.2)

@@ -1,0 +1,92 @@
+"""This host's backup jobs: runs those that the leader orders, ends the others, and reports their progress."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from swarm_agent.background import end, is_set_within
+from swarm_agent.engine import EngineHttp
+from swarm_agent.model.backups import BackupOrders, BackupReport, JobOrder, JobProgress, PartResult
+from swarm_agent.model.errors import ClusterError, reason_of
+from swarm_agent.volumes import programs
+
+from . import pause
+from .job import JobRun, Shared, Volumes
+
+log = logging.getLogger(__name__)
+
+RETRY = 5.0  # seconds until the folders are looked at again after an error
+
+
+class HostBackups:
+    """Nothing runs before the first orders, and a cluster without backups sends none."""
+
+    def __init__(self, engine: EngineHttp, volumes: Volumes, publish: Callable[[BackupReport], None]) -> None:
+        self._shared = Shared(engine, volumes)
+        self._publish = publish
+        self._orders: dict[str, JobOrder] = {}
+        self._runs: dict[str, asyncio.Task[None]] = {}  # ended ones stay, so that they do not run again
+        self._progress: dict[str, JobProgress] = {}
+        self._wake = asyncio.Event()
+        self._loop: asyncio.Task[None] | None = None
+
+    def order(self, message: BackupOrders) -> None:
+        self._orders = {order.id: order for order in message.orders}
+        self._wake.set()
+        if self._loop is None:
+            self._loop = asyncio.create_task(self._follow_orders(), name="backup orders")
+
+    async def stop(self) -> None:
+        """End all jobs. Their containers run again when this returns."""
+        await end(self._loop)
+        await end(*self._runs.values())
+
+    async def _follow_orders(self) -> None:
+        while True:
+            self._wake.clear()
+            try:
+                await self._reconcile()
+                retry = None
+            except (ClusterError, OSError) as error:
+                log.warning("cannot clean up after backup jobs: %s", reason_of(error))
+                retry = RETRY
+            await is_set_within(self._wake, retry)
+
+    async def _reconcile(self) -> None:
+        for id_ in self._runs.keys() - self._orders.keys():
+            await end(self._runs[id_])
+            del self._runs[id_]
+            self._progress.pop(id_, None)
+            self._publish(BackupReport(jobs=list(self._progress.values())))
+        for order in self._orders.values():
+            if order.parts and order.id not in self._runs:
+                self._runs[order.id] = asyncio.create_task(self._run(order), name=f"backup job {order.id}")
+        home = await self._home()
+        for folder in list(home.iterdir()) if home.is_dir() else ():
+            if folder.name not in self._orders and folder.name not in self._runs:
+                await pause.resume(self._shared.engine, folder)
+                await programs.delete(folder)
+
+    async def _home(self) -> Path:
+        return await self._shared.volumes.root() / "backups"
+
+    async def _run(self, order: JobOrder) -> None:
+        def step(text: str) -> None:
+            self._report(JobProgress(id=order.id, step=text))
+
+        try:
+            folder = await self._home() / order.id
+            await pause.resume(self._shared.engine, folder)
+            results = await JobRun(self._shared, order, folder, step).run()
+        except Exception as error:
+            if not isinstance(error, ClusterError | OSError):
+                log.exception("backup job %s failed", order.id)
+            results = [PartResult(volume_id=part.volume_id, error=reason_of(error)) for part in order.parts]
+        self._report(JobProgress(id=order.id, results=results))
+
+    def _report(self, progress: JobProgress) -> None:
+        self._progress[progress.id] = progress
+        self._publish(BackupReport(jobs=list(self._progress.values())))

@@ -1,0 +1,118 @@
+"""Pauses the containers that write to some volumes, and proves afterwards that none of them ran meanwhile.
+
+A process of its own ends each pause (thaw.py). If that process dies too, the next agent finds its note.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import sys
+from collections.abc import AsyncIterator, Collection
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from swarm_agent.engine import EngineHttp, EngineRefusal
+from swarm_agent.model.backups import COMMAND, MAX_PAUSE
+
+from . import thaw
+from .errors import BackupError
+
+NOTE = "paused"
+
+
+class _VolumeWriter(NamedTuple):
+    running: bool
+    paused: bool
+    started_at: str
+
+
+@contextlib.asynccontextmanager
+async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, seconds: float) -> AsyncIterator[None]:
+    """No container writes to the volumes inside the block, which may take `seconds`. Raises BackupError otherwise.
+
+    A container that somebody else has paused stays paused.
+    """
+    active = [id_ for id_, writer in (await _writers(engine, volumes)).items() if writer.running and not writer.paused]
+    (folder / NOTE).write_text("\n".join(active))
+    guard = await _start_guard(engine, folder, seconds + 1)
+    pausing = asyncio.create_task(_pause_all(engine, active))
+    try:
+        async with asyncio.timeout(seconds):
+            await asyncio.shield(pausing)
+            before = await _writers(engine, volumes)
+            yield
+            after = await _writers(engine, volumes)
+    except TimeoutError:
+        raise BackupError(
+            f"the last copy needs a pause of more than {seconds:g} s; raise {MAX_PAUSE}, or use {COMMAND}"
+        ) from None
+    finally:
+        try:
+            # The engine also carries out a request that was abandoned, possibly after the one to unpause.
+            await asyncio.gather(pausing, return_exceptions=True)
+        finally:
+            await _release(guard, orderly=pausing.done() and not pausing.cancelled() and not pausing.exception())
+        await resume(engine, folder)
+    for container, writer in after.items():
+        ran = writer.started_at != before[container].started_at if container in before else _has_run(writer)
+        if ran or (writer.running and not writer.paused):
+            raise BackupError(f"container {container[:12]} ran during the last copy, so the copy is not consistent")
+    if stopped := [id_ for id_, writer in before.items() if writer.running and after.get(id_) != writer]:
+        raise BackupError(f"container {stopped[0][:12]} stopped during the last copy, so the copy is not consistent")
+
+
+async def _pause_all(engine: EngineHttp, containers: list[str]) -> None:
+    for container in containers:
+        await engine.ask("POST", f"/containers/{container}/pause")
+
+
+def _has_run(writer: _VolumeWriter) -> bool:
+    return not writer.started_at.startswith("0001-")
+
+
+async def resume(engine: EngineHttp, folder: Path) -> None:
+    """Unpause the containers of a job's folder, if its guard did not."""
+    if (folder / NOTE).exists():
+        await _release(await _start_guard(engine, folder, 60))
+
+
+async def _release(guard: asyncio.subprocess.Process, *, orderly: bool = True) -> None:
+    assert guard.stdin is not None
+    if orderly:
+        guard.stdin.write(thaw.DONE)
+    guard.stdin.close()
+    await guard.wait()
+
+
+async def _start_guard(engine: EngineHttp, folder: Path, seconds: float) -> asyncio.subprocess.Process:
+    guard = await asyncio.create_subprocess_exec(
+        sys.executable, "-m", thaw.__name__, engine.socket, folder / NOTE, str(seconds),
+        stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+    )  # fmt: skip
+    assert guard.stdout is not None and guard.stdin is not None
+    try:
+        ready = await guard.stdout.readline()
+    except asyncio.CancelledError:
+        guard.stdin.close()
+        raise
+    if ready != thaw.READY and (folder / NOTE).exists():
+        raise BackupError(f"cannot start the process that ends the pause: exit code {await guard.wait()}")
+    return guard
+
+
+async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
+    """All containers that mount one of the volumes writable, also stopped and plain ones."""
+    query = {"all": "1", "filters": json.dumps({"volume": list(volumes)})}
+    found = {}
+    for listed in await engine.get(list[dict[str, Any]], "/containers/json", query):
+        if any(mount.get("Name") in volumes and mount["RW"] for mount in listed["Mounts"]):
+            try:
+                state = (await engine.get(dict[str, Any], f"/containers/{listed['Id']}/json"))["State"]
+            except EngineRefusal as refusal:
+                if refusal.status == 404:
+                    continue
+                raise
+            found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"])
+    return found

@@ -1,0 +1,74 @@
+"""Turns a repository's secrets into the options and environment of restic.
+
+The password and the SSH key are files in memory, which restic and ssh open through /proc. The keys for S3 are in
+restic's environment, which only root can read. So no secret is on a disk or in a command line.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from swarm_agent.model.backup_keys import Keys, read_keys
+from swarm_agent.model.backups import KEYS, SFTP, Access
+
+from .errors import BackupError
+
+_INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy")
+"""Not the whole environment: the agent's SSL_CERT_FILE would hide the system's root certificates."""
+
+_SSH_OPTIONS = (
+    "BatchMode=yes", "IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "GlobalKnownHostsFile=/dev/null",
+    "UpdateHostKeys=no", "ConnectTimeout=20", "ServerAliveInterval=30", "ServerAliveCountMax=4",
+)  # fmt: skip
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Repository:
+    """How restic reaches one repository. `hidden`: texts that no message may show."""
+
+    location: str
+    options: list[str]
+    environment: dict[str, str]
+    hidden: list[str]
+
+
+@contextlib.contextmanager
+def opened(access: Access, scratch: Path) -> Iterator[Repository]:
+    """The repository, valid inside the block. restic keeps its encrypted cache and temporary files in `scratch`."""
+    try:
+        keys = read_keys(access.repository, access.keys)
+    except ValueError as error:
+        raise BackupError(f"the secret in {KEYS} is not valid: {error}") from None
+    with contextlib.ExitStack() as files:
+        options = ["--password-file", _in_memory(files, access.password), "--cache-dir", str(scratch / "cache")]
+        if keys.certificates:
+            options += ["--cacert", _in_memory(files, keys.certificates.encode())]
+        if keys.private_key:
+            options += ["--option", f"sftp.command={_ssh(access.repository, keys, files)}"]
+        environment = {name: os.environ[name] for name in _INHERITED if name in os.environ}
+        environment |= {**keys.variables, "TZ": "UTC", "TMPDIR": str(scratch), "HOME": str(scratch)}
+        hidden = [value for name, value in keys.variables.items() if name != "AWS_DEFAULT_REGION" and value]
+        yield Repository(access.repository, ["--repo", access.repository, *options], environment, hidden)
+
+
+def _ssh(location: str, keys: Keys, files: contextlib.ExitStack) -> str:
+    server = SFTP.match(location)
+    if server is None:
+        raise BackupError(f"{location} is not a repository")
+    known_hosts = f"UserKnownHostsFile={_in_memory(files, keys.known_hosts.encode())}"
+    options = " ".join(f"-o {option}" for option in (*_SSH_OPTIONS, known_hosts))
+    login = f"-i {_in_memory(files, keys.private_key.encode())} -l {server['user']} -p {server['port'] or 22}"
+    return f"ssh -F /dev/null {options} {login} {server['host'].strip('[]')} -s sftp"
+
+
+def _in_memory(files: contextlib.ExitStack, content: bytes) -> str:
+    """The path of a file in memory. It names this process, because ssh closes the descriptors that it inherits."""
+    file = files.enter_context(os.fdopen(os.memfd_create("backup"), "wb"))
+    os.fchmod(file.fileno(), 0o600)
+    file.write(content)
+    file.flush()
+    return f"/proc/{os.getpid()}/fd/{file.fileno()}"

@@ -1,0 +1,103 @@
+"""`swarmctl volume backup`, `backups` and `restore`."""
+
+from __future__ import annotations
+
+from rich.console import Console
+from rich.table import Table
+
+from . import backup_jobs as jobs
+from . import recover
+from .backup_jobs import Json
+from .client import Agent, CommandError, Commands, add_command, plain_table
+
+
+def add_commands(actions: Commands) -> None:
+    parser = add_command(actions, "backup", backup, "back up a volume now")
+    parser.add_argument("name", metavar="VOLUME")
+    either = parser.add_mutually_exclusive_group()
+    either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
+    either.add_argument("--cancel", action="store_true", help="end the volume's running backup or restore instead")
+    parser = add_command(actions, "backups", backups, "list the backups of a volume")
+    parser.add_argument("name", metavar="VOLUME")
+    parser = add_command(actions, "restore", restore, "restore a backup")
+    parser.add_argument("name", metavar="VOLUME")
+    parser.add_argument("snapshot", metavar="BACKUP", nargs="?", default="", help="its id (default: the newest)")
+    parser.add_argument("--to", metavar="NEW_VOLUME", default="", help="create this volume, and leave VOLUME alone")
+    parser.add_argument("--node", default="", help="the host that gets the data (default: the owner)")
+    parser.add_argument("--yes", action="store_true", help="replace the volume's data without asking")
+    recover.add_commands(actions)
+
+
+def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) -> None:
+    """Back up a volume as its service's labels say, together with the other volumes of its task.
+
+    The backup goes on if you interrupt this command.
+    """
+    if cancel:
+        agent.call("DELETE", jobs.path(name, "backups"))
+        console.print(f"{name}: cancelled")
+        return
+    started = jobs.start(agent, console, name, "backups", {"Init": init})
+    errors = []
+    for volume in sorted(started["Volumes"], key=lambda volume: volume != name):
+        outcome = jobs.wait(agent, console, volume, started["Job"])
+        if written := outcome.get("Snapshot"):
+            console.print(f"{volume}: saved {_size(written['Size'])} as backup {written['ID'][: jobs.ID]}")
+        if outcome.get("Error"):
+            errors.append(f"{volume}: {outcome['Error']}")
+    if errors:
+        raise CommandError("\n".join(errors))
+
+
+def backups(agent: Agent, console: Console, name: str) -> None:
+    """List the backups in a volume's repository, newest first."""
+    if not (running := agent.json(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
+        jobs.refresh(agent, console, name)
+    found = agent.json(jobs.path(name, "backups"))
+    console.print(_table(found))
+    console.print(f"\nRepository: {found['Repository']}", soft_wrap=True)
+    if job := found.get("Job"):
+        console.print(f"A {job['Action']} runs since {jobs.moment(job['StartedAt'])}. The list is from before it.")
+    if next_at := found["Health"].get("NextAt"):
+        console.print(f"Next backup: {jobs.moment(next_at)}")
+    if problem := found["Health"].get("Problem"):
+        console.print(f"Warning: {problem}", soft_wrap=True)
+
+
+def _table(found: Json) -> Table:
+    table = plain_table("ID", "TIME", "AGE", "CONTENT", "SIZE", "NOTE")
+    for one in found["Snapshots"]:
+        note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
+        when = jobs.moment(one["Time"]), jobs.age(one["Time"])
+        table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", _size(one["Size"]), note)
+    return table
+
+
+def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, node: str, yes: bool) -> None:
+    """Replace a volume's data with a backup, or with --to create a new volume from it.
+
+    The task runs until the backup is downloaded and verified. Then it restarts, and its former data is set aside.
+    The output of a backup command can only go to a new volume, as the file `dump`.
+    """
+    request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
+    jobs.refresh(agent, console, name, node)
+    plan = agent.json(jobs.path(name, "restore"), {**request, "DryRun": True})
+    what, host = jobs.described(plan["Snapshot"]), plan["Hostname"]
+    request |= {"Snapshot": plan["Snapshot"]["ID"]}
+    if not to:
+        console.print(f"Volume {name} on {host} goes back to {what}.", soft_wrap=True)
+        console.print("Its tasks restart without what they wrote since then. The present data is set aside.")
+        for warning in plan.get("Warnings", ()):
+            console.print(f"Warning: {warning}", soft_wrap=True)
+        jobs.ask_consent("Restore it?", given=yes)
+        request |= {"ReplaceGeneration": plan.get("Generation", 0)}
+    host = jobs.run(agent, console, name, "restore", request)["Hostname"]
+    inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
+    console.print(f"{to or name} on {host} holds {what}{inside}", soft_wrap=True)
+
+
+def _size(amount: int) -> str:
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if amount >= factor:
+            return f"{amount / factor:.1f} {unit}"
+    return f"{amount} B"

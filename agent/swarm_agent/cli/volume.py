@@ -1,0 +1,270 @@
+"""`swarmctl volume`: show, move and back up managed volumes.
+
+    swarmctl volume ls                    all managed volumes, and their problems
+    swarmctl volume inspect db            one volume, with its copies on other hosts
+    swarmctl volume move db host2         move it with its tasks
+    swarmctl volume adopt db host3        choose among several copies
+    swarmctl volume rm db                 delete its data
+
+The label swarm.volumes=managed makes the named volumes of a service managed.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from urllib.parse import quote
+
+import msgspec
+from rich.console import Console
+from rich.table import Table
+
+from swarm_agent.model.volumes import (
+    KEEP_OLD,
+    LABEL,
+    LOCAL,
+    MANAGED,
+    DataWarning,
+    MoveInfo,
+    MovePhase,
+    VolumeInfo,
+    VolumeState,
+    size_text,
+)
+
+from . import backup
+from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
+
+PATH = "/swarm-agent/v1/volumes"
+POLL = 0.3  # seconds
+PATIENCE = 60.0  # seconds for which a command that waits outlasts errors, as during a leader change
+PROGRESS_EVERY = 2.0  # seconds between lines of progress
+
+_PHASES: dict[str, str] = {
+    MovePhase.PREPARE: "measuring",
+    MovePhase.COPY: "copying",
+    MovePhase.STOP: "stopping the tasks",
+    MovePhase.FINISH: "copying the rest and verifying",
+}
+
+
+def add_commands(commands: Commands) -> None:
+    actions = add_group(commands, "volume", "show, move and back up managed volumes", __doc__)
+    parser = add_command(actions, "ls", ls, "list the managed volumes")
+    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
+    parser = add_command(actions, "inspect", inspect, "show one volume and its other copies")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
+    parser = add_command(actions, "move", move, "move a volume and its tasks to another node")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("node", metavar="NODE", nargs="?", default="", help="name or id (default: the leader chooses)")
+    choice.add_argument("--cancel", action="store_true", help="abort the move; the volume stays where it is")
+    parser.add_argument("--detach", action="store_true", help="do not wait for the end")
+    parser = add_command(actions, "adopt", adopt, "choose which data a volume has")
+    parser.add_argument("name", metavar="VOLUME", help="the volume's name")
+    parser.add_argument("node", metavar="NODE", help="the node that has the data")
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument("--copy", metavar="ID", default="", help="use this set-aside copy; `inspect` lists them")
+    choice.add_argument("--empty", action="store_true", help="start without data")
+    parser.add_argument("--force", action="store_true", help="consent to replace the current data")
+    parser = add_command(actions, "rm", rm, "delete volumes with their data")
+    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service uses")
+    parser = add_command(actions, "release", release, "stop managing volumes, and keep their data")
+    parser.add_argument("names", metavar="VOLUME", nargs="+", help="volumes that no service with the label uses")
+    parser = add_command(actions, "settings", settings, "show or change the cluster's settings for volumes")
+    parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
+    parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
+    backup.add_commands(actions)
+
+
+def _path(name: str) -> str:
+    if not name or "/" in name:
+        raise CommandError(f"{name!r} is not a volume name")
+    return f"{PATH}/{quote(name, safe='')}"
+
+
+def _read(answer: bytes) -> VolumeInfo:
+    return msgspec.json.decode(answer, type=VolumeInfo)
+
+
+def _follow(agent: Agent, name: str) -> Iterator[VolumeInfo | None]:
+    """The volume's state, again and again; None once it has gone."""
+    heard = time.monotonic()
+    while True:
+        try:
+            yield _read(agent.call("GET", _path(name)))
+            heard = time.monotonic()
+        except CommandError as error:
+            if str(error) == f"managed volume {name} not found":
+                yield None
+            elif time.monotonic() - heard > PATIENCE:
+                raise CommandError(f"{error}; the cluster goes on, see: swarmctl volume inspect {name}") from None
+        time.sleep(POLL)
+
+
+# --- showing ---------------------------------------------------------------------------------------------------------
+
+
+def ls(agent: Agent, console: Console, as_json: bool) -> None:
+    """List the managed volumes. Below the table are their problems, and the services that have left data behind."""
+    answer = agent.call("GET", PATH)
+    if as_json:
+        console.print(msgspec.json.format(answer).decode(), soft_wrap=True)
+        return
+    volumes = msgspec.json.decode(answer, type=list[VolumeInfo])
+    warnings = msgspec.json.decode(agent.call("GET", "/swarm-agent/v1/volume-warnings"), type=list[DataWarning])
+    table = plain_table("NAME", "OWNER", "SIZE", "STATE", "USED BY", "LAST BACKUP")
+    for it in volumes:
+        table.add_row(it.name, it.hostname, _size(it.size), _state(it), ", ".join(it.services), _time(it.last_backup))
+    console.print(table)
+    texts = [it.problem for it in volumes if it.problem]
+    texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
+    for text in texts + [it.text for it in warnings if it.left]:
+        console.print(f"warning: {text}", soft_wrap=True)
+
+
+def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
+    answer = agent.call("GET", _path(name))
+    if as_json:
+        console.print(msgspec.json.format(answer).decode(), soft_wrap=True)
+        return
+    it, table = _read(answer), plain_table()
+    last = it.last_move
+    outcome = f"{last.source} to {last.target}, {_time(last.ended_at)}: {last.error or 'done'}" if last else ""
+    for title, text in (
+        ("Name", it.name),
+        ("State", _state(it)),
+        ("Problem", it.problem),
+        ("Owner", it.hostname),
+        ("Generation", str(it.generation or "")),
+        ("Size", _size(it.size)),
+        ("Changed", _time(it.changed_at)),
+        ("Used by", ", ".join(it.services) or "no service"),
+        ("Last move", outcome),
+        ("Last backup", _time(it.last_backup)),
+        ("Backup problem", it.backup_problem),
+    ):
+        if text:
+            table.add_row(f"{title}:", text)
+    console.print(table)
+    if it.copies:
+        console.print()
+        console.print(_copies(it))
+
+
+def _copies(volume: VolumeInfo) -> Table:
+    table = plain_table("COPY ON", "ID", "SIZE", "CHANGED", "KEPT UNTIL", "PLACE")
+    for it in volume.copies:
+        until = _time(it.keep_until) or "you delete it"
+        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, it.path or "engine volume")
+    return table
+
+
+def _size(size: int) -> str:
+    return size_text(size) if size >= 0 else ""
+
+
+def _time(text: str) -> str:
+    return f"{text[:19].replace('T', ' ')} UTC" if text else ""
+
+
+def _state(volume: VolumeInfo) -> str:
+    return f"moving to {volume.move.target}: {_progress(volume.move)}" if volume.move is not None else volume.state
+
+
+def _progress(move: MoveInfo) -> str:
+    amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
+    return _PHASES.get(move.phase, move.phase) + amount
+
+
+# --- changing --------------------------------------------------------------------------------------------------------
+
+
+def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, detach: bool) -> None:
+    """Move a volume while both hosts are up. Its tasks run during the first copy, and stop for the last one.
+    Volumes that share a task with it move too. The move goes on if you interrupt this command."""
+    if cancel:
+        kept = _read(agent.call("DELETE", f"{_path(name)}/move"))
+        console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
+        return
+    volume = _read(agent.call("POST", f"{_path(name)}/move", {"Node": node}))
+    if volume.move is None:
+        console.print(f"volume {name} is already on {volume.hostname}")
+        return
+    console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
+    if not detach:
+        _watch_move(agent, console, name, volume.move)
+        console.print(f"volume {name} is on {_settled(agent, name).hostname}")
+
+
+def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) -> None:
+    """Print the progress until the commit. Raises CommandError if the move fails."""
+    shown, shown_at = started, time.monotonic()
+    for volume in _follow(agent, name):
+        if volume is None or volume.move is None or volume.move.id != started.id:
+            last = volume.last_move if volume is not None else None
+            if last is None or last.id != started.id:
+                raise CommandError(f"another change followed the move; see: swarmctl volume inspect {name}")
+            if last.error:
+                raise CommandError(f"the move failed, and volume {name} stays on {last.source}: {last.error}")
+            return
+        now = time.monotonic()
+        if volume.move.phase != shown.phase or (volume.move != shown and now - shown_at >= PROGRESS_EVERY):
+            shown, shown_at = volume.move, now
+            console.print(_progress(shown))
+
+
+def _settled(agent: Agent, name: str) -> VolumeInfo:
+    """Wait until the owner has installed the data. Raises CommandError if it cannot.
+
+    A problem may pass: the owner reports one until the old container has stopped."""
+    deadline = time.monotonic() + PATIENCE
+    for volume in _follow(agent, name):
+        if volume is None or volume.state != VolumeState.ARRIVING or (volume.problem and time.monotonic() > deadline):
+            break
+    if volume is None or volume.state not in (VolumeState.READY, "moving"):
+        raise CommandError(volume.problem if volume is not None and volume.problem else f"volume {name} was removed")
+    return volume
+
+
+def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
+    """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
+    owner has left and joined again, or to go back to an old copy. No data is deleted."""
+    agent.call("POST", f"{_path(name)}/adopt", {"Node": node, "Copy": copy, "Empty": empty, "Force": force})
+    console.print(f"volume {name} is on {_settled(agent, name).hostname}")
+
+
+def rm(agent: Agent, console: Console, names: list[str]) -> None:
+    """Delete volumes with their data and the old copies of their moves. Backups and other copies stay."""
+    for name in names:
+        _remove(agent, name, "")
+        console.print(f"volume {name} is deleted")
+
+
+def release(agent: Agent, console: Console, names: list[str]) -> None:
+    """Turn managed volumes into plain ones on their hosts. Their tasks may then start on other hosts, without them."""
+    for name in names:
+        _remove(agent, name, "?keep_data=1")
+        console.print(f"volume {name} is no longer managed")
+
+
+def _remove(agent: Agent, name: str, query: str) -> None:
+    agent.call("DELETE", _path(name) + query)
+    deadline = time.monotonic() + PATIENCE
+    for volume in _follow(agent, name):
+        if volume is None or volume.state not in (VolumeState.REMOVING, VolumeState.RELEASING):
+            return
+        if time.monotonic() > deadline:
+            problem = volume.problem or f"the hosts have not yet removed volume {name}"
+            raise CommandError(f"{problem}; they keep trying")
+
+
+def settings(agent: Agent, console: Console, default: str | None, keep_old: str | None) -> None:
+    """With --default managed, a new service gets the label if it has one replica, or a volume for each slot."""
+    for label, value in ((KEEP_OLD, keep_old), (LABEL, "" if default == LOCAL else default)):
+        if value is not None:
+            agent.set_label(label, value)
+    labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+    console.print(f"default: {labels.get(LABEL, LOCAL)}")
+    console.print(f"keep-old: {labels.get(KEEP_OLD, '7d')}")

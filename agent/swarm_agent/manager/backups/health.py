@@ -1,0 +1,44 @@
+"""Whether a volume's backups work. It reads only the store, so a backup is also overdue if no leader ever starts it."""
+
+from __future__ import annotations
+
+from swarm_agent.model.backups import BackupHealth, BackupState, JobAction
+from swarm_agent.model.cron import Schedule
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.store.view import Reader
+
+GRACE = 3600 * SECOND
+"""How long after its scheduled time a missing backup is overdue."""
+GRACE_WHILE_RUNNING = 12 * GRACE
+
+
+def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
+    """`now`: nanoseconds since the epoch."""
+    state = view.get(BackupState, volume_id)
+    if state is None:
+        return BackupHealth()
+    running = state.job is not None and state.job.action is JobAction.BACKUP
+    owed, coming = due_after(state, state.covered_to), due_after(state, rfc3339(now))
+    # A retry does not hide that the backup is overdue.
+    overdue = owed is not None and now > owed + (GRACE_WHILE_RUNNING if running and not state.failure else GRACE)
+    if state.failure is not None:
+        word, problem = "failed", f"the last backup failed: {state.failure.error}"
+    elif overdue:
+        word, problem = "overdue", f"the backup that was due at {rfc3339(owed or 0)[:16]}Z is missing"
+    else:
+        word, problem = "ok" if state.last is not None else "waiting", ""
+    return BackupHealth(
+        state=word,
+        running=running,
+        failed=state.failure is not None,
+        overdue=overdue,
+        last=state.last,
+        schedule=state.plan.schedule,
+        next_at=rfc3339(coming) if coming is not None else "",
+        problem=problem,
+    )
+
+
+def due_after(state: BackupState, time: str) -> int | None:
+    """The first scheduled time after this one; None without a schedule."""
+    return Schedule.parse(state.plan.schedule).next_after(parse_rfc3339(time)) if state.plan.schedule else None

@@ -1,0 +1,152 @@
+"""Starts and ends jobs. A volume has one job at a time. The API and the leader's loop both use these functions."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backups import (
+    BUSY,
+    PASSWORD,
+    REPOSITORY,
+    BackupState,
+    Job,
+    JobAction,
+    JobOutcome,
+    Snapshot,
+    Started,
+)
+from swarm_agent.model.errors import Conflict
+from swarm_agent.model.ids import new_id
+from swarm_agent.model.objects import Node, Task
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+ATTEMPTS = 3  # of a scheduled backup
+RETRY_AFTER = 5 * 60 * SECOND
+OUTCOMES = 5  # kept for clients that wait for a job
+
+
+class Busy(Conflict):
+    """The volume has another job, or it moves. That ends by itself."""
+
+
+def state_of(view: Reader, volume: Volume) -> BackupState:
+    """Raises Conflict if no service has ever given the volume a repository."""
+    state = view.get(BackupState, volume.id)
+    if state is None:
+        raise Conflict(f"volume {volume.name} has no backups; give its service the labels {REPOSITORY} and {PASSWORD}")
+    return state
+
+
+def is_lost(view: Reader, node_id: str) -> bool:
+    return node_is_lost(view.get(Node, node_id))
+
+
+def begin(tx: Tx, volume: Volume, job: Job) -> None:
+    """Give the volume this job. It replaces the job of a lost host. Raises Conflict."""
+    state = state_of(tx, volume)
+    if state.job is not None:
+        host = records.hostname(tx, state.job.node_id)
+        if not is_lost(tx, state.job.node_id):
+            raise Busy(
+                f"volume {volume.name} {BUSY} {state.job.action} on {host}; "
+                f"wait, or end it with swarmctl volume backup {volume.name} --cancel"
+            )
+        state = ended(state, tx.now, f"{host} is down")
+    try:
+        plans.access(tx, state.plan, volume.name)
+    except ValueError as error:
+        raise Conflict(f"cannot open the backups of volume {volume.name}: {error}") from None
+    tx.update(replace(state, job=replace(job, generation=volume.generation)))
+
+
+def start_backup(
+    tx: Tx, volume: Volume, use: plans.Coverage | None, rng: random.Random, *, init: bool = False
+) -> Started:
+    """Back up the volume together with the others of its task. Raises Conflict."""
+    plan = state_of(tx, volume).plan
+    group = [records.find_volume(tx, name) for name in use.together] if use is not None else [volume]
+    for member in group:
+        _check_source(tx, member, volume.node_id)
+    container = _container(tx, volume, use) if plan.command else ""
+    job = Job(
+        id=new_id(rng), action=JobAction.BACKUP, node_id=volume.node_id, started_at=tx.now, container_id=container
+    )
+    for member in group:
+        # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
+        begin(tx, member, replace(job, may_create=init or state_of(tx, member).last is None))
+    return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
+
+
+def _check_source(view: Reader, volume: Volume, node_id: str) -> None:
+    if volume.node_id and is_lost(view, volume.node_id):
+        raise Conflict(f"the owner of volume {volume.name}, {volume.hostname}, is down")
+    if volume.move is not None or volume.state in (VolumeState.SEARCHING, VolumeState.ARRIVING):
+        raise Busy(f"volume {volume.name} is {'moving' if volume.move else volume.state}; try again afterwards")
+    if not volume.is_usable:
+        raise Conflict(f"volume {volume.name} is not ready: {volume.hold or volume.state}")
+    if volume.node_id != node_id:
+        raise Conflict(f"volume {volume.name} is not on the same host as the other volumes of its task")
+
+
+def _container(view: Reader, volume: Volume, use: plans.Coverage | None) -> str:
+    for task in view.find(Task, volume=volume.name):
+        ours = use is not None and task.service_id == use.service_id and task.node_id == volume.node_id
+        if ours and is_live(task) and is_running(task):
+            return task.container_id
+    raise Conflict(f"the backup command of volume {volume.name} needs a running task")
+
+
+def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Started:
+    """Let the node read the volume's repository. Raises Conflict."""
+    job = Job(id=new_id(rng), action=JobAction.LIST, node_id=node.id, started_at=tx.now)
+    begin(tx, volume, replace(job, may_create=state_of(tx, volume).last is None))
+    return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, node.id))
+
+
+def cancel(tx: Tx, volume: Volume) -> None:
+    """End the volume's job, also for the volumes that share it. Raises Conflict."""
+    job = state_of(tx, volume).job
+    if job is None:
+        raise Conflict(f"volume {volume.name} has no running backup or restore")
+    if job.committed:
+        raise Conflict(f"the restored data is already that of volume {job.to or volume.name}")
+    for state in tx.find(BackupState, node_id=job.node_id):
+        if state.job is not None and state.job.id == job.id:
+            tx.update(replace(ended(state, tx.now, "a user cancelled it"), retry_at=""))
+
+
+def ended(state: BackupState, now: str, error: str = "", written: Snapshot | None = None) -> BackupState:
+    """The state after its job. `written`: the snapshot that a backup wrote."""
+    job = state.job
+    assert job is not None
+    outcome = JobOutcome(job=job.id, action=job.action, ended_at=now, error=error, snapshot=written)
+    state = replace(state, job=None, outcomes=[outcome, *state.outcomes][:OUTCOMES])
+    if job.action is not JobAction.BACKUP:
+        return state
+    if written is None:
+        return failed(state, outcome)
+    covered = max(state.covered_to, job.started_at)
+    return replace(state, last=written, covered_to=covered, retry_at="", failure=outcome if error else None)
+
+
+def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
+    """The state after a backup that stored nothing."""
+    failures = state.failures + 1
+    again = bool(state.plan.schedule) and failures < ATTEMPTS
+    retry_at = rfc3339(parse_rfc3339(outcome.ended_at) + RETRY_AFTER) if again else ""
+    return replace(state, failure=outcome, failures=failures, retry_at=retry_at)
+
+
+def newest(state: BackupState) -> Snapshot | None:
+    """The volume's newest backup. A lost host may have finished one later, but that one has an older generation."""
+    own: Sequence[Snapshot] = [it for it in state.snapshots if it.series == state.series]
+    return max(own, key=lambda it: (it.generation, it.time), default=None)

@@ -1,0 +1,91 @@
+"""The leader's loop for backups. It takes the steps of steps.py, each volume in a transaction of its own."""
+
+from __future__ import annotations
+
+import logging
+import random
+from functools import partial
+
+from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.reconcile.key_loop import Clock
+from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.backups import BackupReport, BackupState, JobProgress
+from swarm_agent.model.errors import Conflict, NotFound
+from swarm_agent.model.objects import Service
+from swarm_agent.model.times import rfc3339
+from swarm_agent.model.volumes import Volume
+from swarm_agent.store.store import Store
+from swarm_agent.store.tx import Tx
+
+from . import jobs, steps
+
+log = logging.getLogger(__name__)
+
+PERIOD = 5.0  # seconds between looks at the schedules and at hosts that are down
+
+
+class BackupLoop(SingleLoop):
+    """Runs on the leader."""
+
+    NAME = "backups"
+    KINDS = (Service, Volume, BackupState)
+
+    def __init__(self, store: Store, reports: HostReports, *, clock: Clock, rng: random.Random) -> None:
+        super().__init__(store)
+        self._reports, self._clock, self._rng = reports, clock, rng
+        reports.listen(BackupReport, lambda _: self.wake())
+
+    async def reconcile(self) -> None:
+        view, now = self._store.view(), rfc3339(self._clock())
+        for state in view.all(BackupState):
+            if view.get(Volume, state.id) is None:
+                await self._store.update(partial(Tx.delete, kind=BackupState, id_=state.id))
+        volumes = view.all(Volume)
+        uses = plans.uses(view) if volumes else {}
+        for volume in volumes:
+            known, use = view.get(BackupState, volume.id), uses.get(volume.name)
+            if steps.declared(known, volume, use, now) != known or (known is not None and known.job is not None):
+                _log(volume, known, await self._store.update(partial(self._advance, volume.id, use)))
+        for volume in volumes:
+            known, use = self._store.view().get(BackupState, volume.id), uses.get(volume.name)
+            if known is not None and use is not None and steps.is_due(known, now):
+                await self._start(volume.id, use)
+        self.every = PERIOD if self._store.view().all(BackupState) else None
+
+    def _advance(self, volume_id: str, use: plans.Coverage | None, tx: Tx) -> BackupState | None:
+        volume, known = tx.get(Volume, volume_id), tx.get(BackupState, volume_id)
+        if volume is None or (state := steps.declared(known, volume, use, tx.now)) is None:
+            return None
+        if known is None:
+            return tx.create(state)
+        state = steps.follow(tx, state, volume, self._progress(state), self._rng)
+        return tx.update(state) if state != known else known
+
+    def _progress(self, state: BackupState) -> JobProgress | None:
+        """Only the job's own host can report on it."""
+        if state.job is None or (report := self._reports.latest(BackupReport).get(state.job.node_id)) is None:
+            return None
+        return next((progress for progress in report.jobs if progress.id == state.job.id), None)
+
+    async def _start(self, volume_id: str, use: plans.Coverage) -> None:
+        def start(tx: Tx, error: str = "") -> None:
+            if (volume := tx.get(Volume, volume_id)) is not None and error:
+                steps.not_started(tx, volume, error)
+            elif volume is not None:
+                steps.start_due(tx, volume, use, self._rng)
+
+        try:
+            await self._store.update(start)
+        except jobs.Busy:
+            return  # it stays due
+        except (Conflict, NotFound) as error:
+            log.warning("a scheduled backup cannot start: %s", error)
+            await self._store.update(partial(start, error=str(error)))
+
+
+def _log(volume: Volume, before: BackupState | None, after: BackupState | None) -> None:
+    if before is not None and after is not None and after.outcomes[:1] != before.outcomes[:1]:
+        outcome = after.outcomes[0]
+        level, result = (logging.WARNING, f"failed: {outcome.error}") if outcome.error else (logging.INFO, "succeeded")
+        log.log(level, "%s %s of volume %s %s", outcome.action, outcome.job, volume.name, result)

@@ -1,0 +1,163 @@
+"""The leader's next step for one volume's backups: follow its labels, follow its job, start a scheduled backup."""
+
+from __future__ import annotations
+
+import random
+import re
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backups import (
+    MAX_LISTED,
+    BackupState,
+    Job,
+    JobAction,
+    JobOutcome,
+    JobProgress,
+    PartResult,
+    Snapshot,
+)
+from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.objects import Node
+from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
+from swarm_agent.model.volumes import Volume, VolumeState
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+from . import jobs, restores
+from .health import due_after
+
+DOWN_FOR = 60.0
+"""Seconds after which the job of a host that is down has failed. It survives a short network fault."""
+
+MAX_TEXT = 700  # characters of a host's error
+_ID = re.compile(r"[0-9a-f]{64}")
+_TAG = re.compile(r"[0-9a-z-]{1,64}")
+
+
+def declared(state: BackupState | None, volume: Volume, use: plans.Coverage | None, now: str) -> BackupState | None:
+    """The state after the labels' changes. A volume that loses its labels keeps its repository, without a schedule."""
+    if state is None:
+        if use is None:
+            return None
+        state = BackupState(id=volume.id, plan=use.plan, series=volume.id, scheduled_to=now, covered_to=now)
+    plan = use.plan if use is not None else replace(state.plan, schedule="")
+    series = f"{volume.id}-{volume.emptied}" if volume.emptied else volume.id
+    if plan.repository != state.plan.repository or series != state.series:
+        state = jobs.ended(state, now, "the repository or the volume has changed") if state.job else state
+        listed = state.snapshots if plan.repository == state.plan.repository else []
+        state = replace(state, series=series, last=None, failure=None, snapshots=listed)
+    if plan.schedule != state.plan.schedule:
+        failure = state.failure if use is not None else None
+        state = replace(state, scheduled_to=now, covered_to=now, retry_at="", failures=0, failure=failure)
+    return replace(state, plan=plan)
+
+
+# --- a running job ---------------------------------------------------------------------------------------------------
+
+
+def follow(tx: Tx, state: BackupState, volume: Volume, progress: JobProgress | None, rng: random.Random) -> BackupState:
+    """The state after the news about its job. `progress` comes from the job's host."""
+    job = state.job
+    if job is None:
+        return state
+    if job.committed:
+        return _installing(tx, state, job, records.by_name(tx, job.to) if job.to else volume)
+    result = next((it for it in progress.results if it.volume_id == volume.id), None) if progress else None
+    obstacle = _obstacle(tx, state, job, volume)
+    if result is not None and (job.action is not JobAction.RESTORE or not obstacle):
+        return _finished(tx, state, job, volume, result, rng)
+    if obstacle:
+        return jobs.ended(state, tx.now, obstacle)
+    return replace(state, job=replace(job, step=_text(progress.step))) if progress is not None else state
+
+
+def _obstacle(tx: Tx, state: BackupState, job: Job, volume: Volume) -> str:
+    if volume.generation != job.generation and job.action is not JobAction.LIST and not job.to:
+        return "the volume was moved or replaced meanwhile"
+    try:
+        plans.access(tx, state.plan, volume.name)
+    except ValueError as error:
+        return str(error)
+    return _gone(tx, job, tx.now)
+
+
+def _gone(view: Reader, job: Job, now: str) -> str:
+    node = view.get(Node, job.node_id)
+    if node is None:
+        return "its node was removed"
+    long_down = node.status.state == "down" and seconds_between(node.updated_at, now) >= DOWN_FOR
+    return f"{records.hostname(view, node.id)} is down" if long_down else ""
+
+
+def _finished(
+    tx: Tx, state: BackupState, job: Job, volume: Volume, result: PartResult, rng: random.Random
+) -> BackupState:
+    error = _text(result.error)
+    if result.snapshots is not None:
+        listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(it))]
+        state = replace(state, snapshots=listed, listed_at=tx.now)
+    if job.action is JobAction.BACKUP:
+        written = _checked(result.snapshot) if result.snapshot is not None else None
+        return jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
+    if job.action is JobAction.RESTORE and not error:
+        try:
+            return replace(state, job=restores.commit(tx, volume, job, rng))
+        except ClusterError as refusal:
+            error = str(refusal)
+    return jobs.ended(state, tx.now, error)
+
+
+def _installing(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> BackupState:
+    if target is None or target.generation != job.generation:
+        return jobs.ended(state, tx.now, "the volume was removed or replaced meanwhile")
+    if target.state is VolumeState.READY:
+        return jobs.ended(state, tx.now)
+    gone = _gone(tx, job, tx.now)
+    return jobs.ended(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
+
+
+def _text(text: str) -> str:
+    return "".join(letter if letter.isprintable() else " " for letter in text[:MAX_TEXT])
+
+
+def _checked(snapshot: Snapshot) -> Snapshot | None:
+    """A host's snapshot as it may be stored, or None."""
+    numbers = all(0 <= number < 2**63 for number in (snapshot.size, snapshot.generation))
+    if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
+        return None
+    try:
+        return replace(snapshot, time=rfc3339(parse_rfc3339(snapshot.time)))
+    except (ValueError, OverflowError, OSError):
+        return None
+
+
+# --- the schedule ----------------------------------------------------------------------------------------------------
+
+
+def is_due(state: BackupState, now: str) -> bool:
+    return state.job is None and (_is_scheduled(state, now) or "" < state.retry_at <= now)
+
+
+def _is_scheduled(state: BackupState, now: str) -> bool:
+    due = due_after(state, state.scheduled_to)
+    return due is not None and due <= parse_rfc3339(now)
+
+
+def start_due(tx: Tx, volume: Volume, use: plans.Coverage, rng: random.Random) -> None:
+    """Start the volume's scheduled backup. Missed times give one backup. Raises ClusterError."""
+    if is_due(jobs.state_of(tx, volume), tx.now):
+        for name in jobs.start_backup(tx, volume, use, rng).volumes:
+            tx.update(_attempted(jobs.state_of(tx, records.find_volume(tx, name)), tx.now))
+
+
+def not_started(tx: Tx, volume: Volume, error: str) -> None:
+    """Record that the scheduled backup could not start."""
+    outcome = JobOutcome(job="", action=JobAction.BACKUP, ended_at=tx.now, error=error)
+    tx.update(jobs.failed(_attempted(jobs.state_of(tx, volume), tx.now), outcome))
+
+
+def _attempted(state: BackupState, now: str) -> BackupState:
+    return replace(state, scheduled_to=now, retry_at="", failures=0 if _is_scheduled(state, now) else state.failures)

@@ -1,0 +1,137 @@
+"""Which volumes a service's backup labels cover, and the checks of those labels against the store."""
+
+from __future__ import annotations
+
+import base64
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.predicates import is_live
+from swarm_agent.model import backups, volumes
+from swarm_agent.model.backup_keys import read_keys
+from swarm_agent.model.backups import Access, BackupPlan
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.objects import Secret, Service, Task
+from swarm_agent.model.specs import Mount, ServiceSpec
+from swarm_agent.store.view import Reader
+
+
+class Coverage(NamedTuple):
+    """Why a volume is backed up. `together`: the volumes of its task that are saved with it, itself included."""
+
+    service_id: str
+    plan: BackupPlan
+    together: tuple[str, ...]
+
+
+def uses(view: Reader) -> dict[str, Coverage]:
+    """The volumes that the services' labels cover, by name."""
+    found: dict[str, Coverage] = {}
+    for service in view.all(Service):
+        if (plan := _plan(view, service.spec)) is not None:
+            slots = {task.slot for task in view.find(Task, service_id=service.id) if is_live(task)}
+            for slot in sorted(slots) or [1]:
+                names = _names(service.spec, plan, slot)
+                found = dict.fromkeys(names, Coverage(service.id, plan, names)) | found
+    return found
+
+
+def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
+    """The service's plan with the full names of its secrets. A secret of the service's own stack goes first."""
+    plan = backups.plan_of(spec.labels)
+    if plan is None or STACK not in spec.labels:
+        return plan
+
+    def full(name: str) -> str:
+        of_stack = f"{spec.labels[STACK]}_{name}"
+        return of_stack if name and view.by_name(Secret, of_stack) is not None else name
+
+    return replace(plan, password_secret=full(plan.password_secret), keys_secret=full(plan.keys_secret))
+
+
+def _mounts(spec: ServiceSpec, plan: BackupPlan) -> list[Mount]:
+    return [it for it in volumes.local_mounts(spec.task_template) if not plan.targets or it.target in plan.targets]
+
+
+def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:
+    return tuple(sorted({volumes.name_of(mount, spec.name, slot) for mount in _mounts(spec, plan)} - {""}))
+
+
+def access(view: Reader, plan: BackupPlan, name: str) -> Access:
+    """The repository of the volume `name`. Raises ValueError if a secret is missing or unusable."""
+    password = _secret(view, backups.PASSWORD, plan.password_secret)
+    if not password.strip():
+        raise ValueError(f"label {backups.PASSWORD}: secret {plan.password_secret} holds only white space")
+    keys = _secret(view, backups.KEYS, plan.keys_secret) if plan.keys_secret else b""
+    try:
+        read_keys(plan.repository, keys)
+    except ValueError as error:
+        raise ValueError(f"label {backups.KEYS}: secret {plan.keys_secret} is not valid: {error}") from None
+    return Access(f"{plan.repository}/{name}", password, keys)
+
+
+def _secret(view: Reader, label: str, name: str) -> bytes:
+    secret = view.by_name(Secret, name)
+    if secret is None:
+        raise ValueError(f"label {label} names a secret that does not exist; create it with docker secret create")
+    return base64.b64decode(secret.spec.data)
+
+
+def check_unused(view: Reader, secret: Secret) -> None:
+    """Raise InvalidArgument if a service's backups need this secret."""
+    for service in view.all(Service):
+        plan = _plan(view, service.spec)
+        if plan is not None and secret.spec.name.lower() in (plan.password_secret.lower(), plan.keys_secret.lower()):
+            raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the backups of {service.spec.name}")
+
+
+def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
+    """Raise InvalidArgument unless the service's backup labels can work. Older releases stored labels unchecked, so an
+    update of a service without managed volumes may leave them as they are."""
+    if stored is not None and not volumes.is_managed(stored.labels) and _ours(spec) == _ours(stored):
+        return
+    container = spec.task_template.container_spec
+    if container is not None and backups.REPOSITORY in container.labels and not _ours(spec) and stored is None:
+        raise InvalidArgument(
+            f"label {backups.REPOSITORY} has no effect on containers; make it a label of the service "
+            "(--label, or deploy.labels in a stack file)"
+        )
+    try:
+        if backups.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
+            _check_mounts(spec, plan)
+            _check_others(view, spec, plan)
+            access(view, plan, "")
+    except ValueError as error:
+        raise InvalidArgument(str(error)) from None
+
+
+def _ours(spec: ServiceSpec) -> dict[str, str]:
+    return {name: text for name, text in spec.labels.items() if name.startswith(backups.PREFIX)}
+
+
+def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
+    mounts = _mounts(spec, plan)
+    if not volumes.is_managed(spec.labels):
+        raise ValueError(f"only managed volumes are backed up; add the label {volumes.LABEL}={volumes.MANAGED}")
+    if missing := sorted(set(plan.targets) - {mount.target for mount in mounts}):
+        raise ValueError(f"label {backups.VOLUMES}: the service mounts no managed volume at {missing[0]}")
+    if not mounts:
+        raise ValueError("the service has no named volume to back up")
+    if plan.command and len(mounts) > 1:
+        raise ValueError(
+            f"the output of {backups.COMMAND} is the backup of one volume, but the service has {len(mounts)}; "
+            f"name its path in {backups.VOLUMES}"
+        )
+
+
+def _check_others(view: Reader, spec: ServiceSpec, plan: BackupPlan) -> None:
+    names = set(_names(spec, plan, 1))
+    for other in view.all(Service):
+        theirs = backups.plan_of(other.spec.labels) if other.spec.name != spec.name else None
+        if theirs is not None and (shared := names.intersection(_names(other.spec, theirs, 1))):
+            raise ValueError(
+                f"service {other.spec.name} already backs up volume {min(shared)}; "
+                f"leave it out with {backups.VOLUMES}, or remove the backup labels of one service"
+            )

@@ -1,0 +1,1 @@
+"""HTTPS by hostname on the managers: the routers' table, certificates, and why a name does not work."""

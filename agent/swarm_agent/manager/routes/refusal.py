@@ -1,0 +1,26 @@
+"""The error of a step at the CA. It has a file of its own, so that catching it does not import `acme`."""
+
+from __future__ import annotations
+
+import enum
+
+from swarm_agent.model.words import one_line
+
+MAX_TEXT = 600  # characters
+
+
+class Lost(enum.Enum):
+    """What a failure has made useless."""
+
+    NOTHING = enum.auto()
+    ORDER = enum.auto()
+    ACCOUNT = enum.auto()  # and with it the order
+
+
+class Refusal(Exception):
+    """A step failed. The text is for users, and may quote the CA. `wait`: the ns that the CA asked for."""
+
+    def __init__(self, text: str, lost: Lost = Lost.NOTHING, wait: int = 0) -> None:
+        super().__init__(one_line(text, MAX_TEXT))
+        self.lost = lost
+        self.wait = wait

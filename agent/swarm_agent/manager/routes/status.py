@@ -1,0 +1,211 @@
+"""Says whether each route works, and why not. It reads only the store, so every manager can answer."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from swarm_agent.manager.control.routes import NO_ROUTER, claimants, holder, routed, settings_of
+from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
+from swarm_agent.model import routes
+from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.routes import (
+    Certificate,
+    CertificateStatus,
+    Provenance,
+    RouteList,
+    RouterReport,
+    RouterSettings,
+    RouterState,
+    RouterStatus,
+    RouteStatus,
+    Routing,
+)
+from swarm_agent.model.times import rfc3339
+from swarm_agent.model.words import counted
+from swarm_agent.store.view import Reader
+
+from .schedule import DAY, account_digest
+from .table import id_of, route_table
+
+EXPIRES_SOON = 21 * DAY
+"""How long before its end a user's own certificate gets a warning, or after two thirds of its life if that is later."""
+
+
+def source_of(view: Reader, name: str, settings: RouterSettings) -> Provenance:
+    """Where a name's certificate should come from."""
+    if any(wanted.secrets for _, wanted in claimants(view, name)):
+        return Provenance.SECRET
+    return Provenance.LOCAL if settings.local_ca and routes.is_local(name) else Provenance.ACME
+
+
+class _Findings:
+    """What is wrong with a route. `waits` are problems that should pass without help."""
+
+    def __init__(self) -> None:
+        self.faults: list[str] = []
+        self.waits: list[str] = []
+        self.warnings: list[str] = []
+
+    def add(self, text: str, *, fatal: bool) -> None:
+        if text:
+            (self.faults if fatal else self.warnings).append(text)
+
+
+class RouteFacts:
+    """The routes and routers of one view. `now`: ns since the epoch."""
+
+    def __init__(self, view: Reader, now: int) -> None:
+        self._view = view
+        self._now = now
+        self._settings, self._invalid = settings_of(view)
+
+    @cached_property
+    def routers(self) -> list[RouterStatus]:
+        """All routers, by hostname."""
+        nodes = self._view.find(Node, router="yes")
+        table = route_table(self._view) if nodes else None
+        found = [self._router(node, table.digest if table is not None else None) for node in nodes]
+        return sorted(found, key=lambda router: (router.hostname, router.node_id))
+
+    def of_service(self, service: Service) -> list[RouteStatus]:
+        """One status for each of the service's names."""
+        wanted = routes.routing(service.spec.labels)
+        if wanted is None:
+            return []
+        live = [task for task in self._view.find(Task, service_id=service.id) if is_live(task)]
+        return [self._route(service, wanted, host, live) for host in wanted.hosts]
+
+    def _report(self, node_id: str) -> RouterReport:
+        state = self._view.get(RouterState, node_id)
+        return state.report if state is not None else RouterReport()
+
+    def _router(self, node: Node, digest: str | None) -> RouterStatus:
+        report = self._report(node.id)
+        if node_is_lost(node):
+            state, error = "down", "the host is down"
+        elif report.error:
+            state, error = "failing", report.error
+        else:
+            state, error = "ready" if report.digest == digest else "updating", ""
+        hostname = node.description.hostname or node.id
+        return RouterStatus(node.id, hostname, node.status.addr, state, report.version, error)
+
+    def _route(self, service: Service, wanted: Routing, host: str, live: list[Task]) -> RouteStatus:
+        found, running = _Findings(), sum(map(is_running, live))
+        other = holder(self._view, host, wanted.path)
+        if other is not None and other.id != service.id:
+            found.faults.append(f"service {other.spec.name} also has {host}{wanted.path}, and gets its requests")
+        self._judge_routers(found, service)
+        certificate = self._certificate(found, host)
+        if not running:
+            starting = live or (_wants_tasks(service) and not self._view.find(Task, service_id=service.id))
+            (found.waits if starting else found.faults).append(f"service {service.spec.name} has no running task")
+        return RouteStatus(
+            host=host,
+            path=wanted.path,
+            service_id=service.id,
+            service_name=service.spec.name,
+            port=wanted.port,
+            protocol=wanted.protocol,
+            tasks=running,
+            state="failing" if found.faults else "pending" if found.waits else "ready",
+            certificate=certificate,
+            problems=found.faults + found.waits,
+            warnings=found.warnings,
+        )
+
+    def _judge_routers(self, found: _Findings, service: Service) -> None:
+        working = [router for router in self.routers if not router.error]
+        found.add("" if self.routers else NO_ROUTER, fatal=True)
+        for router in self.routers:
+            found.add(router.error and f"router {router.hostname}: {router.error}", fatal=not working)
+        reports = {router.hostname: self._report(router.node_id) for router in working}
+        if working and not any(report.digest for report in reports.values()):
+            found.waits.append("no router has started yet")
+        hosts_by_problem: dict[str, list[str]] = {}
+        for hostname, report in reports.items():
+            if problem := report.problems.get(service.id):
+                hosts_by_problem.setdefault(problem, []).append(hostname)
+        everywhere = sum(map(len, hosts_by_problem.values())) == len(reports)
+        for problem, hosts in hosts_by_problem.items():
+            text = problem if len(hosts) == len(reports) else f"router {', '.join(hosts)}: {problem}"
+            found.add(text, fatal=everywhere)
+
+    def _certificate(self, found: _Findings, host: str) -> CertificateStatus:
+        source = source_of(self._view, host, self._settings)
+        record = self._view.get(Certificate, host) or Certificate(id=host)
+        is_valid = bool(record.chain) and self._now < record.not_after
+        error = self._obstacle(record, source)
+        # The leader's DNS may differ from the clients'. That matters less where no CA has to reach the name.
+        found.add(record.misdirected, fatal=source is Provenance.ACME)
+        found.add(record.doubt, fatal=False)
+        if record.chain and not is_valid:
+            found.faults.append(f"the certificate of {host} expired at {_moment(record.not_after)}")
+        if error and error != record.misdirected:
+            waits = error == record.error and record.retry_at > self._now
+            retry = f"; next attempt at {_moment(record.retry_at)}" if waits else ""
+            what = f"the certificate of {host} cannot be renewed" if record.chain else f"{host} has no certificate"
+            found.add(f"{what}: {error}{retry}", fatal=not is_valid)
+        elif not record.chain and not error and self.routers:
+            found.waits.append(f"{host} waits for its first certificate")
+        left = record.not_after - self._now
+        if is_valid and source is Provenance.SECRET and left < EXPIRES_SOON and record.renew_at <= self._now:
+            days = counted(left // DAY, "day")
+            found.warnings.append(
+                f"the certificate of {host} expires in {days}: name a new one in {routes.CERTIFICATE}"
+            )
+        return CertificateStatus(
+            id=id_of(record.chain) if record.chain else "",
+            source=(Provenance.of(record.issued_by) if record.chain else source).value,
+            state="valid" if is_valid else "expired" if record.chain else "failed" if error else "pending",
+            issuer=record.issuer,
+            not_before=_moment(record.not_before),
+            not_after=_moment(record.not_after),
+            renew_at=_moment(record.renew_at if source is not Provenance.SECRET else 0),
+            retry_at=_moment(record.retry_at if error and error == record.error else 0),
+            error=error,
+        )
+
+    def _obstacle(self, record: Certificate, source: Provenance) -> str:
+        """Why the name gets no new certificate."""
+        if source is not Provenance.ACME:
+            return record.error
+        impossible = self._invalid or routes.needs_own_certificate(record.id, self._settings)
+        is_current = record.tried_with == account_digest(self._settings)
+        return impossible or record.misdirected or (record.error if is_current else "")
+
+
+def _wants_tasks(service: Service) -> bool:
+    replicated = service.spec.mode.replicated
+    return replicated is None or bool(replicated.replicas)
+
+
+def _moment(ns: int) -> str:
+    return f"{rfc3339(ns)[:19]}Z" if ns else ""
+
+
+def route_list(view: Reader, now: int) -> RouteList:
+    """All routes and routers."""
+    facts = RouteFacts(view, now)
+    found = [route for service, _ in routed(view) for route in facts.of_service(service)]
+    return RouteList(sorted(found, key=lambda route: (route.host, route.path, route.service_name)), facts.routers)
+
+
+def sentences(view: Reader, obj: Service | Task | Node, now: int) -> list[str]:
+    """What `explain` says about the routes of a service, or about a node's router."""
+    facts = RouteFacts(view, now)
+    if isinstance(obj, Node):
+        own = (router for router in facts.routers if router.node_id == obj.id)
+        return [f"the node is a router: {router.error or router.state}" for router in own]
+    if not isinstance(obj, Service):
+        return []
+    try:
+        routes.read_routing(obj.spec.labels)
+    except ValueError as error:
+        return [f"the service has no route: {error}"]
+    told: list[str] = []
+    for route in facts.of_service(obj):
+        cert = route.certificate
+        valid = f", with a certificate from {cert.issuer} until {cert.not_after}" if cert.state == "valid" else ""
+        told += [f"https://{route.host}{route.path} is {route.state}{valid}", *route.problems, *route.warnings]
+    return list(dict.fromkeys(told))

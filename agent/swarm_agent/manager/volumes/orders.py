@@ -1,0 +1,122 @@
+"""Computes a host's orders from the store. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import Feed
+from swarm_agent.model.levels import V0_5
+from swarm_agent.model.objects import FeatureLevel, Node
+from swarm_agent.model.volumes import (
+    Disposal,
+    Dispose,
+    HostVolumes,
+    MarkerState,
+    MovePhase,
+    OldCopy,
+    Own,
+    SetAside,
+    Survey,
+    Transfer,
+    Volume,
+    VolumeMove,
+    VolumeOrders,
+    VolumeReport,
+    VolumeState,
+)
+from swarm_agent.store.view import Change, Reader
+
+from .records import LEAVING, by_name, hostname, report_of
+
+_SURVEYED = (VolumeState.SEARCHING, VolumeState.AMBIGUOUS)
+
+
+def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
+    """The node's orders; None below the feature level, because its report could not be stored."""
+    if levels.current(view) < V0_5:
+        return None
+    mine = sorted((it for it in view.find(Volume, node_id=node.id) if it.state not in LEAVING), key=lambda it: it.name)
+    moves = [(it, it.move) for it in mine if it.move is not None]
+    report = report_of(view, node.id)
+    return VolumeOrders(
+        own=[
+            Own(it.name, it.id, it.generation, it.origin, it.copy_id, it.reopen, it.labels)
+            for it in mine
+            if it.node_id == node.id
+        ],
+        send=[_transfer(view, it, move, move.target) for it, move in moves if move.source == node.id],
+        receive=[
+            _transfer(view, it, move, move.source)
+            for it, move in moves
+            if move.target == node.id and move.phase is not MovePhase.PREPARE
+        ],
+        dispose=list(_disposals(view, node.id, report)),
+        discard=[copy.id for copy in report.set_aside if _is_due(view, node.id, copy)],
+        surveys=[Survey(it.survey, it.name) for state in _SURVEYED for it in view.find(Volume, state=state)],
+    )
+
+
+def copy_id_of(volume: Volume, move: VolumeMove) -> str:
+    """The name of the staging folder."""
+    return f"{move.id}-{volume.id}"
+
+
+def _transfer(view: Reader, volume: Volume, move: VolumeMove, peer_id: str) -> Transfer:
+    peer = view.get(Node, peer_id)
+    return Transfer(
+        name=volume.name,
+        id=volume.id,
+        generation=volume.generation,
+        move_id=move.id,
+        copy_id=copy_id_of(volume, move),
+        phase=move.phase,
+        peer_id=peer_id,
+        peer_hostname=hostname(view, peer_id),
+        peer_address=peer.status.addr if peer is not None else "",
+        size=move.size,
+    )
+
+
+def _disposals(view: Reader, node_id: str, report: VolumeReport) -> Iterator[Dispose]:
+    for found in report.volumes:
+        marker = found.marker
+        volume = by_name(view, found.name) if marker is not None else None
+        if marker is None or volume is None or marker.id != volume.id:
+            continue
+        is_outdated = marker.generation < volume.generation and marker.state is not MarkerState.RETIRED
+        if volume.state in LEAVING and (volume.node_id == node_id or not is_outdated):
+            # Only the owner deletes data. What another host has in its engine, no move has left there.
+            deletes = volume.state is VolumeState.REMOVING and volume.node_id == node_id
+            generation = volume.generation if deletes else marker.generation
+            yield Dispose(volume.name, volume.id, generation, Disposal.DELETE if deletes else Disposal.FORGET)
+        elif is_outdated and volume.node_id != node_id and volume.state is not VolumeState.ARRIVING:
+            yield Dispose(volume.name, volume.id, volume.generation, Disposal.RETIRE)
+
+
+def is_old_copy(volume: Volume, old: OldCopy, copy: SetAside) -> bool:
+    return (copy.volume_id, copy.generation) == (volume.id, old.generation)
+
+
+def _is_due(view: Reader, node_id: str, copy: SetAside) -> bool:
+    """Whether a move left this copy, and it is no longer kept."""
+    volume = by_name(view, copy.name)
+    if volume is None or volume.copy_id == copy.id:
+        return False
+    olds = (old for old in volume.old_copies if old.node_id == node_id and is_old_copy(volume, old, copy))
+    return any(old.expired or volume.state is VolumeState.REMOVING for old in olds)
+
+
+def _matters(change: Change) -> bool:
+    """Sizes and progress change often, and no order depends on them."""
+    if change.kind is not HostVolumes:
+        return True
+    return _inventory(change.old) != _inventory(change.new)
+
+
+def _inventory(host: HostVolumes | None) -> tuple[object, ...]:
+    report = host.report if host is not None else VolumeReport()
+    return *(it.marker for it in report.volumes if it.marker is not None), *(it.id for it in report.set_aside)
+
+
+FEED = Feed(kinds=(Volume, HostVolumes, FeatureLevel), compute=orders_for, matters=_matters)

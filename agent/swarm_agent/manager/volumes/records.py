@@ -1,0 +1,180 @@
+"""Reads the records of volumes and what the hosts report about them, and gives a volume a new generation."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.orchestrator.tasks import replicas_of
+from swarm_agent.manager.predicates import is_live, node_is_lost, occupies_node
+from swarm_agent.manager.scheduler.pins import StoreLedger
+from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, NotFound
+from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import V0_5
+from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.volumes import (
+    NAME,
+    DataOrigin,
+    Found,
+    HostVolumes,
+    Marker,
+    MarkerState,
+    Volume,
+    VolumeReport,
+    VolumeState,
+    is_per_slot,
+    local_mounts,
+    mounts_of,
+    name_of,
+    size_text,
+)
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+LEAVING = (VolumeState.REMOVING, VolumeState.RELEASING)
+
+_NO_REPORT = VolumeReport()
+
+
+def by_name(view: Reader, name: str) -> Volume | None:
+    return StoreLedger(view).volume(name)
+
+
+def find_volume(view: Reader, name: str) -> Volume:
+    """The volume of exactly this name. Raises NotFound."""
+    volume = by_name(view, name)
+    if volume is None:
+        raise NotFound(f"managed volume {name} not found")
+    return volume
+
+
+def hostname(view: Reader, node_id: str) -> str:
+    node = view.get(Node, node_id)
+    return (node.description.hostname if node is not None else "") or node_id
+
+
+# --- reports ---------------------------------------------------------------------------------------------------------
+
+
+def report_of(view: Reader, node_id: str) -> VolumeReport:
+    host = view.get(HostVolumes, node_id)
+    return host.report if host is not None else _NO_REPORT
+
+
+def found_on(view: Reader, node_id: str, name: str) -> Found | None:
+    """What the node last reported under this name."""
+    return next((it for it in report_of(view, node_id).volumes if it.name == name), None)
+
+
+def found_anywhere(view: Reader, name: str) -> dict[str, Found]:
+    """What each node last reported under this name, by node id."""
+    hosts = sorted(host.id for host in view.find(HostVolumes, volume=name))
+    return {node_id: found for node_id in hosts if (found := found_on(view, node_id, name)) is not None}
+
+
+def marker_of(found: Found | None, volume: Volume) -> Marker | None:
+    """The marker, if it belongs to this volume and not to an earlier one of the same name."""
+    return found.marker if found is not None and found.marker is not None and found.marker.id == volume.id else None
+
+
+def holds(found: Found | None, volume: Volume, *states: MarkerState) -> bool:
+    """Whether a host has the data of the volume's generation, with a marker in one of these states."""
+    marker = marker_of(found, volume)
+    if found is None or marker is None:
+        return False
+    return found.exists and marker.generation == volume.generation and marker.state in states
+
+
+def measured(found: Found | None) -> str:
+    """A copy's size and last change, for messages."""
+    changed = f", changed {found.changed_at[:19].replace('T', ' ')} UTC" if found and found.changed_at else ""
+    return size_text(found.size if found else -1) + changed
+
+
+# --- users -----------------------------------------------------------------------------------------------------------
+
+
+def names_of(view: Reader, service: Service) -> set[str]:
+    """The volumes that the service's spec or its live tasks use."""
+    mounts, name = local_mounts(service.spec.task_template), service.spec.name
+    if not mounts and not (service.previous_spec and local_mounts(service.previous_spec.task_template)):
+        return set()
+    live = [task for task in view.find(Task, service_id=service.id) if is_live(task)]
+    slots = range(1, replicas_of(service) + 1) if service.spec.mode.replicated and not live else ()
+    names = {name_of(mount, name, slot) for mount in mounts for slot in (slots if is_per_slot(mount) else (1,))}
+    return names.union(*map(mounts_of, live)) - {""}
+
+
+def usage(view: Reader) -> dict[str, list[Service]]:
+    """The services that use each name, managed or not."""
+    found: dict[str, list[Service]] = {}
+    for service in view.all(Service):
+        for name in sorted(names_of(view, service)):
+            found.setdefault(name, []).append(service)
+    return found
+
+
+def services_of(view: Reader, name: str) -> list[Service]:
+    return usage(view).get(name, [])
+
+
+def active_tasks(view: Reader, names: Iterable[str]) -> list[Task]:
+    """The tasks on these volumes that may have a running container, except on lost nodes."""
+    tasks = {task.id: task for name in names for task in view.find(Task, volume=name) if occupies_node(task)}
+    return [task for task in tasks.values() if not node_is_lost(view.get(Node, task.node_id))]
+
+
+# --- generations -----------------------------------------------------------------------------------------------------
+
+
+def with_new_data(view: Reader, volume: Volume, node_id: str, origin: DataOrigin, copy_id: str = "") -> Volume:
+    """The record with its next generation. That is above those of all markers, which a restored store may not know."""
+    seen = [it.marker.generation for it in found_anywhere(view, volume.name).values() if it.marker is not None]
+    generation = max([volume.generation, *seen]) + 1
+    return replace(
+        volume,
+        state=VolumeState.ARRIVING,
+        node_id=node_id,
+        hostname=hostname(view, node_id),
+        generation=generation,
+        emptied=generation if origin is DataOrigin.EMPTY else volume.emptied,
+        origin=origin,
+        copy_id=copy_id,
+        survey="",
+        move=None,
+        reopen="",
+        hold="",
+        stranded="",
+    )
+
+
+def replace_data(
+    tx: Tx, name: str, node_id: str, origin: DataOrigin, copy_id: str = "", *, rng: random.Random
+) -> Volume:
+    """Make other data the volume's current data, and create the record if there is none. The tasks stop, the node
+    installs the data, and the state becomes READY. The former data is set aside and never deleted.
+
+    Raises InvalidArgument, NotFound (node), FailedPrecondition (level, move, removal).
+    """
+    levels.require(tx, V0_5, "a managed volume")
+    if not NAME.fullmatch(name):
+        raise InvalidArgument(f"{name!r} is not a volume name: use 2 to 255 letters, digits and the characters _.-")
+    if tx.get(Node, node_id) is None:
+        raise NotFound(f"node {node_id} not found")
+    volume = by_name(tx, name) or tx.create(Volume(id=new_id(rng), name=name))
+    check_idle(volume)
+    # The old copies of its moves may be newer than the data that replaces it, so they no longer expire.
+    return tx.update(replace(with_new_data(tx, volume, node_id, origin, copy_id), old_copies=[]))
+
+
+def check_idle(volume: Volume) -> None:
+    """Raise FailedPrecondition while the volume moves or is being removed."""
+    if volume.move is not None:
+        raise FailedPrecondition(
+            f"volume {volume.name} is moving; wait, or run: swarmctl volume move {volume.name} --cancel"
+        )
+    if volume.state in LEAVING:
+        raise FailedPrecondition(f"volume {volume.name} is being removed; wait until it has gone")

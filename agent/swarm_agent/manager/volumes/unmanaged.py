@@ -1,0 +1,122 @@
+"""Warnings about data that the cluster does not protect, and about services whose volumes keep them from running.
+
+A task *has left* its data if another host has a volume of its name that no task uses there. That ends when the volume
+is removed from that host. The label `swarm.volumes=local` says that the data need not last, and ends all warnings.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.manager.orchestrator.tasks import may_run_on
+from swarm_agent.manager.predicates import is_live, mode_of, occupies_node
+from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.volumes import (
+    LABEL,
+    LOCAL,
+    MANAGED,
+    DataWarning,
+    Volume,
+    VolumeState,
+    is_managed,
+    local_mounts,
+    mounts_of,
+)
+from swarm_agent.store.view import Reader
+
+from .adoption import SHOWN
+from .records import by_name, found_anywhere, found_on, hostname, names_of
+
+_ADVICE = f"to keep the task with its data, label the service {LABEL}={MANAGED}"
+
+
+def _is_unprotected(service: Service) -> bool:
+    """Whether the service has no label, and its tasks can change their node."""
+    label = service.spec.labels.get(LABEL)
+    return label != LOCAL and not is_managed(service.spec.labels) and not mode_of(service.spec).is_per_node
+
+
+def _has_owner(volume: Volume | None) -> bool:
+    return volume is not None and bool(volume.node_id)
+
+
+def warnings_of(view: Reader, service: Service) -> list[DataWarning]:
+    """Where the service's tasks have left data, and then where they would leave some."""
+    if not _is_unprotected(service) or not local_mounts(service.spec.task_template):
+        return []
+    places: dict[str, set[str]] = {}
+    for task in view.find(Task, service_id=service.id):
+        for name, mount in mounts_of(task).items() if is_live(task) and occupies_node(task) else ():
+            found = found_on(view, task.node_id, name)
+            if not mount.read_only and not _has_owner(by_name(view, name)) and not (found and found.external):
+                places.setdefault(name, set()).add(task.node_id)
+    left = [it for name, nodes in sorted(places.items()) for it in _left(view, service, name, nodes)]
+    return left + [
+        _warning(view, service, name, node_id, f"would leave the data of volume {name} behind on {{}}; {_ADVICE}")
+        for name, nodes in sorted(places.items())
+        for node_id in sorted(nodes)
+    ]
+
+
+def _left(view: Reader, service: Service, name: str, nodes: set[str]) -> Iterator[DataWarning]:
+    used = {task.node_id for task in view.find(Task, volume=name) if is_live(task) and occupies_node(task)}
+    now_on = ", ".join(sorted(hostname(view, node_id) for node_id in nodes)[:SHOWN])
+    for node_id, found in found_anywhere(view, name).items():
+        if found.exists and not found.external and node_id not in used:
+            text = f"has left data in volume {name} on {{}} and runs on {now_on} with other data; {_ADVICE}"
+            yield _warning(view, service, name, node_id, text, left=True)
+
+
+def _warning(view: Reader, service: Service, name: str, node_id: str, text: str, *, left: bool = False) -> DataWarning:
+    host = hostname(view, node_id)
+    text = f"service {service.spec.name} {text.replace('{}', host, 1)}"
+    return DataWarning(service.id, service.spec.name, name, node_id, host, left, text)
+
+
+def all_warnings(view: Reader) -> list[DataWarning]:
+    services = sorted(view.all(Service), key=lambda service: service.spec.name)
+    return [warning for service in services for warning in warnings_of(view, service)]
+
+
+def drain_warnings(view: Reader, node_id: str) -> list[DataWarning]:
+    """The data that a drain of the node would leave behind."""
+    return [warning for warning in all_warnings(view) if warning.node_id == node_id and not warning.left]
+
+
+def on_declaration(view: Reader, service: Service) -> list[str]:
+    """The warnings for the client that has just created or updated the service."""
+    spec, old = service.spec, service.previous_spec
+    mounts = local_mounts(spec.task_template)
+    volumes = [volume for name in sorted(names_of(view, service)) if (volume := by_name(view, name)) and volume.node_id]
+    texts = [text for volume in volumes[:SHOWN] if (text := _about(view, service, volume))]
+    known = {mount.source for mount in local_mounts(old.task_template)} if old is not None else set()
+    known.update(volume.name for volume in volumes)
+    new = [mount.source for mount in mounts if not mount.read_only and mount.source not in known]
+    if new and _is_unprotected(service) and not _is_tied_to_host(service) and not volumes:
+        texts.append(f"volume {new[0]} is not managed: on another node, the task starts without its data; {_ADVICE}")
+    if is_managed(spec.labels) and not mounts:
+        texts.append(f"label {LABEL} has no effect: the service mounts no named volume without a driver or options")
+    if is_managed(spec.labels) and spec.update_config is not None and spec.update_config.order == "start-first":
+        texts += ["tasks with managed volumes are updated stop-first, so that two never write at once"] * bool(mounts)
+    return texts
+
+
+def _is_tied_to_host(service: Service) -> bool:
+    placement = service.spec.task_template.placement
+    rules = ["".join(rule.split()).lower() for rule in (placement.constraints if placement is not None else ())]
+    return any(rule.startswith(("node.id==", "node.hostname==")) for rule in rules)
+
+
+def _about(view: Reader, service: Service, volume: Volume) -> str:
+    name, owner = volume.name, view.get(Node, volume.node_id)
+    if owner is not None and not may_run_on(service, owner):
+        return (
+            f"volume {name} is on {volume.hostname}, which does not meet the constraints, so new tasks wait; "
+            f"move it with: swarmctl volume move {name}"
+        )
+    if not is_managed(service.spec.labels) and volume.state is not VolumeState.RELEASING:
+        return (
+            f"volume {name} is managed, so the service's tasks run only on its node, {volume.hostname}; "
+            f"to end that, run: swarmctl volume release {name}"
+        )
+    return ""

@@ -1,0 +1,242 @@
+"""Brings one HAProxy to a plan.
+
+Files come first, so a process that restarts has the latest plan even without the agent. Then the running process gets
+the difference through its runtime socket: new servers, the map, and last the servers that leave. The state of an
+unknown process is read from the process itself, so either side may restart at any time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import os
+import socket
+import time
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from swarm_agent.model.routes import ServedCertificate
+
+from . import config, files
+from .certificates import Certificates
+from .config import Frame, Site
+from .plan import Plan, Server
+from .runtime import NotRunning, Process, Rejected, Runtime
+from .statistics import Statistics, Traffic
+
+log = logging.getLogger(__name__)
+
+RELOAD_TIMEOUT = 10.0  # seconds until a new process must answer
+RELOAD_PAUSE = 30.0  # seconds between reloads with a configuration that has failed
+SEE_LOG = "see `journalctl -u swarm-router`"
+
+
+class ProxyError(Exception):
+    """HAProxy does not serve the plan, and waiting for it would not help."""
+
+
+class _Slots(msgspec.Struct):
+    """How many backends HAProxy has, and the backend of each service."""
+
+    count: int = config.FIRST_SLOTS
+    of: dict[str, int] = {}
+
+    def assign(self, services: Iterable[str]) -> None:
+        used = set(self.of.values())
+        free = (slot for slot in itertools.count() if slot not in used)
+        self.of |= {service_id: next(free) for service_id in services if service_id not in self.of}
+        while self.count <= max(self.of.values(), default=0):
+            self.count *= 2
+
+
+class Proxy:
+    """The HAProxy of this host. Call only one method at a time."""
+
+    def __init__(self, site: Site) -> None:
+        self.site = site
+        self._runtime = Runtime(site.admin_socket)
+        self.certificates = Certificates(site, self._runtime)
+        self._statistics = Statistics()
+        self._slots = _Slots()
+        with contextlib.suppress(msgspec.MsgspecError, OSError):
+            self._slots = msgspec.json.decode(files.read(site.slots), type=_Slots)
+        self._written: Plan | None = None
+        self._failed = ("", 0.0)  # the frame that did not load, and when to try it again
+        # The process, and what it has. `_applied` is None while that is not a whole plan.
+        self.process: Process | None = None
+        self._applied: Plan | None = None
+        self._servers: dict[str, bool] = {}
+        self._routes: list[str] | None = None
+        self._installed: tuple[ServedCertificate, ...] | None = None
+
+    @property
+    def configured(self) -> bool:
+        """Whether this or an earlier agent has given HAProxy routes since the boot."""
+        return self.site.slots.exists()
+
+    @property
+    def digest(self) -> str:
+        """The digest of the table that HAProxy serves with all its settings; "" if it serves none."""
+        if self.process is None or self._applied is None or self.process.frame != self._frame(self._applied).digest:
+            return ""
+        return self._applied.table.digest
+
+    async def apply(self, plan: Plan) -> None:
+        """Raises ProxyError if HAProxy is down or refuses, and OSError if it may still use an older plan."""
+        self._slots.assign(plan.servers)
+        frame = self._frame(plan)
+        try:
+            if plan is not self._written or not self.configured:
+                await self._write(plan, frame)
+            process = await self._runtime.process()
+            if process.frame != frame.digest:
+                process = await self._reload(process, frame, plan)
+            if process.frame:  # after a failed reload, the old process still serves
+                await self._update(process, plan)
+        except NotRunning:
+            self.process = None
+            raise ProxyError(f"HAProxy does not run; run site.yml with `swarm_router: true`, or {SEE_LOG}") from None
+        except Rejected as error:
+            self.process = None
+            raise ProxyError(f"HAProxy refused a change: {error}") from None
+        except BaseException:
+            self.process = None  # the last command may or may not have had its effect
+            raise
+        if process.frame != frame.digest:
+            raise ProxyError(f"HAProxy did not load its new configuration; {SEE_LOG}")
+
+    async def retire(self) -> None:
+        """Release the ports and remove the keys. Open connections may finish."""
+        files.write(self.site.config, config.idle(self.site))
+        self.certificates.remove()
+        with contextlib.suppress(NotRunning):
+            await self._request_reload()
+        for path in (self.site.routes, self.site.slots):
+            path.unlink(missing_ok=True)
+        self.process = self._written = None
+        self._slots = _Slots()
+
+    async def statistics(self) -> dict[str, Traffic]:
+        """The totals of each routed service. Raises OSError."""
+        await self._count(await self._runtime.process())
+        if (plan := self._applied) is None:
+            return {}
+        names = {route.service_id: route.service_name for route in plan.table.routes}
+        found = {id_: traffic for id_, traffic in self._statistics.services.items() if id_ in names}
+        for service_id, traffic in found.items():
+            traffic.service_name, traffic.tasks = names[service_id], len(plan.servers[service_id])
+        return found
+
+    async def _count(self, process: Process) -> None:
+        if process.frame:
+            backends = await self._runtime.ask("show stat -1 2 -1")
+            table = await self._runtime.ask(f"show table {config.LATENCY_TABLE}")
+            owners = {config.backend(slot): service_id for service_id, slot in self._slots.of.items()}
+            self._statistics.add(process.pid, backends, table, owners)
+
+    # --- files and reloads -------------------------------------------------------------------------------------------
+
+    def _frame(self, plan: Plan) -> Frame:
+        table = plan.table
+        return Frame(
+            self.site,
+            self._slots.count,
+            table.thumbprint,
+            table.trusted_proxies,
+            table.proxy_protocol,
+            table.access_log,
+        )
+
+    async def _write(self, plan: Plan, frame: Frame) -> None:
+        site, slots = self.site, self._slots.of
+        if not self.configured:
+            _check_ports(site)  # HAProxy could not even start with this configuration
+            site.folder.mkdir(mode=0o700, exist_ok=True)
+        site.jail.mkdir(exist_ok=True)
+        site.jail.chmod(0o711)
+        self.certificates.prepare()
+        files.write(site.slots, msgspec.json.encode(self._slots).decode())
+        files.write(site.routes, "".join(f"{line}\n" for line in config.route_lines(plan.table.routes, slots)))
+        files.write(site.config, frame.text({slots[id_]: servers for id_, servers in plan.servers.items()}))
+        self._written = plan
+
+    async def _reload(self, old: Process, frame: Frame, plan: Plan) -> Process:
+        """Start a process with the new frame. Returns the process that serves afterwards."""
+        if self._failed[0] == frame.digest and time.monotonic() < self._failed[1]:
+            return old
+        await self._count(old)
+        await self._write(plan, frame)
+        log.info("reloading HAProxy with %d backends", frame.slots)
+        await self._request_reload()
+        deadline = time.monotonic() + RELOAD_TIMEOUT
+        while time.monotonic() < deadline:
+            with contextlib.suppress(ConnectionError):
+                if (process := await self._runtime.process()).frame == frame.digest:
+                    return process
+            await asyncio.sleep(0.02)
+        self._failed = (frame.digest, time.monotonic() + RELOAD_PAUSE)
+        return await self._runtime.process()
+
+    async def _request_reload(self) -> None:
+        with contextlib.suppress(ConnectionResetError):  # HAProxy 2.6 does not answer
+            await Runtime(self.site.master_socket).ask("reload; quit")
+
+    # --- changes at run time -----------------------------------------------------------------------------------------
+
+    async def _update(self, process: Process, plan: Plan) -> None:
+        if process != self.process:
+            self._applied = self._routes = self._installed = None
+            self._servers = {name: on for name, on in (await self._runtime.servers()).items() if name[1].isdigit()}
+            await self._count(process)
+            self.process = process
+        if plan is not self._applied:
+            await self._switch(plan)
+            await self._release_slots(process, plan)
+            self._applied = plan
+        await self._delete_disabled()
+
+    async def _switch(self, plan: Plan) -> None:
+        wanted = self._wanted(plan.servers)
+        for name, server in wanted.items():
+            if name not in self._servers:
+                await self._runtime.change(f"add server {name} {server.options}", "New server registered")
+            if not self._servers.get(name):
+                await self._runtime.change(f"enable server {name}")
+                self._servers[name] = True
+        if (routes := config.route_lines(plan.table.routes, self._slots.of)) != self._routes:
+            await self._runtime.replace_map(self.site.routes, routes)
+            self._routes = routes
+        for name in [name for name, enabled in self._servers.items() if enabled and name not in wanted]:
+            await self._runtime.change(f"disable server {name}")
+            self._servers[name] = False
+        if plan.table.certificates != self._installed:
+            await self.certificates.install(plan.table.certificates)
+            self._installed = plan.table.certificates
+
+    def _wanted(self, servers: Mapping[str, Iterable[Server]]) -> dict[str, Server]:
+        slots = self._slots.of
+        return {f"{config.backend(slots[id_])}/{one.name}": one for id_, found in servers.items() for one in found}
+
+    async def _release_slots(self, process: Process, plan: Plan) -> None:
+        """A slot is free only when no route leads to it any more, and its counters have been read."""
+        if self._slots.of.keys() != plan.servers.keys():
+            await self._count(process)
+            self._slots.of = {service_id: self._slots.of[service_id] for service_id in plan.servers}
+
+    async def _delete_disabled(self) -> None:
+        """HAProxy refuses while a server has connections. A later call tries again."""
+        for name in [name for name, enabled in self._servers.items() if not enabled]:
+            if "Server deleted" in await self._runtime.ask(f"del server {name}"):
+                del self._servers[name]
+
+
+def _check_ports(site: Site) -> None:
+    for address, port in itertools.product(site.addresses, (site.http_port, site.https_port)):
+        try:
+            socket.create_server((address, port), family=socket.AF_INET6 if ":" in address else socket.AF_INET).close()
+        except OSError as error:
+            hint = f"`ss -tlnp sport = {port}` shows which program has it"
+            raise ProxyError(f"cannot listen on port {port} ({os.strerror(error.errno or 0)}); {hint}") from None

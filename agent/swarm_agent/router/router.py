@@ -1,0 +1,257 @@
+"""Keeps this host's HAProxy in step with the leader's routes and the gossiped tasks.
+
+A round runs after each change, and once a second to notice a restarted HAProxy. The router is a consumer of the data
+plane's tables: this host acknowledges a row only after the round that gave it to HAProxy. A round uses the tables that
+the kernel has applied, so HAProxy never gets a task that the host cannot reach yet.
+
+On other hosts the router only waits for a table.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import pwd
+import socket
+from collections.abc import Callable
+from functools import lru_cache
+from pathlib import Path
+from typing import Protocol
+
+from swarm_agent.background import end, is_set_within, spawn
+from swarm_agent.dataplane.consumers import Consumers, Subscription
+from swarm_agent.model.errors import Unavailable
+from swarm_agent.model.routes import RouterReport, RouteTable
+from swarm_agent.model.session import Welcome
+from swarm_agent.network.plan.tables import NetworkTables
+
+from . import config, connections
+from .config import Site
+from .plan import Plan, plan
+from .proxy import Proxy, ProxyError
+from .sealed import SealedFile
+from .statistics import Traffic
+
+log = logging.getLogger(__name__)
+
+PERIOD = 1.0  # seconds between checks of HAProxy
+KERNEL_TIMEOUT = 1.0  # seconds that a round waits for the kernel
+MANAGER_TIMEOUT = 5.0  # seconds after the start until the saved Welcome stands in for a manager's
+
+
+class Plane(Protocol):
+    """The part of the data plane that the router uses."""
+
+    consumers: Consumers
+
+    def welcome(self, message: Welcome) -> None: ...
+
+    async def tables_in_kernel(self, timeout: float) -> NetworkTables | None: ...
+
+
+def this_host() -> Site:
+    """The ports of all addresses, and a user without rights."""
+    try:
+        socket.socket(socket.AF_INET6).close()
+        addresses: tuple[str, ...] = ("0.0.0.0", "::")
+    except OSError:
+        addresses = ("0.0.0.0",)
+    try:
+        return Site(addresses=addresses, user=pwd.getpwnam("haproxy").pw_name)
+    except KeyError:
+        return Site(addresses=addresses, user="nobody")
+
+
+class Router:
+    """`folder` keeps the sealed files. `node_key` returns the node's private key. `publish` reports to the leader."""
+
+    def __init__(
+        self,
+        plane: Plane,
+        folder: Path,
+        node_key: Callable[[], str],
+        publish: Callable[[RouterReport], None],
+        site: Callable[[], Site] = this_host,
+    ) -> None:
+        self._plane = plane
+        self._node_key = node_key
+        self._publish = publish
+        self._site = site
+        self._proxy = Proxy(site())
+        self._sealed_table = SealedFile(folder / "routes", RouteTable)
+        self._sealed_welcome = SealedFile(folder / "welcome", Welcome)
+        self._table: RouteTable | None = None
+        self._welcome: Welcome | None = None
+        self._welcomed = asyncio.Event()
+        self._dismissed = False  # the leader has said that this host is no router
+        self._subscription: Subscription | None = None
+        self._generation = 0
+        self._inputs: tuple[RouteTable | None, NetworkTables | None] = (None, None)
+        self._plan: Plan | None = None
+        self._port_tests = connections.PortTests()
+        self._report = RouterReport()
+        self._wake = asyncio.Event()
+        self._busy = asyncio.Lock()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def serves(self) -> bool:
+        """Whether this host is a router."""
+        return self._table is not None
+
+    @property
+    def up(self) -> bool:
+        """Whether HAProxy runs and has taken the routes."""
+        return self.serves and bool(self._report.digest) and not self._report.error
+
+    async def statistics(self) -> dict[str, Traffic]:
+        """The traffic of each routed service, by id. Raises OSError if HAProxy does not answer."""
+        if not self.serves:
+            return {}
+        async with self._busy:
+            return await self._proxy.statistics()
+
+    # --- start, stop and input ---------------------------------------------------------------------------------------
+
+    async def start(self) -> None:
+        with contextlib.suppress(Unavailable):  # a host that only removes leftovers has no key
+            self._table = await asyncio.to_thread(self._sealed_table.load, self._node_key())
+        self._subscription = self._plane.consumers.subscribe("router", self._tables_changed)
+        spawn(self._tasks, self._run(), "router")
+        if self.serves:
+            self._welcome = await asyncio.to_thread(self._sealed_welcome.load, self._node_key())
+            spawn(self._tasks, self._start_without_manager(), "router-alone")
+
+    async def stop(self, *, leave: bool) -> None:
+        """HAProxy keeps serving, unless the host leaves its cluster."""
+        await end(*self._tasks)
+        if self._subscription is not None:
+            self._subscription.close()
+        if leave:
+            try:
+                await self._retire()
+            except OSError as error:
+                log.warning("cannot take the routes from HAProxy: %s", error)
+
+    def assign(self, table: RouteTable | None) -> None:
+        """Serve the leader's table. None: this host is no router."""
+        self._table, self._dismissed = table, table is None
+        self._wake.set()
+
+    def welcome(self, message: Welcome) -> None:
+        self._welcome = message
+        self._welcomed.set()
+
+    def _tables_changed(self, _: NetworkTables) -> int | None:
+        if not self.serves:
+            return None
+        self._generation += 1
+        self._wake.set()
+        return self._generation
+
+    async def _start_without_manager(self) -> None:
+        """The data plane needs a Welcome. Without it, HAProxy would reach no task after a boot."""
+        if not await is_set_within(self._welcomed, MANAGER_TIMEOUT) and self._welcome is not None:
+            log.warning("no manager answers; the router uses the networks that it had before")
+            self._plane.welcome(self._welcome)
+
+    # --- rounds ------------------------------------------------------------------------------------------------------
+
+    async def _run(self) -> None:
+        while True:
+            self._wake.clear()
+            generation, table = self._generation, self._table
+            try:
+                if table is not None:
+                    await self._round(table, generation)
+                elif self._dismissed:
+                    await self._retire()
+                    self._acknowledge(generation)
+            except (OSError, ValueError) as error:
+                self._set_report(f"cannot update HAProxy: {str(error) or 'it does not answer'}")
+            except Exception:
+                log.exception("updating the router failed")
+                self._set_report("updating the router failed; see the agent's log")
+            await is_set_within(self._wake, PERIOD if self.serves or self._dismissed else None)
+
+    async def _round(self, table: RouteTable, generation: int) -> None:
+        tables = await self._plane.tables_in_kernel(KERNEL_TIMEOUT)
+        if tables is None and self._plan is None and self._proxy.configured:
+            return  # HAProxy keeps the tasks that the previous agent gave it
+        before, wanted = self._plan, self._planned(table, tables)
+        error = ""
+        try:
+            async with self._busy:
+                await self._proxy.apply(wanted)
+        except ProxyError as failure:
+            error = str(failure)
+        self._acknowledge(generation)
+        if before is not None and before is not wanted and tables is not None:
+            await _abort_dead(before, tables)
+        await self._seal(table, self._welcome)  # first, so that a reported table survives a restart
+        self._set_report(error)
+        if not any(task.get_name() == "router-ports" for task in self._tasks):
+            spawn(self._tasks, self._port_tests.run(wanted.servers), "router-ports")
+
+    def _planned(self, table: RouteTable, tables: NetworkTables | None) -> Plan:
+        """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
+        if self._plan is None or table is not self._inputs[0] or tables is not self._inputs[1]:
+            if table is not self._inputs[0]:
+                config.check(table)
+            new = plan(table, tables or NetworkTables())
+            self._inputs, self._plan = (table, tables), self._plan if new == self._plan else new
+        return self._plan
+
+    def _acknowledge(self, generation: int) -> None:
+        if self._subscription is not None:
+            self._subscription.applied(generation)
+
+    def _set_report(self, error: str) -> None:
+        if error != self._report.error:
+            log.log(logging.ERROR if error else logging.INFO, "router: %s", error or "HAProxy serves the routes")
+        process = self._proxy.process
+        digest, version = self._proxy.digest, process.version if process else ""
+        self._report = RouterReport(digest=digest, error=error, version=version, problems=self._problems())
+        self._publish(self._report)
+
+    def _problems(self) -> dict[str, str]:
+        if self._plan is None:
+            return {}
+        servers, refused = self._plan.servers, self._proxy.certificates.refused
+        problems = {id_: text for id_, text in self._port_tests.problems.items() if servers.get(id_)}
+        for route in self._plan.table.routes if refused else ():
+            if route.host in refused:
+                problems[route.service_id] = f"HAProxy refuses the certificate for {route.host}: {refused[route.host]}"
+        return problems | dict(self._plan.problems)
+
+    async def _seal(self, table: RouteTable | None, welcome: Welcome | None) -> None:
+        """Save what has changed. A renewal of the node's key also needs new files."""
+        key = self._node_key()
+        try:
+            if not self._sealed_table.holds(table, key):
+                await asyncio.to_thread(self._sealed_table.save, table, key)
+            if not self._sealed_welcome.holds(welcome, key):
+                await asyncio.to_thread(self._sealed_welcome.save, welcome, key)
+        except OSError as error:
+            _warn_once(f"cannot save the routes, so this router needs a manager after a boot: {error}")
+
+    async def _retire(self) -> None:
+        self._sealed_table.save(None, "")
+        self._sealed_welcome.save(None, "")
+        if self._proxy.configured:
+            log.info("this host is no router any more")
+            async with self._busy:
+                await self._proxy.retire()
+        self._proxy = Proxy(self._site())
+        self._plan, self._report, self._dismissed = None, RouterReport(), False
+
+
+@lru_cache(maxsize=1)
+def _warn_once(text: str) -> None:
+    log.warning("%s", text)
+
+
+async def _abort_dead(before: Plan, tables: NetworkTables) -> None:
+    if dead := [one for servers in before.servers.values() for one in servers if one.node_id not in tables.hosts]:
+        await asyncio.to_thread(connections.abort, dead)

@@ -1,0 +1,90 @@
+"""Turns HAProxy's counters into totals for each service (pure).
+
+HAProxy counts by slot and starts at zero after a reload. So the totals add up the differences between readings.
+
+HAProxy has no histograms. It counts each response in a table, under the service's id, the number of digits of the
+milliseconds, and their first digit. So "3:2" means 200 to 299 ms.
+"""
+
+from __future__ import annotations
+
+import bisect
+import csv
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+BOUNDS = (0.001, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
+"""Upper bounds of the latency buckets, in seconds. Each has one significant digit."""
+CLASSES = ("1xx", "2xx", "3xx", "4xx", "5xx")
+
+_ENTRY = re.compile(r"key=(\w+):(\d+):(\d) .*gpc0=(\d+)")
+_WRAP = 1 << 32  # the table's counters have 32 bits
+
+
+@dataclass(slots=True)
+class Traffic:
+    """What this host has routed to a service since the agent started.
+
+    `responses` includes the router's own 502, 503 and 504. `latency` counts the tasks' responses by the time until
+    their headers: one count for each of BOUNDS, and one for slower responses. `seconds` estimates the sum of these
+    times. `tasks` is the number of tasks that get requests now.
+    """
+
+    service_name: str = ""
+    tasks: int = 0
+    responses: dict[str, int] = field(default_factory=lambda: dict.fromkeys(CLASSES, 0))
+    retries: int = 0
+    bytes_in: int = 0
+    bytes_out: int = 0
+    latency: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS) + 1))
+    seconds: float = 0.0
+
+    @property
+    def requests(self) -> int:
+        return sum(self.responses.values())
+
+
+class Statistics:
+    """`services` has the totals by service id."""
+
+    def __init__(self) -> None:
+        self.services: dict[str, Traffic] = {}
+        self._pid = ""
+        self._last: dict[tuple[str, str], int] = {}
+
+    def add(self, pid: str, backends: str, table: str, owners: Mapping[str, str]) -> None:
+        """Add a reading: the answers to `show stat` and `show table`. `owners` has the service id of each backend in
+        use. The first reading only sets the baseline, because its slots may have had other owners."""
+        first = not self._pid
+        if pid != self._pid:
+            self._pid, self._last = pid, {}
+        known = {} if first else {id_: self.services.get(id_) or Traffic() for id_ in owners.values()}
+        for row in csv.DictReader(backends.removeprefix("# ").splitlines()):
+            if row["stot"] != "0":
+                self._add_backend(row, known.get(owners.get(row["pxname"], "")) or Traffic())
+        for service_id, digits, digit, count in _ENTRY.findall(table):
+            new = self._growth(service_id, f"{digits}:{digit}", int(count)) % _WRAP
+            if service_id in known:
+                _add_latency(known[service_id], int(digits), int(digit), new)
+        self.services = known or {id_: Traffic() for id_ in owners.values()}
+
+    def _add_backend(self, row: Mapping[str, str], traffic: Traffic) -> None:
+        def growth(column: str) -> int:
+            return max(0, self._growth(row["pxname"], column, int(row[column] or 0)))
+
+        for name in CLASSES:
+            traffic.responses[name] += growth(f"hrsp_{name}")
+        traffic.retries += growth("wretr") + growth("wredis")
+        traffic.bytes_in += growth("bin")
+        traffic.bytes_out += growth("bout")
+
+    def _growth(self, subject: str, counter: str, value: int) -> int:
+        before, self._last[subject, counter] = self._last.get((subject, counter), 0), value
+        return value - before
+
+
+def _add_latency(traffic: Traffic, digits: int, digit: int, count: int) -> None:
+    middle = (digit + 0.5) * 10 ** (digits - 1) / 1000
+    traffic.latency[bisect.bisect(BOUNDS, middle)] += count
+    traffic.seconds += middle * count

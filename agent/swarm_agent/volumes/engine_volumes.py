@@ -1,0 +1,109 @@
+"""The engine calls about volumes. All raise EngineError."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from swarm_agent.engine import EngineHttp, EngineRefusal, lines
+
+TASK_ID_LABEL = "com.docker.swarm.task.id"
+
+
+class EngineVolume(msgspec.Struct, frozen=True, rename="pascal"):
+    name: str
+    driver: str = "local"
+    mountpoint: str = ""
+    options: dict[str, str] | None = None
+
+    @property
+    def is_external(self) -> bool:
+        """Whether a driver or its options (bind, NFS, tmpfs) decide where the data is."""
+        return self.driver != "local" or bool(self.options)
+
+
+class _MountPoint(msgspec.Struct, frozen=True, rename="pascal"):
+    name: str = ""
+
+
+class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
+    """A container that mounts a volume."""
+
+    id: str
+    names: list[str] | None = None
+    state: str = ""
+    labels: dict[str, str] | None = None
+    mounts: list[_MountPoint] | None = None
+
+    @property
+    def name(self) -> str:
+        return self.names[0].lstrip("/") if self.names else self.id[:12]
+
+    @property
+    def task_id(self) -> str:
+        return (self.labels or {}).get(TASK_ID_LABEL, "")
+
+    @property
+    def runs(self) -> bool:
+        """Paused and restarting containers count too."""
+        return self.state not in ("created", "exited", "dead")
+
+
+class _Listing(msgspec.Struct, frozen=True, rename="pascal"):
+    volumes: list[EngineVolume] | None = None
+
+
+class EngineVolumes:
+    def __init__(self, engine: EngineHttp) -> None:
+        self._engine = engine
+
+    async def data_root(self) -> Path:
+        return Path((await self._engine.get(dict[str, Any], "/info"))["DockerRootDir"])
+
+    async def all(self) -> list[EngineVolume]:
+        return (await self._engine.get(_Listing, "/volumes")).volumes or []
+
+    async def find(self, name: str) -> EngineVolume | None:
+        try:
+            return await self._engine.get(EngineVolume, f"/volumes/{name}")
+        except EngineRefusal as error:
+            if error.status != 404:
+                raise
+            return None
+
+    async def create(self, name: str, labels: Mapping[str, str]) -> None:
+        await self._engine.ask("POST", "/volumes/create", body={"Name": name, "Driver": "local", "Labels": labels})
+
+    async def remove(self, name: str) -> bool:
+        """Returns False if a container refers to the volume, even a stopped one."""
+        try:
+            await self._engine.ask("DELETE", f"/volumes/{name}")
+        except EngineRefusal as error:
+            if error.status not in (404, 409):
+                raise
+            return error.status == 404
+        return True
+
+    async def users(self, name: str) -> list[VolumeUser]:
+        query = {"all": "1", "filters": json.dumps({"volume": [name]})}
+        listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
+        return [user for user in listed if any(mount.name == name for mount in user.mounts or [])]
+
+    async def running(self, name: str) -> list[VolumeUser]:
+        return [user for user in await self.users(name) if user.runs]
+
+    async def remove_stopped(self, container: VolumeUser) -> None:
+        await self._engine.ask("DELETE", f"/containers/{container.id}", {"v": "1"})
+
+    async def changes(self) -> AsyncIterator[tuple[str, str]]:
+        """Yield (action, name) for each event of a volume, and two empty strings once the stream is open."""
+        filters = json.dumps({"type": ["volume"]})
+        async with self._engine.stream("GET", "/events", {"filters": filters}) as content:
+            yield "", ""
+            async for line in lines(content):
+                event = msgspec.json.decode(line)
+                yield event.get("Action", "?"), event.get("Actor", {}).get("ID", "")

@@ -1,0 +1,289 @@
+"""This host's volumes: follows the leader's orders, guards the starts of containers, and reports the result.
+
+One loop compares the complete orders with the disk, whenever they or the engine's volumes change. It does the short
+steps itself. Long ones (measuring, copying, deleting) are jobs (jobs.py).
+Nothing runs before the first orders, and nothing that they do not name is changed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from weakref import WeakValueDictionary
+
+from swarm_agent.background import end, is_set_within, spawn
+from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusal
+from swarm_agent.model.objects import Task
+from swarm_agent.model.volumes import (
+    NAME,
+    Dispose,
+    MarkerState,
+    Own,
+    Survey,
+    Transfer,
+    VolumeOrders,
+    VolumeReport,
+    mounts_of,
+)
+from swarm_agent.pki import tls
+from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.transfers.tunnel import Tunnel
+
+from . import moves, reports
+from .engine_volumes import EngineVolumes
+from .errors import VolumeBusy, VolumeError
+from .jobs import PROGRESS_INTERVAL, Jobs
+from .moves import PassRequest, PassVerdict
+from .ownership import Holding, Ownership, holdings, sealed_text
+from .programs import FolderUsage
+from .sizes import Sizes, Subject
+from .store import VolumeStore
+
+log = logging.getLogger(__name__)
+
+ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+FIRST_RETRY, LONGEST_RETRY = 0.02, 5.0  # seconds between the attempts of a step that failed
+RESCAN_INTERVAL = 30.0  # seconds; this finds what the engine has no event for
+RECONNECT = 1.0  # seconds between attempts to reach the engine's events
+LOCK_TIMEOUT = 0.2  # seconds; a start or a backup may hold a lock for long, and other volumes must not wait for it
+
+
+@dataclass(eq=False)
+class VolumeKeeper:
+    engine: EngineHttp
+    certificate: Callable[[], NodeCertificate]
+    port: int  # the gossip port, which transfers also use
+    publish: Callable[[VolumeReport], None]
+
+    def __post_init__(self) -> None:
+        self._engine = EngineVolumes(self.engine)
+        self._ownership: Ownership | None = None  # until the engine has named its data root
+        self._orders = VolumeOrders()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._wake = asyncio.Event()
+        self._loops: set[asyncio.Task[None]] = set()
+        self._jobs = Jobs(self.port, lambda: tls.client_context(self.certificate()), self._wake.set)
+        self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
+        self._sizes = Sizes(self._wake.set)
+
+    def order(self, orders: VolumeOrders) -> None:
+        self._orders = orders
+        self._wake.set()
+        if not self._loops:
+            spawn(self._loops, self._follow_orders(), "volume orders")
+            spawn(self._loops, self._follow_engine(), "volume events")
+            spawn(self._loops, self._sizes.run(), "volume sizes")
+
+    async def stop(self) -> None:
+        """Markers and data stay, also when the host leaves its cluster."""
+        await end(*self._loops)
+        await end(*self._serving)
+        await self._jobs.stop()
+
+    def lock(self, name: str) -> asyncio.Lock:
+        """Whoever holds it may rely on the volume's marker and data staying as they are."""
+        return self._locks.setdefault(name, asyncio.Lock())
+
+    async def _owner(self) -> Ownership:
+        if self._ownership is None:
+            self._ownership = Ownership(self._engine, VolumeStore(await self._engine.data_root()))
+        return self._ownership
+
+    # --- for backups -------------------------------------------------------------------------------------------------
+
+    async def root(self) -> Path:
+        """The agent's own folder on the volumes' file system."""
+        return await asyncio.to_thread((await self._owner()).store.create_home)
+
+    async def data_of(self, volume_id: str, generation: int) -> Path:
+        """The data of a volume that this host owns. Raises ClusterError unless it is that generation's."""
+        name = next((order.name for order in self._orders.own if order.id == volume_id), None)
+        if name is None:
+            raise VolumeError(f"this host does not own volume {volume_id}")
+        ownership = await self._owner()
+        _require_open(await ownership.look(name), volume_id, generation)
+        return ownership.store.data(name)
+
+    # --- for tasks ---------------------------------------------------------------------------------------------------
+
+    @contextlib.asynccontextmanager
+    async def guard(self, task: Task, may_share: Callable[[str], bool] | None = None) -> AsyncIterator[None]:
+        """Allow the creation or start of a task's container inside this block. Otherwise the engine would silently
+        create what is missing. `may_share(task id)`: whether that task's container may run on the same volume.
+
+        Raises VolumeBusy if the task must wait, VolumeError if it must fail, and EngineError."""
+        claims = {claim.name: claim for claim in task.claims}
+        async with contextlib.AsyncExitStack() as locks:
+            for name in sorted(claims.keys() | mounts_of(task).keys()):
+                ownership = await self._owner()
+                if name not in claims and await asyncio.to_thread(ownership.store.marker, name) is None:
+                    continue
+                await locks.enter_async_context(self.lock(name))
+                if order := next((it for it in self._orders.own if it.name == name), None):
+                    await ownership.own(order)  # it may have arrived together with the task
+                held = await ownership.look(name)
+                if name in claims:
+                    _require_open(held, claims[name].id, claims[name].generation)
+                    if may_share is not None:
+                        await self._require_alone(name, may_share)
+                elif held.is_marked and held.marker is not None and held.marker.state is MarkerState.SEALED:
+                    raise VolumeBusy(sealed_text(name, held.marker))
+            yield
+
+    async def _require_alone(self, name: str, may_share: Callable[[str], bool]) -> None:
+        for user in await self._engine.running(name):
+            if user.task_id and not may_share(user.task_id):
+                raise VolumeBusy(f"container {user.name} still uses volume {name}")
+
+    # --- for the target of a move ------------------------------------------------------------------------------------
+
+    async def serve(self, writer: asyncio.StreamWriter, proven: Callable[[], object]) -> None:
+        """Serve one pass on a connection whose greeting has been read. Raises OSError."""
+        async with Tunnel.accept(writer, tls.server_context(self.certificate())) as tunnel:
+            asked = await tunnel.receive(PassRequest)
+            wanted = (asked.name, asked.move_id, tunnel.peer)
+            order = next((it for it in self._orders.send if (it.name, it.move_id, it.peer_id) == wanted), None)
+            if order is None:
+                await tunnel.send(PassVerdict("the leader did not tell it to send this volume here", retry=True))
+                return
+            proven()
+            await end(*(task for task, move in self._serving.items() if move == _key(order)))  # a broken attempt
+            serving = asyncio.create_task(moves.serve_pass(tunnel, await self._owner(), order, final=asked.final))
+            self._serving[serving] = _key(order)
+            try:
+                await asyncio.wait([serving])
+            finally:
+                [result] = await end(serving)
+                del self._serving[serving]
+            if isinstance(result, Exception):
+                log.info("volume %s: the copy to %s broke off: %s", order.name, order.peer_hostname, result)
+
+    # --- the loops ---------------------------------------------------------------------------------------------------
+
+    async def _follow_engine(self) -> None:
+        while True:
+            with contextlib.suppress(EngineError):
+                async for action, name in self._engine.changes():
+                    if not action:
+                        self._ownership = None  # a restarted engine may have another data root
+                    is_awaited = name in _names(self._orders.send, self._orders.dispose)
+                    if is_awaited or (action not in ("mount", "unmount") and not ANONYMOUS.fullmatch(name)):
+                        self._wake.set()
+            await asyncio.sleep(RECONNECT)
+
+    async def _follow_orders(self) -> None:
+        retry = FIRST_RETRY
+        while True:
+            self._wake.clear()
+            try:
+                settled = await self._reconcile(self._orders)
+            except EngineGone:
+                settled = False
+            except Exception:
+                log.exception("cannot compare this host's volumes with its orders")
+                settled, retry = False, LONGEST_RETRY
+            wait = RESCAN_INTERVAL if settled else retry
+            if self._jobs.is_copying:
+                wait = min(wait, PROGRESS_INTERVAL)
+            retry = FIRST_RETRY if await is_set_within(self._wake, wait) else min(retry * 2, LONGEST_RETRY)
+
+    async def _reconcile(self, orders: VolumeOrders) -> bool:
+        """Returns False if a step must be tried again."""
+        ownership = await self._owner()
+        await end(*(task for task, move in self._serving.items() if move not in map(_key, orders.send)))
+        await self._jobs.follow(orders, ownership)
+        surveyed = self._jobs.surveyed()  # before the listing, which must be at least as new
+        held = await self._holdings(ownership.store)
+        errors: dict[str, Exception] = {}
+        if steps := list(ownership.steps(orders, held)):
+            for name, step in steps:
+                if name not in errors and (error := await self._attempt(orders, name, step)):
+                    errors[name] = error
+            held = await self._holdings(ownership.store)
+        if orders != self._orders:
+            return False
+        try:
+            await asyncio.to_thread(_throw_away, orders, ownership.store)
+        except OSError as error:  # the leader must still get the report
+            log.warning("cannot delete a copy of a volume: %s", error)
+        self._jobs.empty_trash(ownership.store)
+        await self._report(orders, ownership.store, held, errors, surveyed)
+        return not errors
+
+    async def _holdings(self, store: VolumeStore) -> dict[str, Holding]:
+        named = [it for it in await self._engine.all() if NAME.fullmatch(it.name) and not ANONYMOUS.fullmatch(it.name)]
+        asked = _names(self._orders.own, self._orders.surveys)
+        return await asyncio.to_thread(holdings, store, named, asked)
+
+    async def _attempt(self, orders: VolumeOrders, name: str, step: Callable[[], Awaitable[None]]) -> Exception | None:
+        try:
+            async with asyncio.timeout(LOCK_TIMEOUT) as waiting, self.lock(name):
+                waiting.reschedule(None)
+                if orders == self._orders:
+                    await step()
+        except TimeoutError:
+            return VolumeBusy("")
+        except (VolumeError, EngineRefusal, OSError) as error:
+            return error
+        return None
+
+    async def _report(
+        self,
+        orders: VolumeOrders,
+        store: VolumeStore,
+        held: Mapping[str, Holding],
+        errors: Mapping[str, Exception],
+        surveyed: Mapping[Survey, FolderUsage | None],
+    ) -> None:
+        copies = await asyncio.to_thread(store.copies)
+        live = {name: Subject(store.data(name), it.generation) for name, it in held.items() if it.is_marked}
+        kept = {copy.id: Subject(Path(copy.path)) for copy in copies}
+        self._sizes.watch(dict.fromkeys(live.values(), True) | dict.fromkeys(kept.values(), False))
+        usages = {survey.name: usage for survey, usage in surveyed.items()}
+        usages |= {name: usage for name, subject in live.items() if (usage := self._sizes.of(subject))}
+        users = {it.name: await self._engine.running(it.name) for it in orders.send}
+        found = [
+            reports.found(it, usages.get(name), users.get(name, []), errors.get(name)) for name, it in held.items()
+        ]
+        sending = [
+            reports.sent(it, self._jobs.prepared(it), held.get(it.name), errors.get(it.name)) for it in orders.send
+        ]
+        self.publish(
+            reports.bounded(
+                found,
+                [reports.measured(copy, self._sizes.of(kept[copy.id])) for copy in copies],
+                sending + self._jobs.receptions(),
+                surveyed,
+            )
+        )
+
+
+def _names(*orders: Sequence[Own | Transfer | Dispose | Survey]) -> set[str]:
+    return {order.name for some in orders for order in some}
+
+
+def _key(order: Transfer) -> tuple[str, str]:
+    return order.name, order.move_id
+
+
+def _require_open(held: Holding, volume_id: str, generation: int) -> None:
+    if reason := held.mismatch(volume_id, generation):
+        raise VolumeError(reason)
+    if held.marker is not None and held.marker.state is MarkerState.SEALED:
+        raise VolumeBusy(sealed_text(held.name, held.marker))
+
+
+def _throw_away(orders: VolumeOrders, store: VolumeStore) -> None:
+    """No task has written to a staging folder, so its data is always on the move's source too."""
+    wanted = {it.copy_id for it in orders.receive} | {it.copy_id for it in orders.own}
+    for entry in set(store.entries("moves")) - wanted:
+        store.throw_away(store.folder("moves", entry))
+    for entry in set(store.entries("set-aside")) & set(orders.discard) - wanted:
+        log.info("deleting the old copy %s", entry)
+        store.throw_away(store.folder("set-aside", entry))

@@ -1,0 +1,242 @@
+"""Both sides of a move. The target connects to the source once for each pass of rsync:
+
+    target → source   PassRequest
+    source → target   PassVerdict: whether it will send
+    both              rsync's streams
+    source → target   PassVerdict: whether all was sent; after the final pass, also that nobody has used the volume
+
+Each side talks only to the node that its own order names. The target notes durably that it has verified the data, and
+never writes to it again. So the leader may commit on any report of that, however old.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import logging
+import os
+import shutil
+import ssl
+import time
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from swarm_agent.engine import EngineError
+from swarm_agent.images.receiving import format_size
+from swarm_agent.model.errors import reason_of
+from swarm_agent.model.volumes import MovePhase, MoveProgress, Transfer
+from swarm_agent.pki.files import write_private
+from swarm_agent.transfers.tunnel import Tunnel
+
+from . import programs, rsync
+from .errors import VolumeBusy, VolumeError
+from .ownership import VERIFIED, Ownership
+
+log = logging.getLogger(__name__)
+
+GREETING = b"swarm-volume-tls1"
+PATIENCE = 60.0  # seconds without a working connection after which the move fails
+FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0  # seconds between attempts
+SPARE_BYTES, SPARE_SHARE = 64 * 1024 * 1024, 0.05  # what must stay free on the target: this, and a share of the size
+ANSWER_TIMEOUT = 90.0  # seconds; the source asks its engine before it answers
+MAX_ERROR = 500  # characters of a peer's error
+
+
+class PassRequest(msgspec.Struct, frozen=True):
+    name: str
+    move_id: str
+    final: bool
+
+
+class PassVerdict(msgspec.Struct, frozen=True):
+    error: str = ""
+    retry: bool = False
+
+    def check(self) -> None:
+        if self.error:
+            raise (VolumeBusy if self.retry else VolumeError)(self.error[:MAX_ERROR])
+
+
+# --- the source ------------------------------------------------------------------------------------------------------
+
+
+async def sendable(ownership: Ownership, order: Transfer, *, final: bool) -> Path:
+    """The folder to send. Raises VolumeError, EngineError."""
+    programs.require("rsync")
+    held = await ownership.look(order.name)
+    if (reason := held.mismatch(order.id, order.generation)) or held.marker is None:
+        raise VolumeError(reason)
+    data = ownership.store.data(order.name)
+    _require_plain(data)
+    if final:
+        if held.marker.sealed_by != order.move_id:
+            raise VolumeBusy(f"volume {order.name} is not sealed yet")
+        if running := await ownership.engine.running(order.name):
+            raise VolumeError(f"container {running[0].name} was started on the sealed volume {order.name}")
+    return data
+
+
+async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, *, final: bool) -> None:
+    """Answer an allowed request. Raises OSError."""
+    try:
+        data = await sendable(ownership, order, final=final)
+        await tunnel.send(PassVerdict())
+        if error := await rsync.send(tunnel, data, final=final):
+            raise VolumeError(error)
+        await sendable(ownership, order, final=final)
+    except (VolumeError, EngineError) as error:
+        await tunnel.send(PassVerdict(str(error), retry=isinstance(error, VolumeBusy | EngineError)))
+    else:
+        await tunnel.send(PassVerdict())
+
+
+def _require_plain(data: Path) -> None:
+    if data.is_symlink() or data.parent.is_symlink() or data.is_mount() or data.parent.is_mount():
+        raise VolumeError(f"{data} is a link or a mount point, so its data cannot be moved")
+
+
+# --- the target ------------------------------------------------------------------------------------------------------
+
+
+@dataclass(eq=False)
+class Reception:
+    """The passes that one order asks of the target. `reserved()`: bytes that other moves will still write here."""
+
+    order: Transfer
+    ownership: Ownership
+    port: int
+    context: Callable[[], ssl.SSLContext]
+    reserved: Callable[[], int]
+
+    def __post_init__(self) -> None:
+        self.final = self.order.phase is MovePhase.FINISH
+        self._done = MovePhase.COPY if self.final else None
+        self._error = ""
+        self._staged = self.order.size if self.final else 0
+        self._tunnel: Tunnel | None = None
+        self._deadline = 0.0
+
+    @property
+    def copied(self) -> int:
+        """An estimate: rsync sends the holes of sparse files too, and skips what an earlier attempt has copied."""
+        return min(self._staged + (self._tunnel.received if self._tunnel else 0), self.order.size)
+
+    def progress(self) -> MoveProgress:
+        order = self.order
+        return MoveProgress(
+            name=order.name, move_id=order.move_id, done=self._done, copied=self.copied, error=self._error
+        )
+
+    async def run(self) -> None:
+        try:
+            staging = await asyncio.to_thread(self.ownership.store.create, "moves", self.order.copy_id)
+            async with locked(staging) as lock:
+                if not self._is_verified(staging):
+                    await self._fill(staging, lock)
+        except (VolumeError, OSError) as error:
+            self._error = str(error)
+            log.warning("volume %s: move %s failed: %s", self.order.name, self.order.move_id, error)
+        else:
+            self._done, self._staged = MovePhase.FINISH if self.final else MovePhase.COPY, self.order.size
+
+    def _is_verified(self, staging: Path) -> bool:
+        note = staging / VERIFIED
+        if note.exists() and note.read_text() != self.order.move_id:
+            raise VolumeError(f"the staging folder {staging} belongs to another move")
+        return note.exists()
+
+    async def _fill(self, staging: Path, lock: int) -> None:
+        (staging / "data").mkdir(mode=0o700, exist_ok=True)
+        programs.require("rsync")
+        self._deadline, pause = time.monotonic() + PATIENCE, FIRST_PAUSE
+        while error := await self._attempt(staging, lock):
+            if time.monotonic() > self._deadline:
+                raise VolumeError(f"cannot get the data from {self.order.peer_hostname}: {error}")
+            log.info("volume %s: retrying the copy from %s: %s", self.order.name, self.order.peer_hostname, error)
+            await asyncio.sleep(pause)
+            pause = min(pause * 2, LONGEST_PAUSE)
+        await programs.sync_disk(staging)  # also after the first pass, so that little is left for the downtime
+        if self.final:
+            await asyncio.to_thread(write_private, staging / VERIFIED, self.order.move_id.encode())
+
+    async def _attempt(self, staging: Path, lock: int) -> str:
+        """One pass. Returns "", or why it is worth another attempt."""
+        order = self.order
+        try:
+            await self._check_name()
+            if self.final:
+                await rsync.unlink_shared(staging / "data", lock)
+            else:
+                await self._check_space(staging)
+            async with Tunnel.dial(GREETING, (order.peer_address, self.port), self.context()) as tunnel:
+                if tunnel.peer != order.peer_id:
+                    raise ConnectionError(f"another node ({tunnel.peer}) answers at {order.peer_address}")
+                await self._pass(tunnel, staging, lock)
+        except (OSError, VolumeBusy, EngineError) as error:
+            return reason_of(error)
+        return ""
+
+    async def _pass(self, tunnel: Tunnel, staging: Path, lock: int) -> None:
+        await tunnel.send(PassRequest(self.order.name, self.order.move_id, self.final))
+        (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()
+        self._tunnel = tunnel
+        try:
+            error = await rsync.receive(tunnel, staging, lock)
+            (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()  # it has the errors of both sides
+        except VolumeBusy:
+            raise
+        except VolumeError:
+            await _explain_full_disk(staging)
+            raise
+        finally:
+            if tunnel.received and not self.final:  # in the final pass the task is down, so the time keeps running
+                self._deadline = time.monotonic() + PATIENCE
+        if error and self.final:
+            raise VolumeError(error)
+
+    async def _check_name(self) -> None:
+        """Fail now if the installation would fail after the commit."""
+        name = self.order.name
+        held = await self.ownership.look(name)
+        if held.is_external:
+            raise VolumeError(f"the target has a volume {name} with a driver or options; remove it first")
+        _require_plain(self.ownership.store.data(name))
+        if held.has_data and (running := await self.ownership.engine.running(name)):
+            raise VolumeError(f"container {running[0].name} on the target uses another volume {name}; stop it first")
+
+    async def _check_space(self, staging: Path) -> None:
+        self._tunnel, self._staged = None, (await programs.measure(staging / "data")).size
+        size, free = self.order.size, shutil.disk_usage(staging).free
+        needed = max(size - self._staged, 0) + self.reserved() + SPARE_BYTES + int(size * SPARE_SHARE)
+        if free < needed:
+            raise VolumeError(
+                f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
+                f"but only {format_size(free)} are free"
+            )
+
+
+async def _explain_full_disk(staging: Path) -> None:
+    """Raise VolumeError if the disk is full, which rsync does not always say. The space is given back at once."""
+    if shutil.disk_usage(staging).free < SPARE_BYTES:
+        await programs.delete(staging / "data")
+        raise VolumeError("not enough free space: the target's disk became full during the copy")
+
+
+@contextlib.asynccontextmanager
+async def locked(folder: Path) -> AsyncIterator[int]:
+    """Hold a folder's lock. This waits for the programs of an earlier agent, which end soon after it."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        while True:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                await asyncio.sleep(FIRST_PAUSE)
+        yield descriptor
+    finally:
+        os.close(descriptor)

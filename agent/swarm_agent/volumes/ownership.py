@@ -1,0 +1,256 @@
+"""Carries out the leader's orders for one volume's marker and data. Each step may be repeated after a crash.
+
+The steps keep one rule at every moment: an open marker and an equal tag exist together only for whole, current data.
+So an old marker is retired before its data leaves, and a new one is written after its data has arrived.
+The caller holds the volume's lock. All methods raise VolumeError, EngineError and OSError.
+"""
+
+from __future__ import annotations
+
+import logging
+from asyncio import to_thread
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from swarm_agent.model.volumes import (
+    NAME,
+    DataOrigin,
+    Disposal,
+    Dispose,
+    Marker,
+    MarkerState,
+    MovePhase,
+    Own,
+    Transfer,
+    VolumeOrders,
+)
+
+from .engine_volumes import EngineVolume, EngineVolumes
+from .errors import VolumeBusy, VolumeError
+from .store import Tag, VolumeStore, is_empty, rename
+
+log = logging.getLogger(__name__)
+
+VERIFIED = "verified"  # a file in the staging folder of a move
+
+Step = Callable[[], Awaitable[None]]
+
+
+@dataclass(frozen=True, slots=True)
+class Holding:
+    """What the host has under one name."""
+
+    name: str
+    volume: EngineVolume | None
+    marker: Marker | None
+    has_data: bool  # False also for a volume whose data was set aside, while stopped containers refer to it
+    is_tagged: bool
+
+    @property
+    def is_external(self) -> bool:
+        return self.volume is not None and self.volume.is_external
+
+    @property
+    def is_marked(self) -> bool:
+        """Whether the engine has the data that the marker describes."""
+        return self.has_data and self.is_tagged
+
+    @property
+    def generation(self) -> int:
+        return self.marker.generation if self.marker is not None else 0
+
+    def mismatch(self, volume_id: str, generation: int) -> str:
+        """Why this is not that generation of that volume; "" if it is. It may be sealed."""
+        marker, name = self.marker, self.name
+        if marker is None:
+            return f"volume {name} has no marker on this host; the engine's data root may have been replaced"
+        if marker.id != volume_id:
+            return f"volume {name} on this host belongs to another record ({marker.id})"
+        if marker.generation != generation:
+            return f"volume {name} on this host has generation {marker.generation}, but {generation} is expected"
+        if marker.state is MarkerState.RETIRED:
+            return f"volume {name} has left this host, and its copy here was set aside"
+        if not self.has_data:
+            return f"volume {name} has vanished from this host; it was removed or pruned"
+        if not self.is_tagged:
+            return f"volume {name} was removed from this host and created again, so it lacks its data"
+        return ""
+
+
+def holding(store: VolumeStore, name: str, volume: EngineVolume | None) -> Holding:
+    """Blocking."""
+    marker, data = store.marker(name), store.data(name)
+    is_here = volume is not None and not volume.is_external and volume.mountpoint == str(data)
+    is_tagged = is_here and marker is not None and store.is_tagged(name, marker)
+    return Holding(name, volume, marker, is_here and data.is_dir(), is_tagged)
+
+
+def holdings(store: VolumeStore, volumes: Iterable[EngineVolume], more: Iterable[str]) -> dict[str, Holding]:
+    """What the host has under the names of these volumes, of its markers, and under `more` names. Blocking."""
+    by_name = {volume.name: volume for volume in volumes}
+    names = sorted(filter(NAME.fullmatch, {*by_name, *store.entries("markers"), *more}))
+    return {name: holding(store, name, by_name.get(name)) for name in names}
+
+
+@dataclass(frozen=True, slots=True)
+class Ownership:
+    engine: EngineVolumes
+    store: VolumeStore
+
+    async def look(self, name: str) -> Holding:
+        self.store.data(name)  # checks the name
+        return await to_thread(holding, self.store, name, await self.engine.find(name))
+
+    async def require_unused(self, name: str) -> None:
+        if running := await self.engine.running(name):
+            raise VolumeBusy(f"container {running[0].name} still uses volume {name}")
+
+    def steps(self, orders: VolumeOrders, held: Mapping[str, Holding]) -> Iterator[tuple[str, Step]]:
+        """The steps that may change something, with their volumes' names. Each looks again before it acts."""
+        markers = {name: it.marker for name, it in held.items() if it.marker is not None}
+        for disposal in orders.dispose:
+            marker = markers.get(disposal.name)
+            if marker and not (disposal.how is Disposal.RETIRE and marker.state is MarkerState.RETIRED):
+                yield disposal.name, partial(self.dispose, disposal)
+        for name, marker in markers.items():
+            if marker.state is MarkerState.RETIRED and held[name].is_tagged:
+                yield name, partial(self._finish_retiring, name)
+        for own in orders.own:
+            marker = markers.get(own.name)
+            if not marker or marker.state is not MarkerState.OPEN or held[own.name].mismatch(own.id, own.generation):
+                yield own.name, partial(self.own, own)
+        for move in orders.send:
+            if move.phase in (MovePhase.STOP, MovePhase.FINISH):
+                yield move.name, partial(self.seal, move)
+
+    # --- owning ------------------------------------------------------------------------------------------------------
+
+    async def own(self, order: Own) -> None:
+        held = await self.look(order.name)
+        marker = held.marker
+        is_new = marker is None or marker.id != order.id or marker.generation < order.generation
+        if is_new and order.origin is not DataOrigin.NONE:
+            await self._take(order, held)
+        elif reason := held.mismatch(order.id, order.generation):
+            raise VolumeError(reason)
+        elif marker is not None and marker.state is MarkerState.SEALED and marker.sealed_by == order.reopen:
+            await self._open(order)
+
+    async def _open(self, order: Own) -> None:
+        marker = Marker(id=order.id, generation=order.generation, state=MarkerState.OPEN)
+        await to_thread(self.store.write_marker, order.name, marker)
+        log.info("volume %s: generation %d is open on this host", order.name, order.generation)
+
+    async def _take(self, order: Own, held: Holding) -> None:
+        name = order.name
+        if held.is_external:
+            raise VolumeError(f"this host has a volume {name} with a driver or options; remove it first")
+        if order.origin in (DataOrigin.COPY, DataOrigin.RESTORE):
+            await self._install(order, held)
+        else:
+            if order.origin is DataOrigin.ADOPT and not held.has_data:
+                raise VolumeError(f"volume {name} cannot be adopted, because this host does not have it")
+            if order.origin is DataOrigin.EMPTY:
+                await self._vacate(held)
+            if order.origin is DataOrigin.EMPTY or not held.has_data:
+                await self.engine.create(name, order.labels)
+                await to_thread(self.store.data(name).mkdir, mode=0o755, exist_ok=True)
+            await to_thread(self.store.write_tag, name, Tag(order.id, order.generation))
+        await self._open(order)
+
+    async def _install(self, order: Own, held: Holding) -> None:
+        name, data = order.name, self.store.data(order.name)
+        source = await to_thread(self._source, order)
+        if source is None:
+            if held.has_data and await to_thread(self._was_installed, order):
+                return
+            raise VolumeError(f"the copy {order.copy_id} of volume {name} is not on this host")
+        await self._vacate(held)
+        await self.engine.create(name, order.labels)
+        await to_thread(self.store.write_tag, name, Tag(order.id, order.generation, source.stat().st_ino))
+        await to_thread(rename, source, data)
+
+    def _source(self, order: Own) -> Path | None:
+        if order.origin is DataOrigin.RESTORE:
+            folder = self.store.folder("backups", order.copy_id)
+        elif not ((folder := self.store.folder("moves", order.copy_id)) / VERIFIED).exists():
+            folder = self.store.folder("set-aside", order.copy_id)
+        return folder / "data" if (folder / "data").is_dir() else None
+
+    def _was_installed(self, order: Own) -> bool:
+        return self.store.tag(order.name) == Tag(order.id, order.generation, self.store.data(order.name).stat().st_ino)
+
+    async def _vacate(self, held: Holding) -> None:
+        """Retire the marker, and set aside whatever the engine has under this name."""
+        name, marker = held.name, held.marker
+        if held.has_data:
+            await self.require_unused(name)
+        if marker is not None and marker.state is not MarkerState.RETIRED:
+            await to_thread(self.store.write_marker, name, replace(marker, state=MarkerState.RETIRED))
+        if held.has_data and not await to_thread(is_empty, self.store.data(name)):
+            path = await to_thread(self.store.set_aside, name, marker if held.is_tagged else None)
+            log.info("volume %s: its data on this host was set aside in %s", name, path)
+
+    # --- giving up ---------------------------------------------------------------------------------------------------
+
+    async def seal(self, order: Transfer) -> None:
+        """Close the volume for good, unless the leader aborts this move."""
+        held = await self.look(order.name)
+        if (reason := held.mismatch(order.id, order.generation)) or held.marker is None:
+            raise VolumeError(reason)
+        if held.marker.state is MarkerState.OPEN:
+            await self.require_unused(order.name)
+            sealed = replace(held.marker, state=MarkerState.SEALED, sealed_by=order.move_id)
+            await to_thread(self.store.write_marker, order.name, sealed)
+            log.info("volume %s: sealed for move %s", order.name, order.move_id)
+        elif held.marker.sealed_by != order.move_id:
+            raise VolumeError(sealed_text(order.name, held.marker))
+
+    async def dispose(self, order: Dispose) -> None:
+        held = await self.look(order.name)
+        marker = held.marker
+        if marker is None or marker.id != order.id or marker.generation > order.generation:
+            return
+        if order.how is Disposal.RETIRE:
+            if marker.generation < order.generation:
+                await self._retire(held)
+            return
+        if marker.state is MarkerState.RETIRED:
+            await self._retire(held)
+            if held.is_tagged and await self.engine.find(order.name):  # it must work as a plain volume again
+                await to_thread(self.store.data(order.name).mkdir, mode=0o755, exist_ok=True)
+        elif order.how is Disposal.DELETE and held.is_tagged:
+            await self._delete(held)
+        await to_thread(self.store.remove_marker, order.name)
+        log.info("volume %s: no longer managed on this host", order.name)
+
+    async def _finish_retiring(self, name: str) -> None:
+        held = await self.look(name)
+        if held.marker is not None and held.marker.state is MarkerState.RETIRED:
+            await self._retire(held)
+
+    async def _retire(self, held: Holding) -> None:
+        """Set the marked data aside. The engine's volume goes too, once no stopped container refers to it: those keep
+        the logs of earlier tasks. Until then it has no data folder, so no container can start on it."""
+        await self._vacate(held if held.is_tagged else Holding(held.name, None, held.marker, False, False))
+        if held.is_tagged:
+            if (data := self.store.data(held.name)).is_dir():
+                await to_thread(data.rmdir)  # it is empty
+            await self.engine.remove(held.name)
+
+    async def _delete(self, held: Holding) -> None:
+        users = await self.engine.users(held.name)
+        if others := [user for user in users if user.runs or not user.task_id]:
+            raise VolumeBusy(f"container {others[0].name} still uses volume {held.name}")
+        for user in users:
+            await self.engine.remove_stopped(user)
+        if not await self.engine.remove(held.name):
+            raise VolumeBusy(f"a container still uses volume {held.name}")
+
+
+def sealed_text(name: str, marker: Marker) -> str:
+    return f"volume {name} is sealed on this host by move {marker.sealed_by}"

@@ -1,0 +1,190 @@
+"""What a host keeps on disk about managed volumes. Blocking. Each change is durable when its method returns.
+
+    DATA_ROOT/volumes/NAME/_data             the data, in a plain volume of the engine
+    DATA_ROOT/volumes/NAME/swarm-tag.json    ties this very volume to its marker; a prune removes it with the data
+    DATA_ROOT/swarm-volumes/
+        markers/NAME/marker.json             id, generation and state; it outlives the volume
+        moves/ID/data, verified              the staging folder of a move
+        backups/ID/data                      the same for a restore
+        set-aside/ID/data, copy.json         data that was taken out of the engine
+        trash/                               what is being deleted
+
+Data changes its place only by a rename, so it is whole in exactly one place after a crash.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import logging
+import os
+import re
+import secrets
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from swarm_agent.model.volumes import NAME, Marker, SetAside
+from swarm_agent.pki.files import write_private
+
+from .errors import VolumeError
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+HOME = "swarm-volumes"
+FOLDER_ID = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
+
+
+class Tag(msgspec.Struct, frozen=True):
+    """`inode`: that of the folder which is about to become the data. It tells whether an installation took place."""
+
+    id: str
+    generation: int
+    inode: int = 0
+
+
+class VolumeStore:
+    """The folders below one data root."""
+
+    def __init__(self, data_root: Path) -> None:
+        self._volumes = data_root / "volumes"
+        self._is_apart = _is_other_mount(self._volumes, data_root)
+        self.home = self._volumes / f".{HOME}" if self._is_apart else data_root / HOME
+
+    def create_home(self) -> Path:
+        if not self.home.is_dir():
+            self.home.mkdir(mode=0o700, exist_ok=True)
+            sync_folder(self.home.parent)
+        (self.home / "trash").mkdir(mode=0o700, exist_ok=True)  # now, because a full disk needs it most
+        if self._is_apart and not (self.home / "_data").is_symlink():
+            # The engine takes each folder there for a volume, but never removes one whose data lies elsewhere.
+            (self.home / "_data").symlink_to(os.devnull)
+        return self.home
+
+    def folder(self, kind: str, name: str) -> Path:
+        """The path of one entry, such as ("moves", id)."""
+        if not FOLDER_ID.fullmatch(name):
+            raise VolumeError(f"{name!r} is not a valid name of a folder")
+        return self.home / kind / name
+
+    def create(self, kind: str, name: str) -> Path:
+        folder = self.folder(kind, name)
+        if not folder.is_dir():
+            self.create_home()
+            for level in (folder.parent, folder):
+                level.mkdir(mode=0o700, exist_ok=True)
+                sync_folder(level.parent)
+        return folder
+
+    def entries(self, kind: str) -> list[str]:
+        try:
+            return sorted(filter(FOLDER_ID.fullmatch, os.listdir(self.home / kind)))
+        except FileNotFoundError:
+            return []
+
+    def throw_away(self, folder: Path) -> None:
+        """Move a folder into the trash, so that nobody sees it half deleted."""
+        if folder.exists():
+            rename(folder, self.create_home() / "trash" / secrets.token_hex(8))
+
+    # --- the engine's volumes ----------------------------------------------------------------------------------------
+
+    def data(self, name: str) -> Path:
+        if not NAME.fullmatch(name):
+            raise VolumeError(f"{name!r} is not a valid name of a volume")
+        return self._volumes / name / "_data"
+
+    def tag(self, name: str) -> Tag | None:
+        return _read(self.data(name).with_name("swarm-tag.json"), Tag)
+
+    def write_tag(self, name: str, tag: Tag) -> None:
+        write_private(self.data(name).with_name("swarm-tag.json"), msgspec.json.encode(tag))
+        sync_folder(self._volumes)  # the engine does not sync a new volume
+
+    def is_tagged(self, name: str, marker: Marker) -> bool:
+        """Whether the engine's volume is the one that the marker was written for."""
+        tag = self.tag(name)
+        return tag is not None and (tag.id, tag.generation) == (marker.id, marker.generation)
+
+    # --- markers -----------------------------------------------------------------------------------------------------
+
+    def marker(self, name: str) -> Marker | None:
+        return _read(self.folder("markers", name) / "marker.json", Marker)
+
+    def write_marker(self, name: str, marker: Marker) -> None:
+        write_private(self.create("markers", name) / "marker.json", msgspec.json.encode(marker))
+
+    def remove_marker(self, name: str) -> None:
+        self.throw_away(self.folder("markers", name))
+
+    # --- copies that were set aside ----------------------------------------------------------------------------------
+
+    def set_aside(self, name: str, marker: Marker | None) -> Path:
+        """Take a volume's data out of the engine. `marker`: the one that describes this data."""
+        copy = SetAside(id=secrets.token_hex(6), name=name)
+        if marker is not None:
+            copy = msgspec.structs.replace(copy, volume_id=marker.id, generation=marker.generation)
+        folder = self.create("set-aside", copy.id)
+        try:
+            write_private(folder / "copy.json", msgspec.json.encode(copy))
+            rename(self.data(name), folder / "data")
+        except OSError:
+            with contextlib.suppress(OSError):
+                if not (folder / "data").exists():
+                    (folder / "copy.json").unlink(missing_ok=True)
+                    folder.rmdir()
+            raise
+        return folder / "data"
+
+    def copies(self) -> list[SetAside]:
+        found = []
+        for entry in self.entries("set-aside"):
+            folder = self.folder("set-aside", entry)
+            if (folder / "data").is_dir():
+                copy = _read(folder / "copy.json", SetAside) or SetAside(id=entry, name="")
+                found.append(msgspec.structs.replace(copy, id=entry, path=str(folder / "data")))
+        return found
+
+
+def rename(source: Path, target: Path) -> None:
+    """Rename durably. The target may be an empty folder; the kernel refuses to replace any other."""
+    source.rename(target)
+    sync_folder(target.parent)
+    sync_folder(source.parent)
+
+
+def sync_folder(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def is_empty(folder: Path) -> bool:
+    with os.scandir(folder) as entries:
+        return next(entries, None) is None
+
+
+def _is_other_mount(one: Path, other: Path) -> bool:
+    """Whether a rename between two folders fails. Linux checks the mounts before it looks for the file."""
+    absent = f".absent-{secrets.token_hex(8)}"
+    try:
+        os.rename(one / absent, other / absent)
+    except OSError as error:
+        return error.errno == errno.EXDEV
+    return False
+
+
+def _read(path: Path, kind: type[T]) -> T | None:
+    """A file that is damaged counts as missing, which lets no task start."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except msgspec.DecodeError as error:
+        log.warning("cannot read %s: %s", path, error)
+        return None

@@ -1,0 +1,55 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The programs that move and back up volumes. A cluster works without them, so a failed installation only warns."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages
+
+
+class Tool(NamedTuple):
+    """A program's package for each package manager, and what a host cannot do without it."""
+
+    packages: dict[str, str]
+    needed_for: str
+
+
+TOOLS = {
+    "rsync": Tool({"apt": "rsync", "dnf": "rsync"}, "volumes cannot move to or from this host, or be backed up here"),
+    "restic": Tool({"apt": "restic", "dnf": "restic"}, "volumes cannot be backed up or restored here"),
+    "ssh": Tool({"apt": "openssh-client", "dnf": "openssh-clients"}, "backups cannot go to an SFTP server"),
+}
+
+
+def ensure(module: Any, names: Sequence[str]) -> list[str]:
+    """Install the missing programs, and warn about those that the host cannot get. Returns the actions."""
+    missing = [name for name in names if not module.get_bin_path(name)]
+    if not missing:
+        return []
+    packages, actions = Packages(module), []
+    if packages.manager and not module.check_mode:
+        packages.refresh(optional=True)
+    for name in missing:
+        if reason := _install(packages, name, module.check_mode):
+            module.warn(
+                f"{name} is missing, so {TOOLS[name].needed_for}. Install it, or remove it from swarm_agent_tools to "
+                f"stop these attempts. {reason}"
+            )
+        else:
+            actions.append(f"installed the program {name}")
+    return actions
+
+
+def _install(packages: Packages, name: str, check: bool) -> str:
+    """Install one program. Returns why that is impossible, or ""."""
+    if not packages.manager:
+        return "The host has neither apt nor dnf."
+    package = TOOLS[name].packages[packages.manager]
+    if not packages.candidate(package):
+        hint = " RHEL and its derivatives have it in EPEL." if (packages.manager, name) == ("dnf", "restic") else ""
+        return f"{packages.manager} cannot find the package {package}.{hint} {packages.refresh_error}".strip()
+    return "" if check else str(packages.install({package: ""}, optional=True))

@@ -1,0 +1,132 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""The HTTP router on a host: the distribution's HAProxy in a unit of its own, and its prerequisites.
+
+The agent writes HAProxy's configuration. The package's own unit and /etc/haproxy belong to the operator.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import hostfacts, router_firewall
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.files import write_atomically
+from ansible_collections.swarm.cluster.plugins.module_utils.packages import Packages, upstream
+from ansible_collections.swarm.cluster.plugins.module_utils.preflight import finding
+from ansible_collections.swarm.cluster.plugins.module_utils.supported import number
+from ansible_collections.swarm.cluster.plugins.module_utils.systemd import Unit
+
+SERVICE = f"{hostfacts.ROUTER}.service"
+UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
+RUN_FOLDER = "/run/swarm-router"
+PROGRAM = "/usr/sbin/haproxy"
+PACKAGE = "haproxy"
+OLDEST = "2.6"
+"""Earlier versions cannot add servers while they run."""
+
+Json = dict[str, Any]
+
+
+def installed_version() -> str:
+    """The version of the host's HAProxy; "" if it has none."""
+    found = re.search(r"version (\d[\d.]*)", hostfacts.run([PROGRAM, "-v"])[1])
+    return found[1] if found else ""
+
+
+def gather(module: Any) -> Json:
+    """The facts that `findings` needs."""
+    packages, version = Packages(module), installed_version()
+    holders = hostfacts.listening([("tcp", port) for port in router_firewall.PORTS])
+    return {
+        "version": version or (upstream(packages.candidate(PACKAGE)) if packages.manager else ""),
+        "installable": bool(version or packages.manager),
+        "holders": {port: name for port, name in holders.items() if name != hostfacts.ROUTER},
+        "published": [] if os.path.exists(UNIT_FILE) else _published(),
+    }
+
+
+def _published() -> list[str]:
+    """The router's ports that services publish through ingress, where no process listens."""
+    try:
+        frontends = Client(timeout=10).call("GET", "/swarm-agent/v1/mesh")["frontends"]
+    except ClientError:
+        return []
+    ports = {entry["name"].split()[0] for entry in frontends if entry["kind"] == "port"}
+    return [name for port in router_firewall.PORTS if (name := f"{port}/tcp") in ports]
+
+
+def findings(facts: Json) -> list[Json]:
+    """Why the router cannot run on a host with these facts."""
+    found, otherwise = [], "or set swarm_router to false for this host"
+    for port, holder in sorted(facts["holders"].items()):
+        fix = f"stop {holder} (ss -lnp sport = :{port.partition('/')[0]}), {otherwise}"
+        found.append(finding("router", f"{port} is in use by {holder}", "a free port for the router", fix))
+    for port in facts["published"]:
+        fix = f"find it with docker service ls, then: docker service update --publish-rm TARGET_PORT NAME; {otherwise}"
+        found.append(finding("router", f"a service publishes {port}", "a free port for the router", fix))
+    if too_old(facts["version"]) or not facts["installable"]:
+        has = f"HAProxy {facts['version']}" if facts["version"] else "no HAProxy, and neither apt nor dnf"
+        found.append(finding("router", has, f"HAProxy {OLDEST} or newer", f"install one as {PROGRAM}, {otherwise}"))
+    return found
+
+
+def too_old(version: str) -> bool:
+    """Whether a known version is too old."""
+    return bool(version) and number(version) < number(OLDEST)
+
+
+def present(module: Any, text: str, open_firewall: bool) -> list[str]:
+    """Install and start the router with this unit file. Returns the actions, which check mode only plans."""
+    unit, actions = Unit(module, SERVICE), _install(module)
+    state, differs = unit.state(), hostfacts.contents(UNIT_FILE) != text.strip()
+    actions += [f"wrote {UNIT_FILE}"] if differs else []
+    actions += [] if state["enabled"] else [f"enabled {SERVICE}"]
+    verb = "start" if not state["active"] else "reload" if differs else ""  # a restart would cut all connections
+    actions += [f"{verb}ed {SERVICE}"] if verb else []
+    if not module.check_mode:
+        if differs:
+            write_atomically(UNIT_FILE, text.strip() + "\n", 0o644)
+            unit.reload_units()
+        if not state["enabled"]:
+            unit.do("enable")
+        if verb:
+            unit.do(verb)
+    return actions + (router_firewall.open_ports(module) if open_firewall else router_firewall.close_ports(module))
+
+
+def _install(module: Any) -> list[str]:
+    is_missing = not os.path.exists(PROGRAM)
+    if is_missing and not module.check_mode:
+        packages, own = Packages(module), Unit(module, f"{PACKAGE}.service")
+        if not packages.manager:
+            module.fail_json(msg=f"The router needs HAProxy, and this host has neither apt nor dnf. Install {PROGRAM}.")
+        existed = own.state()["exists"]
+        packages.refresh()
+        packages.install({PACKAGE: ""})
+        if not existed and own.state()["exists"]:  # Debian's package starts it
+            own.do("disable", "--now")
+    if too_old(version := installed_version()):
+        module.fail_json(msg=f"The router needs HAProxy {OLDEST} or newer, but {PROGRAM} is {version}.")
+    return [f"installed the program {PACKAGE}"] if is_missing else []
+
+
+def absent(module: Any, *, agent_stays: bool) -> list[str]:
+    """Remove the router with its keys and firewall rules, but not the package. Returns the actions.
+
+    An agent that stays writes the folder again until its node loses the label, and then removes the keys itself.
+    """
+    owns_folder = os.path.exists(UNIT_FILE) or not agent_stays
+    gone = [path for path in (UNIT_FILE, RUN_FOLDER) if owns_folder and os.path.exists(path)]
+    if UNIT_FILE in gone and not module.check_mode:
+        unit = Unit(module, SERVICE)
+        unit.do("disable", "--now")
+        os.unlink(UNIT_FILE)
+        unit.reload_units()
+    if RUN_FOLDER in gone and not module.check_mode:
+        shutil.rmtree(RUN_FOLDER, ignore_errors=True)
+    return [*(f"removed {path}" for path in gone), *router_firewall.close_ports(module)]

@@ -1,0 +1,39 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What the managers know about routers and routes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils.info_module import labels_of
+
+ROUTER_LABEL = "swarm.http.router"
+HOST_LABEL = "swarm.http.host"
+Json = dict[str, Any]
+
+
+def route_list(client: Client) -> Json:
+    """The cluster's Routes and Routers. An agent of an earlier release has none."""
+    try:
+        return dict(client.get("/swarm-agent/v1/routes"))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return {"Routes": [], "Routers": []}
+
+
+def routers_of(client: Client, nodes: list[Json]) -> list[Json]:
+    """Summarize the routers. A cluster without any costs no request."""
+    if not any(labels_of(node).get(ROUTER_LABEL) == "true" for node in nodes):
+        return []
+    keys = {"id": "NodeID", "hostname": "Hostname", "state": "State", "version": "Version", "error": "Error"}
+    return [{key: router[name] for key, name in keys.items()} for router in route_list(client)["Routers"]]
+
+
+def router_problem(router: Json) -> str:
+    """Why a router does not serve the latest routes; "" if it does."""
+    reason = f": {router['error']}" if router["error"] else ""
+    return "" if router["state"] == "ready" else f"the router on {router['hostname']} is {router['state']}{reason}"

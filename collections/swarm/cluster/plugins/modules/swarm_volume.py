@@ -1,0 +1,244 @@
+#!/usr/bin/python
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+
+"""Moves, adopts, releases or removes a managed volume."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_volume
+short_description: Move, adopt, release or remove a managed volume
+description:
+  - Declares which node has a managed volume. It runs on a manager.
+  - A service with the label C(swarm.volumes=managed) creates its volumes, so declare the service first, or set
+    O(adopt).
+version_added: 0.5.0
+author:
+  - swarm.cluster contributors (@swarm-cluster)
+extends_documentation_fragment:
+  - swarm.cluster.attributes
+  - swarm.cluster.connection
+options:
+  name:
+    description:
+      - Name of the volume.
+    type: str
+    required: true
+  state:
+    description:
+      - V(present) checks that the volume is managed and ready, and moves it to O(node). Its tasks stop for the last
+        part of a move.
+      - V(released) ends the management and keeps the data. V(absent) deletes the data. Both are refused while a
+        service needs the volume.
+    type: str
+    choices: [present, released, absent]
+    default: present
+  node:
+    description:
+      - Hostname or ID of the node that should own the volume. If omitted, the volume stays where it is.
+    type: str
+  adopt:
+    description:
+      - Whether to take the data that O(node) has under this name, if the volume is not managed or has no owner
+        yet, as when several hosts have such data. A volume that has an owner is moved instead.
+    type: bool
+    default: false
+  cluster_id:
+    description:
+      - Expected cluster ID. If the host manages a different cluster, the module fails without making changes.
+    type: str
+  wait:
+    description:
+      - Whether to wait until the change is complete.
+    type: bool
+    default: true
+  wait_timeout:
+    description:
+      - Seconds to wait. A move continues after a timeout, and the next run waits for it again.
+    type: int
+    default: 3600
+seealso:
+  - module: swarm.cluster.swarm_volume_info
+  - module: swarm.cluster.swarm_node
+"""
+
+EXAMPLES = r"""
+- name: Keep the database on host2
+  swarm.cluster.swarm_volume:
+    name: shop_data
+    node: host2
+
+- name: Choose among several hosts that have a volume of this name
+  swarm.cluster.swarm_volume:
+    name: shop_data
+    node: host3
+    adopt: true
+
+- name: Delete a volume with its data
+  swarm.cluster.swarm_volume:
+    name: trial_data
+    state: absent
+"""
+
+RETURN = r"""
+volume:
+  description: The volume after the module has run, as M(swarm.cluster.swarm_volume_info) returns it. Empty if absent.
+  type: dict
+  returned: success
+  sample: {name: shop_data, state: ready, node: host2, size: 48234496, services: [shop_db]}
+actions:
+  description: One message for each change. In check mode, the changes that would be made.
+  type: list
+  elements: str
+  returned: always
+  sample: [moved volume shop_data from host1 to host2]
+"""
+
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node, node_summary
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration, run_and_exit
+from ansible_collections.swarm.cluster.plugins.module_utils.volumes import Json
+
+PASSING = ("searching", "arriving", "moving")
+"""States that end without a user's help."""
+
+
+class ManagedVolume(Declaration):
+    """One volume, with one method per state."""
+
+    def __init__(self, module: Any) -> None:
+        super().__init__(module)
+        self.name = module.params["name"]
+        self.path = f"{volumes.PATH}/{self.name}"
+
+    def find(self) -> Json | None:
+        """The volume with exactly this name. In check mode, the cluster may not exist yet."""
+        listed = volumes.managed_volumes(self.client) if self.ask("/swarm") else []
+        return next((volume for volume in listed if volume["Name"] == self.name), None)
+
+    def present(self) -> None:
+        """Adopt or move the volume, and wait until it is ready."""
+        self.guard_cluster(self.params["cluster_id"])
+        volume, node = self.find(), self._node()
+        is_missing = (volume is None and not self.params["adopt"]) or (node is None and self.params["node"])
+        if self.check and is_missing:
+            self.warnings.append(f"volume {self.name} or its node does not exist yet, so nothing was checked")
+            return
+        if node and self.params["adopt"] and not (volume and volume["NodeID"]):
+            self.note(f"adopted volume {self.name} on {node['hostname']}", {"node": None}, {"node": node["hostname"]})
+            if self.check:
+                return
+            self.client.post(f"{self.path}/adopt", {"Node": node["id"]})
+        else:
+            self._move(self._existing(), node)
+        if self.params["wait"] and not self.check:
+            self._check_place(self._settled(), node)
+
+    def released(self) -> None:
+        """End the management."""
+        self._remove("released", "releasing", keep_data=1)
+
+    def absent(self) -> None:
+        """Delete the volume's data."""
+        self._remove("removed", "removing", keep_data=None)
+
+    def result(self) -> Json:
+        """Return the volume's final state."""
+        volume = self.find()
+        return {"volume": volumes.summary(self.client, volume) if volume else {}}
+
+    def _node(self) -> Json | None:
+        name = self.params["node"]
+        node = find_node(self.ask("/nodes", []), name) if name else None
+        if name and node is None and not self.check:
+            raise ClientError(f"no node has the hostname or id {name}")
+        return node_summary(node) if node else None
+
+    def _existing(self) -> Json:
+        volume = self.find()
+        if volume is None:
+            raise ClientError(
+                f"the cluster manages no volume {self.name}. First declare a service that mounts it and has the label "
+                f"{volumes.LABEL}={volumes.MANAGED}."
+            )
+        return volume
+
+    def _settled(self) -> Json:
+        def ask() -> tuple[bool, str]:
+            volume = self._existing()
+            is_stuck = volume.get("Problem") and not volume.get("Move")
+            return bool(volume["State"] not in PASSING or is_stuck), volumes.volume_status(volume)
+
+        self.wait_until(ask, f"volume {self.name} is not ready")
+        return self._existing()
+
+    def _move(self, volume: Json, node: Json | None) -> None:
+        if node is None or (volume.get("Move") or {}).get("Target") == node["hostname"]:
+            return
+        if volume["State"] in PASSING and not self.check:
+            volume = self._settled()
+        if volume["NodeID"] == node["id"] and not volume.get("Move"):
+            return
+        if volume["State"] not in ("ready", *PASSING):
+            hint = f" To take the data on {node['hostname']}, set adopt: true." * (volume["State"] == "ambiguous")
+            raise ClientError(f"{volumes.volume_status(volume).rstrip('.')}. It cannot move.{hint}")
+        source, target = volume["Hostname"], node["hostname"]
+        self.note(f"moved volume {self.name} from {source} to {target}", {"node": source}, {"node": target})
+        if not self.check:
+            self.client.post(f"{self.path}/move", {"Node": node["id"]})
+
+    def _check_place(self, volume: Json, node: Json | None) -> None:
+        if volume["State"] != "ready":
+            raise ClientError(volumes.volume_status(volume))
+        if node and volume["NodeID"] != node["id"]:
+            reason = (volume.get("LastMove") or {}).get("Error") or "another move took it there"
+            raise ClientError(f"volume {self.name} is on {volume['Hostname']}, not on {node['hostname']}: {reason}")
+        self.warnings += [f"volume {self.name}: {volume['Problem']}"] if volume.get("Problem") else []
+
+    def _remove(self, verb: str, meanwhile: str, keep_data: int | None) -> None:
+        self.guard_cluster(self.params["cluster_id"])
+        volume = self.find()
+        if volume is None:
+            return
+        if volume["State"] != meanwhile:
+            if volume["Services"] and self.check:
+                self.warnings.append(f"volume {self.name} is in use by {', '.join(volume['Services'])}")
+            self.note(f"{verb} volume {self.name}", {"node": volume["Hostname"]}, {"node": None})
+            if not self.check:
+                self.client.delete(self.path, keep_data=keep_data)
+
+        def ask() -> tuple[bool, str]:
+            found = self.find()
+            return found is None, volumes.volume_status(found) if found else ""
+
+        if self.params["wait"] and not self.check:
+            self.wait_until(ask, f"volume {self.name} is not {verb}")
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={
+            **CONNECTION_SPEC,
+            "name": {"type": "str", "required": True},
+            "state": {"type": "str", "choices": ["present", "released", "absent"], "default": "present"},
+            "node": {"type": "str"},
+            "adopt": {"type": "bool", "default": False},
+            "cluster_id": {"type": "str"},
+            "wait": {"type": "bool", "default": True},
+            "wait_timeout": {"type": "int", "default": 3600},
+        },
+        required_if=[("adopt", True, ("node",))],
+        supports_check_mode=True,
+    )
+    volume = ManagedVolume(module)
+    run_and_exit(module, volume, getattr(volume, module.params["state"]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,104 @@
+#!/usr/bin/python
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+
+"""Reads managed volumes."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_volume_info
+short_description: Read the cluster's managed volumes
+description:
+  - Returns each managed volume with its owner, size, services, move and last backup. It runs on a manager.
+version_added: 0.5.0
+author:
+  - swarm.cluster contributors (@swarm-cluster)
+extends_documentation_fragment:
+  - swarm.cluster.attributes.info
+  - swarm.cluster.connection
+options:
+  name:
+    description:
+      - Names of the volumes to return. By default, all are returned.
+    type: list
+    elements: str
+  node:
+    description:
+      - Return only the volumes that the node with this hostname or ID owns.
+    type: str
+seealso:
+  - module: swarm.cluster.swarm_volume
+"""
+
+EXAMPLES = r"""
+- name: Read the volumes of host2
+  swarm.cluster.swarm_volume_info:
+    node: host2
+  register: found
+
+- name: Check that each has a recent backup
+  ansible.builtin.assert:
+    that: found.volumes | rejectattr('backup.state', 'eq', 'ok') | length == 0
+"""
+
+RETURN = r"""
+volumes:
+  description:
+    - The volumes, sorted by name. C(size) is in bytes, and -1 until it is measured. C(problem) is empty unless you
+      should act.
+    - C(move) is empty unless the volume moves now. C(copies) lists other data of that name on the hosts.
+    - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
+  type: list
+  elements: dict
+  returned: always
+  sample:
+    - name: shop_data
+      id: 3kx9m2c4k0w8m3v7t5x9z2b4n
+      state: ready
+      problem: ""
+      node: host2
+      node_id: 8q2s1c4k0w8m3v7t5x9z2b4n6
+      size: 48234496
+      services: [shop_db]
+      move: {}
+      copies: []
+      backup: {state: ok, time: "2026-03-01T03:00:04Z", problem: ""}
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.cluster import find_node
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+
+
+def gather(reader: Declaration) -> list[volumes.Json]:
+    """Read the chosen volumes. Raises ClientError."""
+    names, node = reader.params["name"], reader.params["node"]
+    nodes = reader.ask("/nodes")
+    if nodes is None:  # check mode, before there is a cluster
+        return []
+    found = [it for it in volumes.managed_volumes(reader.client) if not names or it["Name"] in names]
+    if node:
+        owner = find_node(nodes, node)
+        found = [it for it in found if node in (it["NodeID"], it["Hostname"])]  # a removed node keeps its volumes
+        if owner is None and not found:
+            raise ClientError(f"no node has the hostname or id {node}")
+    return [volumes.summary(reader.client, volume) for volume in sorted(found, key=lambda it: it["Name"])]
+
+
+def main() -> None:
+    module = AnsibleModule(
+        argument_spec={**CONNECTION_SPEC, "name": {"type": "list", "elements": "str"}, "node": {"type": "str"}},
+        supports_check_mode=True,
+    )
+    try:
+        module.exit_json(changed=False, volumes=gather(Declaration(module)))
+    except ClientError as error:
+        module.fail_json(msg=str(error))
+
+
+if __name__ == "__main__":
+    main()

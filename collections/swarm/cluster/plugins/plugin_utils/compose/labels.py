@@ -1,0 +1,41 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Translates a service's labels. Compose users write all of them under `labels`, where a stack has the containers'."""
+
+from __future__ import annotations
+
+from ansible_collections.swarm.cluster.plugins.module_utils.blobs import SECRET_LABELS
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings, Node
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
+
+_OF_THE_SERVICE = ("swarm.http.", "swarm.backup.", "swarm.volumes.")
+
+
+def _is_for_the_service(name: str) -> bool:
+    return f"{name}.".startswith(_OF_THE_SERVICE)
+
+
+def warn_about_misplaced(labels: Node, findings: Findings, advice: str) -> None:
+    """Warn about the labels that work only on a service."""
+    for name, node in labels.items():
+        if _is_for_the_service(name):
+            findings.warn(node, f"the label has no effect here; {advice}")
+
+
+def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the labels of the service and of its containers. Adds the secrets that they name to `objects`."""
+    own, plain = dict(service["deploy"]["labels"].items()), dict(service["labels"].items())
+    if objects.stack_file:
+        warn_about_misplaced(service["labels"], objects.findings, "put it under deploy.labels")
+    else:
+        for name in list(filter(_is_for_the_service, plain)):
+            node = plain.pop(name)
+            if own.setdefault(name, node).value != node.value:
+                objects.findings.refuse(node, "deploy.labels gives this label another value; remove one of them")
+    declared = objects.project.document["secrets"]
+    for node in (own[name] for name in SECRET_LABELS if name in own):
+        for key in (word.strip() for word in (node.value or "").split(",")):
+            if declared.has(key):
+                objects.blob("secrets", key, declared[key])
+    return objects.labels(service.holding(own)), objects.labels(service.holding(plain))

@@ -1,0 +1,59 @@
+# A web application with PostgreSQL. README.md shows how to run it on one machine and on a cluster.
+name: notes
+
+x-app: &app
+  build: ./app
+  secrets: [db_password]
+
+services:
+  web:
+    <<: *app
+    ports:
+      - 127.0.0.1::8000               # for `docker compose up`; a cluster serves the host name below
+    healthcheck:
+      test: wget -q -O /dev/null http://127.0.0.1:8000/health
+      interval: 2s
+      timeout: 10s
+      retries: 30
+    depends_on:
+      migrate:
+        condition: service_completed_successfully
+    deploy:
+      replicas: 2
+      labels:
+        swarm.http.host: ${SITE:-notes.test}
+
+  migrate:
+    <<: *app
+    command: [python, migrate.py]
+    depends_on:
+      db:
+        condition: service_healthy
+
+  db:
+    image: postgres:17
+    environment:
+      POSTGRES_PASSWORD_FILE: /run/secrets/db_password
+    secrets: [db_password]
+    volumes:
+      - data:/var/lib/postgresql/data
+    healthcheck:
+      test: pg_isready --host 127.0.0.1 --username postgres
+      interval: 2s
+      timeout: 10s
+      retries: 30
+    deploy:
+      labels:
+        swarm.backup.repository: ${BACKUPS:-/var/backups/swarm}
+        swarm.backup.password: backup_password
+        swarm.backup.schedule: 0 3 * * *
+        swarm.backup.keep: daily=7,weekly=4
+
+volumes:
+  data:
+
+secrets:                              # their values come from the file .env
+  db_password:
+    environment: DB_PASSWORD
+  backup_password:
+    environment: BACKUP_PASSWORD

@@ -1,0 +1,76 @@
+"""ACME on real hosts: three managers with HAProxy, and Pebble on this machine as their CA."""
+
+import contextlib
+import signal
+import ssl
+
+import pytest
+
+from tests.support.clusterkit import cluster, nodes, outside, with_agents
+from tests.support.pebble import Pebble
+from tests.support.routers import Connection, ask, routers
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(600)]
+
+SHOP, BLOG = "shop.example.com", "blog.example.com"
+
+
+@contextlib.contextmanager
+def names_on(lab, addresses):
+    """Let the hosts resolve these names."""
+    lines = "".join(f"{address} {name}\n" for name, address in addresses.items())
+    for host in lab:
+        host.exec("cat >> /etc/hosts", stdin=lines)
+    try:
+        yield
+    finally:
+        for host in lab:
+            host.exec("""kept=$(grep -v 'example.com$' /etc/hosts); echo "$kept" > /etc/hosts""")
+
+
+def certificates(hosts, name, trust):
+    """The different certificates that the hosts present, after verifying each."""
+    found = set()
+    for host in hosts:
+        eventually(lambda host=host: ask(host, name, trust))
+        with contextlib.closing(Connection(host, name, trust)) as connection:
+            connection.connect()
+            found.add(connection.sock.getpeercert(binary_form=True))
+    return found
+
+
+def test_all_hosts_serve_one_certificate_through_a_renewal_and_the_loss_of_the_leader(lab, tmp_path):
+    first, second, third = cluster(with_agents(lab)), lab.host("host2"), lab.host("host3")
+    first.docker("node promote host2 host3")
+    eventually(lambda: sorted(node["ManagerStatus"] for node in nodes(first)) == ["Leader", "Reachable", "Reachable"])
+    addresses = {SHOP: second.address, BLOG: third.address}
+    with Pebble(tmp_path, 80, address=lab.machine_address) as ca, routers(first, lab), names_on(lab, addresses):
+        try:
+            ca.lookup = lambda name: [addresses[name]] if name in addresses else []
+            trust = ssl.create_default_context(cadata=ca.root)
+            settings = f"acme.directory=https://{ca.address}:{ca.port}/dir acme.ca=@/dev/stdin"
+            first.exec(f"swarmctl route set {settings}", stdin=(tmp_path / "cert.pem").read_text())
+
+            first.docker(f"service create --detach --name shop --replicas 3 --label swarm.http.host={SHOP} whoami")
+            eventually(lambda: second.exec(f"swarmctl route ls {SHOP}", check=False).code == 0)
+            (issued,) = certificates(lab, SHOP, trust)
+
+            third.exec(f"swarmctl route renew {SHOP}")
+            (renewed,) = certificates(lab, SHOP, trust)
+            assert renewed != issued
+
+            leader = lab.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
+            assert leader.name != third.name
+            ca.process.send_signal(signal.SIGSTOP)
+            labels = f"--label swarm.http.host={BLOG} --constraint node.hostname==host3"
+            first.docker(f"service create --detach --name blog {labels} whoami")
+            eventually(lambda: leader.exec(f"ss -Htn state established 'dport = {ca.port}'").out)
+            leader.kill()
+            ca.process.send_signal(signal.SIGCONT)
+            eventually(lambda: third.exec(f"swarmctl route ls {BLOG}", check=False).code == 0, timeout=120)
+            assert len(certificates([host for host in lab if host.name != leader.name], BLOG, trust)) == 1
+        finally:
+            lab.restore()
+            eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
+            outside(lab)

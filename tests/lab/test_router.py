@@ -1,0 +1,200 @@
+"""The router on real hosts: one label serves a name on each of them, and no change loses a request."""
+
+import base64
+import contextlib
+import json
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.playbooks import play
+from tests.support.routers import Clients, Connection, ask, routers
+from tests.support.upgrading import next_version
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+
+SHOP = "shop.test"
+QUICKLY = "--update-monitor 200ms --restart-delay 0s"
+ECHO = """
+import base64, hashlib, socket, threading
+
+def serve(link):
+    if b"websocket" in link.recv(9999):
+        accept = base64.b64encode(hashlib.sha1(b"%s258EAFA5-E914-47DA-95CA-C5AB0DC85B11").digest())
+        link.sendall(b"HTTP/1.1 101 OK\\r\\nUpgrade: websocket\\r\\nConnection: upgrade\\r\\n")
+        link.sendall(b"Sec-WebSocket-Accept: " + accept + b"\\r\\n\\r\\n")
+        while frame := link.recv(9999):
+            link.sendall(frame)
+    link.close()
+
+server = socket.create_server(("", 9000))
+while True:
+    threading.Thread(target=serve, args=(server.accept()[0],)).start()
+"""
+
+
+@pytest.fixture(scope="module")
+def site(lab):
+    """All hosts are routers. `shop` has no network and no published port, and its servers exit at once on SIGTERM."""
+    first = cluster(with_agents(lab))
+    with routers(first, lab) as trust:
+        options = f"--replicas 3 --label swarm.http.host={SHOP} --env STOP=at-once {QUICKLY}"
+        first.docker(f"service create --name shop {options} whoami", timeout=120)
+        found = SimpleNamespace(first=first, trust=trust)
+        found.everywhere = lambda name: [eventually(lambda host=host: ask(host, name, trust)) for host in lab]
+        found.everywhere(SHOP)
+        yield found
+        lab.restore()
+        eventually(lambda: all("Swarm:" in host.docker("info", check=False).out for host in lab))
+        outside(lab)
+        for host in lab:
+            eventually(lambda host=host: not host.exec("ss -Htln 'sport = 80 or sport = 443'").out)
+            assert not host.exec("grep -rl 'PRIVATE KEY' /run/swarm-router", check=False).out
+
+
+def update(site, options, service="shop"):
+    site.first.docker(f"service update {options} {service}", timeout=180)
+
+
+def settled(site, replicas=3):
+    return len(running(site.first, "shop")) == replicas
+
+
+def test_each_host_reaches_each_task_and_names_the_client(lab, site):
+    for host in lab:
+        eventually(lambda host=host: len({ask(host, SHOP, site.trust)["container"] for _ in range(6)}) == 3)
+        headers = {name.lower(): value for name, value in ask(host, SHOP, site.trust)["headers"].items()}
+        assert (headers["x-forwarded-for"], headers["x-forwarded-proto"]) == (lab.machine_address, "https")
+        assert set(host.exec("ps -o user= -C haproxy").out.split()) == {"root", "haproxy"}
+        assert not host.exec("grep -rl 'PRIVATE KEY' /var/lib/swarm-agent/router", check=False).out
+
+
+def test_routers_join_the_network_of_a_task_and_wait_for_its_port(lab, site):
+    """The task listens late, and changes its port and network in an update."""
+    first = site.first
+    for name in ("one", "two"):
+        first.docker(f"network create --driver overlay --internal {name}")
+    labels = "--label swarm.http.host=late.test --label swarm.http.port=8080"
+    options = f"{labels} --env PORT=8080 --network one --update-order start-first {QUICKLY}"
+    entrypoint = first.engine("image inspect whoami").json[0]["Config"]
+    command = " ".join([*(entrypoint.get("Entrypoint") or ()), *(entrypoint.get("Cmd") or ())])
+    first.docker(f"service create --name late {options} --entrypoint sh whoami -c 'sleep 1; exec {command}'")
+    site.everywhere("late.test")
+    with Clients(lab, "late.test", site.trust) as clients:
+        update(site, "--label-add swarm.http.port=9090 --env-add PORT=9090 --network-rm one --network-add two", "late")
+        eventually(lambda: len(clients.by) == 2)
+    assert clients.failures == []
+    first.docker("service rm late")
+
+
+def test_the_routers_ports_cannot_be_published(site):
+    refused = site.first.docker("service create --detach --name rival --publish 443:80 whoami", check=False)
+    assert "port '443/tcp' belongs to the router on host" in refused.err
+
+
+def test_no_post_fails_through_an_update_a_scale_down_and_a_renewal(lab, site):
+    with Clients(lab, SHOP, site.trust) as clients:
+        update(site, "--force")
+        eventually(lambda: len(clients.by) >= 6)
+        update(site, "--replicas 1")
+        site.first.exec(f"swarmctl route renew {SHOP}")
+        update(site, "--replicas 3")
+        eventually(lambda: len(clients.by) >= 8)
+    assert clients.failures == []
+
+
+@pytest.mark.release  # on a busy machine, an agent may need more than the 30 s that gossip grants a restart
+def test_the_only_task_stays_reachable_while_the_agents_restart(lab, site):
+    update(site, "--replicas 1")
+    with Clients(lab, SHOP, site.trust) as clients:
+        for host in lab:
+            host.exec("systemctl restart swarm-agent")
+        update(site, "--replicas 3")
+    assert clients.failures == []
+
+
+@pytest.mark.release
+def test_a_router_restarts_and_boots_without_a_manager(lab, site):
+    second, third = lab.host("host2"), lab.host("host3")
+    options = f"--label swarm.http.host=fixed.test --constraint node.hostname==host2 {QUICKLY}"
+    site.first.docker(f"service create --name fixed {options} whoami")
+    site.everywhere("fixed.test")
+    site.first.exec("systemctl stop swarm-agent.socket swarm-agent")
+    try:
+        second.exec("systemctl restart swarm-router")
+        eventually(lambda: ask(second, "fixed.test", site.trust))
+        third.kill()
+        third.start()
+        eventually(lambda: ask(third, "fixed.test", site.trust))
+    finally:
+        site.first.exec("systemctl start swarm-agent.socket swarm-agent")
+    eventually(lambda: {node["Status"] for node in nodes(site.first)} == {"Ready"})
+    site.first.docker("service rm fixed")
+    eventually(lambda: settled(site))
+    site.everywhere(SHOP)
+
+
+@pytest.mark.release
+def test_a_websocket_stays_open_through_100_changes_of_other_services(lab, site):
+    first, key = site.first, base64.b64encode(os.urandom(16)).decode()
+    labels = ["--label", "swarm.http.host=chat.test", "--label", "swarm.http.port=9000"]
+    first.docker("service", "create", "--name", "chat", *labels, "--entrypoint", "python3", "whoami", "-c", ECHO % key)
+
+    def upgraded():
+        connection = Connection(lab.host("host2"), "chat.test", site.trust)
+        connection.connect()
+        head = f"Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {key}"
+        connection.sock.sendall(f"GET / HTTP/1.1\r\nHost: chat.test\r\n{head}\r\n\r\n".encode())
+        return connection.sock.recv(9999).startswith(b"HTTP/1.1 101") and connection
+
+    with contextlib.closing(eventually(upgraded)) as connection:
+        for number in range(25):
+            name = f"other{number}"
+            first.docker(f"service create --detach --name {name} --replicas 0 -l swarm.http.host={name}.test whoami")
+            update(site, f"--detach --label-add swarm.http.host={name}.test,www.{name}.test", name)
+            update(site, f"--replicas {3 + number % 2}")
+            first.docker(f"service rm {name}")
+            connection.sock.sendall(frame := b"\x81\x81\0\0\0\0" + bytes([65 + number]))
+            assert connection.sock.recv(99) == frame
+    first.docker("service rm chat")
+
+
+@pytest.mark.release
+def test_safe_requests_survive_the_death_of_a_host(lab, site):
+    update(site, "--replicas 0")
+    update(site, "--replicas 3")
+    assert "host3" in {task["node"] for task in running(site.first, "shop")}
+    with Clients([site.first, lab.host("host2")], SHOP, site.trust, "GET") as clients:
+        lab.host("host3").kill()
+        eventually(lambda: len(clients.by) == 4)  # its replacement answers
+    lab.restore()
+    eventually(lambda: {node["Status"] for node in nodes(site.first)} == {"Ready"})
+    assert clients.failures == []
+    site.everywhere(SHOP)
+
+
+@pytest.mark.release
+def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab, site, tmp_path):
+    archive = next_version(tmp_path, site.first)
+
+    def builds():
+        return {host.exec("readlink -f /opt/swarm-agent/current").out for host in lab}
+
+    before = builds()
+    with Clients(lab, SHOP, site.trust) as clients:
+        for number in range(10):
+            update(site, f"--force --update-order {'start-first' if number % 2 else 'stop-first'}")
+        site.first.docker("node update --availability drain host3")
+        eventually(lambda: settled(site) and "host3" not in {task["node"] for task in running(site.first, "shop")})
+        site.first.docker("node update --availability active host3")
+        site.first.exec(f"swarmctl route renew {SHOP}")
+        play("playbooks/upgrade.yml", "-e", json.dumps({"swarm_agent_archive": archive, "swarm_router": True}))
+        update(site, "--force")
+    print(f"{clients.by.total()} POSTs")
+    assert clients.failures == []
+    assert len(clients.by) >= 36
+    assert builds().isdisjoint(before)
+    play("playbooks/upgrade.yml", "-e", json.dumps({"swarm_router": True}))

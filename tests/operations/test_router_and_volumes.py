@@ -1,0 +1,162 @@
+"""The playbooks turn the router on and off, and look after managed volumes."""
+
+import json
+
+import pytest
+
+from tests.support import deploying
+from tests.support.clusterkit import cluster, create, outside, running, with_agents
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(1500)]
+
+ON = ("-e", "swarm_router=true")
+UNIT = "/etc/systemd/system/swarm-router.service"
+
+
+@pytest.fixture
+def first(lab):
+    manager = cluster(with_agents(lab))
+    manager.docker("swarm update --dispatcher-heartbeat 2m")  # a busy machine must not take a host for dead
+    yield manager
+    outside(lab)
+    for host in lab:
+        host.exec(f"systemctl disable --now swarm-router; rm -rf {UNIT} /run/swarm-router; systemctl daemon-reload")
+        host.engine("volume rm --force kept loose app_data", check=False)
+        host.exec("rm -rf /var/lib/docker/swarm-volumes/*/*")
+
+
+def said(played):
+    """The output as one line, because Ansible wraps long lines at arbitrary places."""
+    return " ".join(played.stdout.split())
+
+
+def main_pid(host, unit):
+    return host.exec(f"systemctl show --value -p MainPID {unit}").out
+
+
+def module(folder, name, /, *options, check=True, **arguments):
+    """Run one module on the manager."""
+    playbook = folder / "module.yml"
+    task = {f"swarm.cluster.{name}": arguments}
+    playbook.write_text(json.dumps([{"hosts": "host1", "gather_facts": False, "tasks": [task]}]))
+    return play(str(playbook), "-v", *options, check=check)
+
+
+def test_the_router_comes_and_goes_beside_the_operators_haproxy(lab, first):
+    first.exec("systemctl start haproxy")
+    try:
+        own = main_pid(first, "haproxy")
+        settings = {"swarm_cluster_settings": {"access_log": True, "trusted_proxies": ["192.0.2.0/28"]}}
+        turn_on = ("site.yml", "--limit", "host1", *ON, "-e", json.dumps(settings))
+        play(*turn_on)
+        assert first.docker("node ls --filter node.label=swarm.http.router --format {{.Hostname}}").out == "host1"
+        assert lab.host("host2").exec(f"curl -s -o /dev/null -w '%{{http_code}}' http://{first.address}/").out == "404"
+        assert "192.0.2.0/28" in first.exec("swarmctl route set").out
+        assert play(*turn_on).changed == {"host1": 0}
+
+        play("site.yml", "--limit", "host1")
+        assert first.docker("node ls -q --filter node.label=swarm.http.router").out == ""
+        assert first.exec(f"ls {UNIT}; ss -Hltn sport = :443", check=False).out == ""
+        eventually(lambda: first.exec("grep -rls 'PRIVATE KEY' /run/swarm-router", check=False).out == "")
+        assert main_pid(first, "haproxy") == own != "0"
+    finally:
+        first.exec("systemctl stop haproxy")
+
+
+@pytest.mark.release
+def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first):
+    second, url = lab.host("host2"), f"://{lab.host('host2').address}/"
+    for rule in ("22", "7946", "from 192.0.2.9 to any port 443"):
+        second.exec(f"ufw allow {rule}")
+    second.exec("ufw --force enable")
+    try:
+        rules = second.exec("ufw show added").out
+        play("site.yml", "--limit", "host2", *ON)
+        assert first.exec(f"curl -s -m 60 http{url}", check=False).code == 0
+        assert first.exec(f"curl -sk -m 3 https{url}", check=False).code == 28  # a timeout
+        assert play("site.yml", "--limit", "host2", *ON).changed["host2"] == 0
+        play("site.yml", "--limit", "host2")
+        assert second.exec("ufw show added").out == rules
+    finally:
+        second.exec("ufw --force reset && systemctl reset-failed docker && systemctl restart docker", timeout=300)
+
+
+@pytest.mark.release
+def test_preflight_names_what_holds_the_routers_ports(lab, first):
+    create(first, "old", "--detach", "--publish", "443:443")
+    eventually(lambda: "443/tcp" in first.exec("swarmctl mesh").out)
+    first.exec("systemd-run --quiet --unit=squatter python3 -m http.server 80")
+    try:
+        eventually(lambda: first.exec("ss -Hltn sport = :80").out)
+        refused = play("site.yml", "--limit", "host1", *ON, check=False)
+        assert "80/tcp is in use by python3" in said(refused) and "a service publishes 443/tcp" in said(refused)
+        assert refused.returncode and first.exec(f"test -e {UNIT}", check=False).code
+        play("site.yml", "--limit", "host1", "--tags", "preflight")
+    finally:
+        first.exec("systemctl stop squatter")
+
+
+@pytest.mark.release
+def test_the_demo_is_served_through_an_upgrade_and_reset_removes_the_router(lab, first):
+    play("site.yml", *ON)
+    assert "--resolve demo.test:443:" in said(play("playbooks/demo.yml"))
+    before = [main_pid(host, "swarm-router") for host in lab]
+    play("playbooks/upgrade.yml", "-e", '{"swarm_agent_settings": {"unused_image_days": 8}}')
+    assert [main_pid(host, "swarm-router") for host in lab] == before
+    play("playbooks/reset.yml", "-e", "swarm_reset_confirm=true")
+    assert [host.exec(f"ls -d {UNIT} /run/swarm-router", check=False).out for host in lab] == [""] * 3
+    play("site.yml", "--skip-tags", "cluster")
+
+
+def note(host, volume):
+    return host.exec(f"cat /var/lib/docker/volumes/{volume}/_data/note").out
+
+
+@pytest.mark.release
+def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab, first, tmp_path):
+    command = ("sh", "-c", "test -e /d/note || hostname > /d/note; exec sleep 1d")
+    create(first, "db", "--label", "swarm.volumes=managed", "--mount", "source=kept,target=/d", command=command)
+    written = note(lab.host(running(first, "db")[0]["node"]), "kept")
+    module(tmp_path, "swarm_volume", name="kept", node="host2")
+    assert note(lab.host("host2"), "kept") == written
+    assert module(tmp_path, "swarm_volume", "--check", name="kept", node="host3").changed == {"host1": 1}
+    assert module(tmp_path, "swarm_volume", name="kept", node="host2").changed == {"host1": 0}
+
+    create(first, "cache", "--constraint", "node.hostname==host2", "--mount", "source=loose,target=/d")
+    first.docker("service update --detach --constraint-rm node.hostname==host2 cache")
+    drained = play("playbooks/drain.yml", "-e", "swarm_node=host2")
+    assert "WARNING" in drained.stdout and "loose" in drained.stdout
+    [task] = running(first, "db")
+    assert task["node"] != "host2" and note(lab.host(task["node"]), "kept") == written
+
+    module(tmp_path, "swarm_volume", name="kept", node="host3")
+    first.docker("service rm db cache")
+    refused = play("playbooks/remove_node.yml", "-e", "swarm_node=host3", check=False)
+    assert refused.returncode and "still owns the volumes kept" in said(refused)
+    assert "Swarm: active" in lab.host("host3").docker("info").out
+    play("playbooks/remove_node.yml", "-e", "swarm_node=host3", "-e", "swarm_abandon_volumes=true")
+    assert "host3" not in first.docker("node ls").out and note(lab.host("host3"), "kept") == written
+
+
+@pytest.mark.release
+def test_a_project_with_a_fixed_host_keeps_its_data_and_gets_a_url(lab, first, tmp_path):
+    play("site.yml", *ON)
+    second, third = lab.host("host2"), lab.host("host3")
+    third.engine("run --rm -v app_data:/d alpine sh -c 'echo stale > /d/note'")
+    variables = deploying.environment(DOCKER_HOST=f"unix://{lab.home.socket('host1', 'docker.sock')}")
+    service = {"image": "whoami", "volumes": ["data:/d"], "labels": {"swarm.volumes": "local"}}
+
+    def deploy(**changes):
+        project = {"name": "app", "services": {"web": {**service, **changes}}, "volumes": {"data": None}}
+        (tmp_path / "compose.yaml").write_text(json.dumps(project))
+        return deploying.deploy(tmp_path, variables)
+
+    deploy(deploy={"placement": {"constraints": ["node.hostname==host2"]}})
+    second.exec("echo current > /var/lib/docker/volumes/app_data/_data/note")
+    labels = {"swarm.http.host": "app.test", "swarm.http.port": "80"}
+    output = deploy(labels=labels)
+    assert "swarm.volumes=managed" in output and output.endswith("web  https://app.test/\n")
+    assert [task["node"] for task in running(first, "app_web")] == ["host2"] and note(second, "app_data") == "current"
+    assert "no changes" in deploy(labels=labels)

@@ -1,0 +1,154 @@
+"""The faults of tests/lab/test_story.py. Each returns the periods in which requests may fail.
+
+A deployment, a renewal and an agent's restart have none.
+"""
+
+import itertools
+import time
+from contextlib import closing
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+
+from tests.support.records import NO_ANSWER, NO_DATABASE, SITE, Excuse, Site
+from tests.support.waiting import eventually
+
+WAIT = 300  # seconds for the cluster to react
+GOSSIP = 2  # seconds after the leader in which the other routers learn that a host is lost
+LINK_DOWN = 8  # seconds
+
+
+def get(host, path, **query):
+    try:
+        return Client(str(host.socket()), 30).get(path, **query)
+    except ClientError as error:
+        raise OSError(str(error)) from None
+
+
+def nodes(manager):
+    return {node["Description"]["Hostname"]: node for node in get(manager, "/nodes")}
+
+
+def serving(manager, service):
+    """The host of each task that runs and should run."""
+    names = {node["ID"]: name for name, node in nodes(manager).items()}
+    tasks = get(manager, "/tasks", filters={"service": [f"notes_{service}"]})
+    return [names[task["NodeID"]] for task in tasks if task["Status"]["State"] == task["DesiredState"] == "running"]
+
+
+def is_whole(manager):
+    """Whether all hosts are working managers and routers, and all tasks run."""
+    states = [(it["Status"]["State"], it["ManagerStatus"]["Reachability"]) for it in nodes(manager).values()]
+    assert states == [("ready", "reachable")] * 3, states
+    routers = get(manager, "/swarm-agent/v1/routes")["Routers"]
+    assert [router["State"] for router in routers] == ["ready"] * 3, routers
+    volume = get(manager, "/swarm-agent/v1/volumes/notes_data")
+    assert volume["State"] == "ready", volume
+    return (len(serving(manager, "web")), len(serving(manager, "db"))) == (2, 1)
+
+
+class Faults:
+    """Faults on three managers that run the tutorial's application. `rng` chooses them and their victims."""
+
+    def __init__(self, lab, reader, writers, root, rng):
+        self.lab, self.reader, self.writers, self.root, self.rng = lab, reader, writers, root, rng
+        self.first = lab.host("host1")
+        self.versions = itertools.count(1)
+        self.main = [self.deploy, self.drain_database, self.kill_leader, self.cut_host, self.restart_agents, self.renew]
+
+    def sequence(self):
+        """Each main fault once, then all faults again and again, each round in a new order."""
+        faults = self.main
+        while True:
+            yield from self.rng.sample(faults, len(faults))
+            faults = [*self.main, self.drain_any, self.cut_link]
+
+    def settle(self):
+        """Wait until the cluster is whole and every client has written again. Return the time."""
+        eventually(lambda: is_whole(self.first), WAIT)
+        whole = time.time()
+        eventually(lambda: self.writers.all_saved_since(whole), WAIT)
+        return time.time()
+
+    def deploy(self):
+        self.reader.type(f"echo '# version {next(self.versions)}' >> ~/notes/app/web.py && swarm deploy")
+        return []
+
+    def renew(self):
+        before = {self._certificate(host) for host in self.lab}
+        self.first.exec("swarmctl", "route", "renew", SITE, timeout=WAIT)
+        eventually(lambda: len(now := {self._certificate(host) for host in self.lab}) == 1 and now != before, WAIT)
+        return []
+
+    def restart_agents(self):
+        for host in self.rng.sample(list(self.lab), 3):
+            host.exec("systemctl restart swarm-agent", timeout=WAIT)
+            eventually(lambda host=host: is_whole(host), WAIT)
+        return []
+
+    def drain_database(self):
+        return self._drain(self._database())
+
+    def drain_any(self):
+        return self._drain(self.rng.choice(list(self.lab.hosts)))
+
+    def kill_leader(self):
+        [name] = [name for name, node in nodes(self.first).items() if node["ManagerStatus"].get("Leader")]
+        return self._lose(name, self.lab.host(name).kill, self.lab.host(name).start)
+
+    def cut_host(self):
+        name = self.rng.choice(list(self.lab.hosts))
+        return self._lose(name, lambda: self.lab.cut(name), self.lab.heal)
+
+    def cut_link(self):
+        """Two hosts lose each other, but both reach the third."""
+        pair, database, begun = self.rng.sample(list(self.lab.hosts), 2), self._database(), time.time()
+        print(f"  between {pair}; the database is on {database}")
+        self.lab.cut(*pair)
+        time.sleep(LINK_DOWN)
+        self.lab.heal()
+        ended = self.settle()
+        excuses = [Excuse(begun, ended, NO_ANSWER, name) for name in pair]
+        return [*excuses, Excuse(begun, ended, NO_DATABASE)] if database in pair else excuses
+
+    def _drain(self, name):
+        """Requests may lack the database from the order to stop it until it runs again."""
+        moves, stopped = self._database() == name, time.time()
+        print(f"  {name}{', with the database' if moves else ''}")
+        self.first.docker(f"node update --availability drain {name}")
+
+        def has_moved():
+            nonlocal stopped
+            asked, hosts = time.time(), serving(self.first, "db")
+            stopped = asked if hosts == [name] else stopped
+            return hosts and hosts != [name]
+
+        eventually(has_moved, WAIT, every=0.1)
+        started = time.time()
+        eventually(lambda: len(web := serving(self.first, "web")) == 2 and name not in web, WAIT)
+        self.first.docker(f"node update --availability active {name}")
+        return [Excuse(stopped, started, NO_DATABASE)] if moves else []
+
+    def _lose(self, name, break_it, repair_it):
+        """The host's own clients may fail. The others may until its tasks are given up, or if it has the database."""
+        witness = next(host for host in self.lab if host.name != name)
+        database, web, begun = self._database(), serving(witness, "web"), time.time()
+        print(f"  {name}; the database is on {database}, the web tasks are on {web}")
+        break_it()
+        eventually(lambda: nodes(witness)[name]["Status"]["State"] == "down", WAIT)
+        noticed = time.time()
+        if database != name:  # the others must serve without this host
+            eventually(lambda: len(now := serving(witness, "web")) == 2 and name not in now, WAIT)
+        repair_it()
+        ended = self.settle()
+        excuses = [Excuse(begun, ended, host=name)]
+        excuses += [Excuse(begun, noticed + GOSSIP, NO_ANSWER)] if name in web else []
+        return [*excuses, Excuse(begun, ended, NO_DATABASE)] if database == name else excuses
+
+    def _database(self):
+        [name] = serving(self.first, "db")
+        return name
+
+    def _certificate(self, host):
+        with closing(Site(host, self.root)) as site:
+            site.connect()
+            return site.sock.getpeercert(binary_form=True)

@@ -1,0 +1,117 @@
+"""Clients that write numbered records to examples/notes over HTTPS, and the rules that judge their history."""
+
+import http.client
+import itertools
+import socket
+import ssl
+import threading
+import time
+from collections import Counter
+from dataclasses import dataclass
+
+SITE = "notes.test"
+SAVED, NO_DATABASE, NO_ANSWER = "saved", "no database", "no answer"
+"""Outcomes. With NO_DATABASE a task has answered. NO_ANSWER is a router's error page or a broken connection."""
+
+PAUSE = 0.1  # seconds between the requests of one client
+REQUESTS_PER_CONNECTION = 50
+
+
+@dataclass(frozen=True)
+class Request:
+    record: str
+    host: str
+    begun: float
+    ended: float
+    outcome: str
+    detail: str = ""
+
+
+@dataclass(frozen=True)
+class Excuse:
+    """A period in which requests may fail: with this outcome and at this host, where "" means any."""
+
+    begun: float
+    ended: float
+    outcome: str = ""
+    host: str = ""
+
+    def covers(self, request):
+        overlaps = request.begun <= self.ended and self.begun <= request.ended
+        return overlaps and self.outcome in ("", request.outcome) and self.host in ("", request.host)
+
+
+def violations(requests, excuses, stored):
+    """What breaks the rules. A failed request's record may be stored or not, but never twice."""
+    copies = Counter(stored)
+    failed = [request for request in requests if request.outcome != SAVED]
+    found = {
+        "lost": [request.record for request in requests if request.outcome == SAVED and not copies[request.record]],
+        "doubled": [record for record, count in copies.items() if count > 1],
+        "never sent": sorted(set(copies) - {request.record for request in requests}),
+        "failed without cause": [request for request in failed if not any(it.covers(request) for it in excuses)],
+    }
+    return {rule: cases for rule, cases in found.items() if cases}
+
+
+class Site(http.client.HTTPSConnection):
+    """A connection to the site at one host. It verifies the certificate."""
+
+    def __init__(self, host, root):
+        self._address, self._tls = host.address, ssl.create_default_context(cadata=root)
+        super().__init__(SITE, timeout=30, context=self._tls)
+
+    def connect(self):
+        self.sock = self._tls.wrap_socket(socket.create_connection((self._address, 443), 10), server_hostname=SITE)
+        self.sock.settimeout(self.timeout)
+
+    def ask(self, method, body=None):
+        self.request(method, "/", body)
+        response = self.getresponse()
+        return response.status, response.read().decode()
+
+
+class Writers:
+    """One client for each host, while the block runs. A client keeps its connection and never repeats a request."""
+
+    def __init__(self, hosts, root):
+        self.requests = []
+        self._over = threading.Event()
+        self._threads = [threading.Thread(target=self._write, args=(host, root)) for host in hosts]
+
+    def __enter__(self):
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self._over.set()
+        for thread in self._threads:
+            thread.join()
+
+    def all_saved_since(self, moment):
+        """Whether every client has saved a record that it began to send after this moment."""
+        hosts = {request.host for request in self.requests if request.begun > moment and request.outcome == SAVED}
+        return len(hosts) == len(self._threads)
+
+    def _write(self, host, root):
+        site = Site(host, root)
+        for number in itertools.count(1):
+            record, begun = f"record {number} of {host.name}", time.time()
+            outcome, detail = _post(site, record)
+            self.requests.append(Request(record, host.name, begun, time.time(), outcome, detail))
+            over = self._over.wait(PAUSE)
+            if over or outcome == NO_ANSWER or number % REQUESTS_PER_CONNECTION == 0:
+                site.close()
+            if over:
+                return
+
+
+def _post(site, record):
+    try:
+        status, text = site.ask("POST", record.encode())
+    except (OSError, http.client.HTTPException) as error:
+        return NO_ANSWER, repr(error)
+    if (status, text) == (201, "saved\n"):
+        return SAVED, ""
+    return NO_DATABASE if text == "the database is not available\n" else NO_ANSWER, f"{status} {text[:60]!r}"

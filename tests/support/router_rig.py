@@ -1,0 +1,267 @@
+"""The agent's router with a real HAProxy on loopback. Small web servers stand in for tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import os
+import socket
+import ssl
+import subprocess
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import aiohttp
+from aiohttp import web
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from msgspec.structs import replace
+
+from swarm_agent.dataplane.consumers import Consumers
+from swarm_agent.model.routes import HttpRoute, RouterReport, RouteTable, ServedCertificate
+from swarm_agent.model.rows import AddressRow, EndpointRow
+from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.router import config
+from swarm_agent.router.router import Router
+from swarm_agent.router.runtime import Runtime
+from tests.support.waiting import PATIENCE
+
+
+async def until(question, timeout=30):
+    """`eventually` for the event loop."""
+    async with asyncio.timeout(timeout * PATIENCE):
+        while True:
+            answer = question()
+            if answer := await answer if asyncio.iscoroutine(answer) else answer:
+                return answer
+            await asyncio.sleep(0.02)
+
+
+def certificate(*names, key=None):
+    """A self-signed certificate."""
+    key = key or ec.generate_private_key(ec.SECP256R1())
+    subject, now = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, names[0])]), datetime.now(UTC)
+    life = now - timedelta(1), now + timedelta(1)
+    builder = x509.CertificateBuilder(subject, subject, key.public_key(), x509.random_serial_number(), *life)
+    builder = builder.add_extension(x509.SubjectAlternativeName(map(x509.DNSName, names)), critical=False)
+    pem = serialization.Encoding.PEM
+    chain = builder.sign(key, hashes.SHA256()).public_bytes(pem)
+    secret = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    return ServedCertificate(
+        id=hashlib.sha256(chain).hexdigest(), names=names, chain=chain.decode(), private_key=secret.decode()
+    )
+
+
+def route(host, service, path="", **more):
+    return HttpRoute(host=host, path=path, service_id=service, service_name=f"{service}_name", **more)
+
+
+def free_ports(count):
+    """Ports below the range from which the kernel gives them to clients."""
+    found = []
+    for port in range(10000 + os.getpid() % 1000 * 10, 32000):
+        with contextlib.suppress(OSError), socket.create_server(("", port)):
+            found.append(port)
+        if len(found) == count:
+            break
+    return found
+
+
+class Task:
+    """A web server. It describes each request in JSON; /ws echoes, and /stream and /hang wait for `proceed`."""
+
+    def __init__(self, name):
+        self.name, self.port = name, 0
+        self.seen = []
+        self.proceed = asyncio.Event()
+        self.frozen = False
+        self._runner = web.ServerRunner(web.Server(self._answer), shutdown_timeout=0.01)
+
+    async def start(self):
+        await self._runner.setup()
+        await web.TCPSite(self._runner, "127.0.0.1", 0).start()
+        self.port = self._runner.addresses[0][1]
+
+    async def stop(self):
+        await self._runner.cleanup()
+
+    async def _answer(self, request):
+        self.seen.append((request.method, request.path))
+        if request.path == "/ws":
+            peer = web.WebSocketResponse()
+            await peer.prepare(request)
+            async for message in peer:
+                await peer.send_str(message.data)
+            return peer
+        if request.path == "/stream":
+            response = web.StreamResponse()
+            await response.prepare(request)
+            await response.write(b"first\n")
+            await self.proceed.wait()
+            await response.write(b"last\n")
+            return response
+        if self.frozen or request.path == "/hang":
+            await self.proceed.wait()
+        size = sum([len(chunk) async for chunk in request.content.iter_any()])
+        headers = [(name.lower(), value) for name, value in request.headers.items()]
+        peer = request.transport.get_extra_info("peername")[1]
+        about = {"task": self.name, "path": request.path_qs, "size": size, "headers": headers, "peer": peer}
+        return web.json_response(about, status=500 if request.path == "/fail" else 200)
+
+
+class Plane:
+    """A data plane whose kernel applies everything at once."""
+
+    def __init__(self):
+        self.consumers = Consumers()
+        self.tables = NetworkTables()
+        self.welcomes = []
+
+    def welcome(self, message):
+        self.welcomes.append(message)
+
+    async def tables_in_kernel(self, timeout):
+        return self.tables
+
+
+class Rig:
+    """Each task is on a host of its own, which has the task's name."""
+
+    def __init__(self, program: Path, folder: Path):
+        self.program, self.folder = program, folder
+        user = "nobody" if os.geteuid() == 0 else ""
+        self.site = config.Site(
+            folder / "run", ("127.0.0.1", "::1") if has_ipv6() else ("127.0.0.1",), *free_ports(2), user
+        )
+        self.plane = Plane()
+        self.table = RouteTable()
+        self.report = RouterReport()
+        self.node_key = "the node's key"
+        self.rows, self.tasks = {}, {}
+        self.log = folder / "log"
+        self.client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False, keepalive_timeout=600))
+
+    async def start_haproxy(self):
+        """As the systemd unit does."""
+        site = self.site
+        site.folder.mkdir(mode=0o700, exist_ok=True)
+        if not site.config.exists():
+            site.config.write_text(config.idle(site))
+        with self.log.open("a") as log:
+            command = [self.program, "-W", "-db", "-f", site.config, "-S", f"{site.master_socket},mode,600"]
+            self.haproxy = await asyncio.create_subprocess_exec(*command, stdout=log, stderr=subprocess.STDOUT)
+
+    async def stop_haproxy(self):
+        if self.haproxy.returncode is None:
+            self.haproxy.terminate()
+            await self.haproxy.wait()
+
+    async def start_agent(self):
+        def publish(report):
+            self.report = report
+
+        self.report = RouterReport()
+        self.router = Router(self.plane, self.folder / "state", lambda: self.node_key, publish, lambda: self.site)
+        await self.router.start()
+
+    async def close(self):
+        await self.client.close()
+        await self.router.stop(leave=False)
+        await self.stop_haproxy()
+        for task in self.tasks.values():
+            await task.stop()
+
+    def assign(self, **changes):
+        self.table = replace(self.table, digest=os.urandom(8).hex(), **changes)
+        self.router.assign(self.table)
+
+    async def serve(self, **changes):
+        """Change the table, and wait until HAProxy serves it."""
+        self.assign(**changes)
+        await self.served()
+
+    async def served(self):
+        try:
+            await until(lambda: self.report.digest == self.table.digest and not self.report.error)
+        except TimeoutError:
+            raise AssertionError(f"{self.report}\n{self.log.read_text()}") from None
+
+    async def add_task(self, service, name):
+        task = self.tasks[name] = Task(name)
+        await task.start()
+        await self.add_row(service, name, task.port)
+        return task
+
+    async def add_row(self, service, name, port, **more):
+        addresses = (AddressRow("net", "127.0.0.1", ""),)
+        self.rows[name] = EndpointRow(name, service, service, 1, "", addresses, exposed=(port,), **more)
+        await self.publish()
+
+    async def remove_task(self, name):
+        """As the worker does: the row becomes inactive, requests end, and the server stops without ceremony."""
+        self.rows[name] = replace(self.rows[name], active=False)
+        await self.publish()
+        await until(lambda: self._is_idle(name))
+        await self.tasks.pop(name).stop()
+        del self.rows[name]
+        await self.publish()
+
+    async def _is_idle(self, name):
+        """Whether the present HAProxy process has no request for the task."""
+        rows = [
+            line.split(",") for line in (await Runtime(self.site.admin_socket).ask("show stat -1 4 -1")).split("\n")
+        ]
+        return all(row[4] == "0" for row in rows if row[1].startswith(f"{name}."))
+
+    async def publish(self):
+        """Hand the rows to the router, and wait for its acknowledgement."""
+        hosts = dict.fromkeys(self.rows, "127.0.0.1")
+        self.plane.tables = NetworkTables(own={"net": "127.0.0.1/8"}, hosts=hosts, endpoints=list(self.rows.items()))
+        self.plane.consumers.update(self.plane.tables, lambda: None)
+        assert await self.plane.consumers.wait_applied(30 * PATIENCE) == [], self.report
+
+    def request(self, host, path="/", method="GET", *, plain=False, address="127.0.0.1", headers=(), **more):
+        base = f"http://{address}:{self.site.http_port}" if plain else f"https://{address}:{self.site.https_port}"
+        headers = [("Host", host), *headers]
+        return self.client.request(method, base + path, headers=headers, allow_redirects=False, **more)
+
+    async def text(self, *arguments, **more):
+        async with self.request(*arguments, **more) as response:
+            return response.status, await response.text()
+
+    async def json(self, *arguments, **more):
+        async with self.request(*arguments, **more) as response:
+            assert response.status == 200, await response.text()
+            return await response.json()
+
+    def websocket(self, host):
+        return self.client.ws_connect(f"https://127.0.0.1:{self.site.https_port}/ws", headers={"Host": host})
+
+    async def presented(self, name):
+        """The certificate that HAProxy presents for a name, as PEM."""
+        context = unverified()
+        _, writer = await asyncio.open_connection("127.0.0.1", self.site.https_port, ssl=context, server_hostname=name)
+        with contextlib.closing(writer):
+            return ssl.DER_cert_to_PEM_cert(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
+
+    async def pid(self):
+        reader, writer = await asyncio.open_unix_connection(self.site.admin_socket)
+        with contextlib.closing(writer):
+            writer.write(b"show info\n")
+            return next(line for line in (await reader.read()).splitlines() if line.startswith(b"Pid"))
+
+
+def unverified():
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def has_ipv6():
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,54 @@
+"""A real S3 server on a lab host: SeaweedFS from conda-forge, with one user."""
+
+import contextlib
+import json
+import shutil
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+from tests.support import programs
+from tests.support.waiting import eventually
+
+PORT = 8333
+ACCESS_KEY, SECRET_KEY = "backups", "s3-key-of-the-lab"
+KEYS = f"AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n"
+HOME = "/var/lib/s3"
+_USER = {
+    "name": "backups",
+    "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
+    "actions": ["Admin", "Read", "Write", "List"],
+}
+
+
+def path_on(host, path):
+    """Where this machine sees a file of the host."""
+    return Path(*host.socket().parts[:4], path.lstrip("/"))  # the socket is below /proc/PID/root
+
+
+@contextlib.contextmanager
+def server(host):
+    """Yield the server's URL. Its buckets go when the block ends."""
+    host.exec(f"systemctl stop s3; rm -rf {HOME}; mkdir -p {HOME}/data")
+    shutil.copy(programs.from_conda_forge("weed", "seaweedfs>=4,<5"), path_on(host, f"{HOME}/weed"))
+    path_on(host, f"{HOME}/users.json").write_text(json.dumps({"identities": [_USER]}))
+    host.exec(
+        f"systemd-run --unit s3 --collect -p KillSignal=SIGKILL {HOME}/weed server -dir={HOME}/data -ip=127.0.0.1 "
+        f"-master.telemetry=false -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 "
+        f"-s3 -s3.ip.bind={host.address} -s3.port={PORT} -s3.config={HOME}/users.json"
+    )
+    url = f"http://{host.address}:{PORT}"
+    try:
+        eventually(lambda: _refuses_strangers(url), 120)
+        yield url
+    finally:
+        host.exec(f"systemctl stop s3; rm -rf {HOME}")
+
+
+def _refuses_strangers(url):
+    try:
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{url}/bucket", timeout=5).close()
+    except urllib.error.HTTPError as error:
+        error.close()
+        return error.code == 403
+    return False

@@ -1,0 +1,372 @@
+"""The leader's side of backups: the real API, store and loop. The tests move the clock and play the hosts."""
+
+import base64
+import json
+import random
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.api.cluster import handle
+from swarm_agent.api.message import Request
+from swarm_agent.manager.backups.health import health
+from swarm_agent.manager.backups.loop import BackupLoop
+from swarm_agent.manager.backups.orders import orders_for
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.feeds import HostReports
+from swarm_agent.manager.volumes import records
+from swarm_agent.model.backups import BackupReport, BackupState, JobProgress, PartResult, Snapshot
+from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, NodeStatus
+from swarm_agent.model.specs import NodeSpec
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.model.volumes import (
+    DataOrigin,
+    Found,
+    HostVolumes,
+    Marker,
+    MarkerState,
+    SetAside,
+    Volume,
+    VolumeReport,
+    VolumeState,
+)
+from tests.memory_store import memory_store
+from tests.unit.api.kit import Manager
+
+MINUTE, HOUR = 60 * SECOND, 3600 * SECOND
+V1 = "/swarm-agent/v1"
+
+
+class Bench:
+    """Three nodes. The volumes `db` and `wal` are on host1."""
+
+    def __init__(self):
+        self.now = parse_rfc3339("2030-01-01T02:00:00Z")
+        self.store = memory_store(clock=lambda: rfc3339(self.now))
+        self.snapshots = {"db": [], "wal": []}
+        self.new_leader()
+
+    def new_leader(self):
+        self.reports = HostReports()
+        self.loop = BackupLoop(
+            self.store, self.reports, clock=lambda: self.now, rng=random.Random(self.store.view().index)
+        )
+
+    async def call(self, method, path, body=None, status=200):
+        path, _, query = path.partition("?")
+        query = dict([query.split("=")]) if query else {}
+        headers = {"content-type": "application/json"}
+        request = Request(method=method, path=path, query=query, headers=headers, body=json.dumps(body or {}).encode())
+        response = await handle(Manager(self.store), request)
+        assert response.status // 100 == status // 100, response.body
+        await self.loop.reconcile()
+        answer = json.loads(response.body or "{}")
+        return answer["message"] if status >= 400 else answer
+
+    async def service(self, *names, name="app", status=200, **backup):
+        labels = {"repository": "/mnt/backups", "password": "password", **backup}
+        labels = {"swarm.volumes": "managed", **{f"swarm.backup.{key}": text for key, text in labels.items()}}
+        mounts = [{"Type": "volume", "Source": volume, "Target": f"/{volume}"} for volume in names]
+        spec = {"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "x", "Mounts": mounts}}}
+        return await self.call("POST", "/services/create", spec, status)
+
+    async def wait(self, nanoseconds):
+        self.now += nanoseconds
+        await self.loop.reconcile()
+
+    async def change(self, kind, id_, **fields):
+        await self.store.update(lambda tx: tx.update(replace(tx.get(kind, id_), **fields)))
+        await self.loop.reconcile()
+
+    async def power(self, host, state):
+        await self.change(Node, host, status=NodeStatus(state=state))
+
+    def volume(self, name="db"):
+        return records.find_volume(self.store.view(), name)
+
+    def state(self, name="db"):
+        return self.store.view().get(BackupState, name)
+
+    def health(self):
+        return health(self.store.view(), "db", self.now)
+
+    def orders(self, host="host1"):
+        view = self.store.view()
+        return orders_for(view, view.get(Node, host)).orders
+
+    async def finish(self, host="host1", error="", sender=None):
+        (order,) = self.orders(host)
+        results = []
+        for part in order.parts:
+            written = None
+            if part.job.action == "backup" and not error:
+                written = Snapshot(
+                    id=random.Random(order.id + part.name).randbytes(32).hex(), time=rfc3339(self.now),
+                    dump=bool(part.plan.command), series=part.series, generation=part.job.generation, job=order.id,
+                )  # fmt: skip
+                self.snapshots[part.name].insert(0, written)
+            listed = list(self.snapshots[part.name])
+            results.append(PartResult(volume_id=part.volume_id, error=error, snapshot=written, snapshots=listed))
+        self.reports.add(sender or host, BackupReport(jobs=[JobProgress(id=order.id, results=results)]))
+        await self.loop.reconcile()
+
+    async def backed_up(self, *names, **backup):
+        await self.service(*names, **backup)
+        await self.call("POST", f"{V1}/volumes/db/backups")
+        await self.finish()
+
+    async def restore(self, name="db", status=200, **request):
+        return await self.call("POST", f"{V1}/volumes/{name}/restore", request, status)
+
+
+@pytest.fixture
+async def bench():
+    def fill(tx):
+        tx.create(Cluster(id="cluster"))
+        for name in ("host1", "host2", "host3"):
+            about = NodeDescription(hostname=name, agent=AgentDescription(feature_level=3))
+            spec = NodeSpec(availability="active")
+            tx.create(Node(id=name, spec=spec, description=about, status=NodeStatus(state="ready")))
+        levels.raise_to(tx, 3)
+        for name in ("db", "wal"):
+            tx.create(
+                Volume(id=name, name=name, state=VolumeState.READY, node_id="host1", hostname="host1", generation=1)
+            )
+
+    bench = Bench()
+    await bench.store.update(fill)
+    await bench.call("POST", "/secrets/create", {"Name": "password", "Data": base64.b64encode(b"hunter2").decode()})
+    yield bench
+    await bench.store.close()
+
+
+# --- declarations ----------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("names", "backup", "error"),
+    [
+        (["db"], {"password": "other"}, "secret that does not exist"),
+        (["db"], {"repository": "s3:https://s3.example.com/b", "keys": "password"}, "secret password is not valid"),
+        (["db"], {"volumes": "/other"}, "no managed volume at /other"),
+        (["db", "wal"], {"command": "dump"}, "name its path in swarm.backup.volumes"),
+    ],
+)
+async def test_labels_that_cannot_work_are_refused_at_once(bench, names, backup, error):
+    assert error in await bench.service(*names, status=400, **backup)
+
+
+async def test_two_services_cannot_back_up_one_volume(bench):
+    await bench.service("db")
+    assert "app already backs up volume db" in await bench.service("db", name="other", status=400)
+
+
+async def test_the_password_cannot_be_removed_while_a_service_needs_it(bench):
+    await bench.service("db")
+    assert "in use by the backups of app" in await bench.call("DELETE", "/secrets/password", status=400)
+
+
+async def test_a_removed_service_leaves_its_backups_without_a_schedule(bench):
+    await bench.backed_up("db", schedule="@hourly")
+    await bench.call("DELETE", "/services/app")
+    await bench.wait(48 * HOUR)
+    assert (bench.orders(), bench.health().state) == ([], "ok")
+    assert (await bench.restore(To="copy"))["Job"]
+
+
+# --- the schedule ----------------------------------------------------------------------------------------------------
+
+
+async def test_only_the_owner_gets_the_secrets_and_only_during_a_job(bench):
+    await bench.service("db", schedule="0 3 * * *")
+    await bench.wait(HOUR - 1)
+    assert (bench.orders(), bench.health().state) == ([], "waiting")
+    await bench.wait(1)
+    ((part,),) = [order.parts for order in bench.orders()]
+    assert (part.access.repository, part.access.password) == ("/mnt/backups/db", b"hunter2")
+    assert bench.orders("host2") == []
+    await bench.finish()
+    assert (bench.orders(), bench.health().state) == ([], "ok")
+
+
+async def test_missed_times_give_one_backup(bench):
+    await bench.service("db", schedule="@hourly")
+    bench.now += 5 * HOUR
+    assert bench.health().state == "overdue"
+    await bench.wait(0)
+    await bench.finish()
+    await bench.wait(MINUTE)
+    assert (bench.orders(), bench.health().state) == ([], "ok")
+
+
+async def test_a_failed_backup_is_tried_three_times_and_then_overdue(bench):
+    await bench.service("db", schedule="0 3 * * *")
+    await bench.wait(HOUR)
+    for _ in range(3):
+        await bench.finish(error="no\x1b[2Jroom")
+        assert bench.orders() == []
+        await bench.wait(5 * MINUTE)
+    assert (bench.orders(), bench.health().problem) == ([], "the last backup failed: no [2Jroom")
+    await bench.wait(HOUR)
+    assert (bench.health().overdue, bench.health().last) == (True, None)
+    await bench.wait(23 * HOUR)
+    await bench.finish()
+    assert (bench.health().state, bench.health().overdue) == ("ok", False)
+
+
+async def test_a_backup_fails_while_the_owner_is_down(bench):
+    await bench.service("db", schedule="@hourly")
+    await bench.power("host1", "down")
+    await bench.wait(HOUR)
+    assert "host1, is down" in bench.health().problem
+
+
+async def test_a_job_survives_a_new_leader_and_a_short_fault_but_not_a_long_one(bench):
+    await bench.service("db")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    orders = bench.orders()
+    bench.new_leader()
+    await bench.power("host1", "down")
+    await bench.wait(10 * SECOND)
+    assert bench.orders() == orders
+    await bench.wait(MINUTE)
+    assert (bench.orders(), bench.health().state) == ([], "failed")
+
+
+async def test_the_volumes_of_a_task_share_one_job(bench):
+    await bench.service("db", "wal", schedule="@hourly")
+    await bench.wait(HOUR)
+    assert [[part.name for part in order.parts] for order in bench.orders()] == [["db", "wal"]]
+    await bench.call("DELETE", f"{V1}/volumes/wal/backups")
+    await bench.wait(10 * MINUTE)
+    assert bench.orders() == []
+
+
+async def test_another_host_cannot_report_a_backup(bench):
+    await bench.service("db")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish(sender="host2")
+    assert (bench.health().running, bench.health().last) == (True, None)
+
+
+async def test_only_the_first_backup_may_create_the_repository(bench):
+    await bench.service("db")
+    for request, allowed in (({}, True), ({}, False), ({"Init": True}, True)):
+        await bench.call("POST", f"{V1}/volumes/db/backups", request)
+        assert bench.state().job.may_create is allowed
+        await bench.finish()
+
+
+async def test_a_volume_that_starts_empty_begins_a_new_series(bench):
+    await bench.backed_up("db")
+    await bench.store.update(lambda tx: records.replace_data(tx, "db", "host1", DataOrigin.EMPTY, rng=random.Random()))
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE)  # before the loop looks
+    assert bench.state().series != bench.snapshots["db"][0].series
+    assert "only backups of earlier data" in await bench.restore(To="copy", status=404)
+
+
+# --- restores --------------------------------------------------------------------------------------------------------
+
+
+async def test_a_restore_needs_consent_for_the_present_generation(bench):
+    await bench.backed_up("db")
+    assert "consent with ReplaceGeneration" in await bench.restore(status=409)
+    assert "has changed since" in await bench.restore(ReplaceGeneration=0, status=409)
+    assert not (await bench.restore(DryRun=True))["Job"]
+    assert bench.orders() == []
+
+
+async def test_a_restore_commits_after_the_download_and_ends_after_the_installation(bench):
+    await bench.backed_up("db")
+    job = (await bench.restore(ReplaceGeneration=1))["Job"]
+    assert bench.volume().generation == 1
+    await bench.finish()
+    assert (bench.volume().generation, bench.volume().copy_id, bench.state().job.id) == (2, job, job)
+    assert [(order.id, order.parts) for order in bench.orders()] == [(job, [])]
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+    assert (bench.orders(), bench.state().outcomes[0].job, bench.state().outcomes[0].error) == ([], job, "")
+
+
+async def test_a_failed_restore_changes_nothing(bench):
+    await bench.backed_up("db")
+    before = bench.volume()
+    await bench.restore(ReplaceGeneration=1)
+    await bench.finish(error="no room")
+    assert (bench.volume(), bench.state().outcomes[0].error, bench.health().state) == (before, "no room", "ok")
+
+
+async def test_a_restore_does_not_replace_data_that_moved_meanwhile(bench):
+    await bench.backed_up("db")
+    await bench.restore(ReplaceGeneration=1)
+    await bench.change(Volume, "db", generation=2, node_id="host2")
+    assert (bench.orders(), bench.volume().node_id) == ([], "host2")
+    assert "moved or replaced" in bench.state().outcomes[0].error
+
+
+async def test_a_restore_from_an_outdated_store_does_not_replace_newer_data(bench):
+    await bench.backed_up("db")
+    await bench.restore(ReplaceGeneration=1)
+    newer = Found(name="db", marker=Marker(id="db", generation=2, state=MarkerState.OPEN))
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host1", report=VolumeReport(volumes=[newer]))))
+    await bench.finish()
+    assert bench.volume().generation == 1
+    assert "newer data" in bench.state().outcomes[0].error
+
+
+async def test_a_restore_to_a_new_volume_never_takes_an_existing_name(bench):
+    await bench.backed_up("db")
+    assert "volume wal exists" in await bench.restore(To="wal", status=409)
+    await bench.restore(To="copy", Node="host2")
+    await bench.store.update(lambda tx: tx.create(Volume(id="copy", name="copy")))
+    await bench.finish("host2")
+    assert (bench.volume("copy").node_id, bench.volume().generation) == ("", 1)
+    assert "volume copy exists" in bench.state().outcomes[0].error
+
+
+async def test_a_recovery_keeps_the_volumes_of_a_task_together(bench):
+    await bench.backed_up("db", "wal")
+    assert "is not down" in await bench.call("GET", f"{V1}/recovery/host1", status=409)
+    await bench.power("host1", "down")
+    plan = await bench.call("GET", f"{V1}/recovery/host1")
+    assert [it["Volume"] for it in plan] == ["db", "wal"]
+    assert plan[0]["Hostname"] == plan[1]["Hostname"] != "host1"
+    await bench.restore(Node="host3", ReplaceGeneration=1)
+    assert "on host3" in await bench.restore("wal", Node="host2", ReplaceGeneration=1, status=409)
+    await bench.finish("host3")
+    assert (bench.volume().node_id, bench.volume().generation) == ("host3", 2)
+
+
+async def test_a_recovery_finds_the_volumes_of_a_removed_node(bench):
+    await bench.backed_up("db")
+    await bench.store.update(lambda tx: tx.delete(Node, "host1"))
+    db, wal = await bench.call("GET", f"{V1}/recovery/host1")
+    assert (db["Snapshot"]["ID"], wal["Configured"]) == (bench.snapshots["db"][0].id, False)
+
+
+async def test_a_recovery_names_a_copy_on_another_host(bench):
+    await bench.backed_up("db")
+    report = VolumeReport(set_aside=[SetAside(id="old", name="db", volume_id="db")])
+    await bench.store.update(lambda tx: tx.create(HostVolumes(id="host2", report=report)))
+    await bench.power("host1", "down")
+    assert "host2 has a copy" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+
+
+async def test_a_recovery_gives_way_to_a_host_that_returns_in_time(bench):
+    await bench.backed_up("db")
+    await bench.power("host1", "down")
+    await bench.restore(Node="host2", ReplaceGeneration=1)
+    await bench.power("host1", "ready")
+    await bench.finish("host2")
+    assert (bench.volume().node_id, bench.volume().generation) == ("host1", 1)
+    assert "host1 is back" in bench.state().outcomes[0].error
+
+
+async def test_a_recovery_warns_if_the_repository_lacks_the_last_backup(bench):
+    await bench.backed_up("db")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish()
+    await bench.power("host1", "down")
+    del bench.snapshots["db"][0]
+    await bench.call("POST", f"{V1}/volumes/db/backups/refresh", {"Node": "host2"})
+    await bench.finish("host2")
+    assert "lacks the last backup" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]

@@ -1,0 +1,138 @@
+"""Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, adoptions, decide
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+
+VOLUMES = {
+    "data": None,
+    "more": None,
+    "slot": {"name": "part-{{.Task.Slot}}"},
+    "node": {"name": "of-{{.Node.ID}}"},
+    "outside": {"external": True},
+    "nfs": {"driver_opts": {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/x"}},
+    "disk": {"driver_opts": {"type": "none", "o": "bind", "device": "/x"}},
+}
+SSD = {"placement": {"constraints": ["node.labels.disk==ssd"]}}
+
+
+def using(*names, labels=None, **deploy):
+    return {"volumes": [f"{name}:/m{at}" for at, name in enumerate(names)], "deploy": deploy, "labels": labels or {}}
+
+
+def translated(services, findings=None, stack_file=False, **more):
+    document = {"services": {name: {"image": "i", **it} for name, it in services.items()}, "volumes": VOLUMES, **more}
+    request = Request([document], "/project", "s", {"KEY": "k"}, stack_file=stack_file)
+    return translate(load(request, findings or Findings())).desired
+
+
+def decided(owners, **services):
+    found = translated(services)
+    users = [User.of(name, f"s_{name}", found["services"][name], step) for name, step in found["steps"].items()]
+    return decide(users, owners)
+
+
+@pytest.mark.parametrize(
+    ("services", "labels", "pinned"),
+    [
+        ({"a": using("data")}, {"a": "managed"}, ""),
+        ({"a": using("data", **SSD)}, {"a": "managed"}, ""),
+        ({"a": using("slot", replicas=3)}, {"a": "managed"}, ""),
+        ({"a": using("slot", "data", replicas=3)}, {}, "a"),
+        ({"a": using("data", replicas=3)}, {}, "a"),
+        ({"a": using("data", mode="global")}, {}, ""),
+        ({"a": using("data", mode="replicated-job")}, {}, "a"),
+        ({"a": using("node")}, {}, "a"),
+        ({"a": using("nfs")}, {}, ""),
+        ({"a": using("disk")}, {}, "a"),
+        ({"a": using("data", "/srv")}, {"a": "managed"}, "a"),
+        ({"a": using("outside")}, {"a": "managed"}, "a"),
+        ({"a": using("outside", labels={"swarm.volumes": "managed"})}, {}, ""),
+        ({"a": using("data", labels={"swarm.volumes": "local"}), "b": using("data")}, {}, "ab"),
+        ({"a": using("data", replicas=2, labels={"swarm.volumes": "shared"})}, {}, ""),
+        ({"a": using("data"), "b": using("data", mode="replicated-job")}, {"a": "managed", "b": "managed"}, ""),
+        ({"a": using("data"), "b": using("data", replicas=2)}, {"a": "managed", "b": "shared"}, ""),
+        (
+            {"a": using("data"), "b": using("more", "/srv"), "c": using("data", "more")},
+            dict.fromkeys("abc", "managed"),
+            "abc",
+        ),
+        ({"a": using("data"), "b": using("more", "/srv")}, dict.fromkeys("ab", "managed"), "b"),
+    ],
+)
+def test_the_default(services, labels, pinned):
+    decision = decided({}, **services)
+    assert (decision.labels, sorted(decision.pinned), decision.warnings) == (labels, list(pinned), [])
+
+
+@pytest.mark.parametrize(
+    ("other", "reason"),
+    [
+        (using("data", mode="global"), "b may use another volume on each host"),
+        (using("data", replicas=2, **SSD), "b may use another volume on each host"),
+        (using("data", **SSD), "different placement constraints"),
+    ],
+)
+def test_a_group_that_may_not_fit_on_one_host_is_left_as_it_is(other, reason):
+    decision = decided({}, a=using("data"), b=other)
+    assert (decision.labels, decision.pinned) == ({}, {"a": ""}) and reason in decision.warnings[0]
+
+
+def test_a_service_that_is_scaled_later_follows_its_managed_volume():
+    decision = decided({"s_data": "host2"}, a=using("data", replicas=3))
+    assert (decision.labels, decision.pinned) == ({"a": "shared"}, {})
+
+
+def test_a_fixed_host_is_the_owner_of_the_volume():
+    assert decided({"s_data": "host2"}, a=using("data", "/srv")).pinned == {"a": "host2"}
+
+
+@pytest.mark.parametrize(
+    ("constraints", "source", "owners", "adopted"),
+    [
+        (["node.hostname == host2"], "s_data", {}, {"s_data": "host2"}),
+        (["node.hostname==host2"], "s_data", {"s_data": ""}, {"s_data": "host2"}),
+        (["node.hostname==host2"], "s_data", {"s_data": "host3"}, {}),
+        (["node.hostname==host2"], "s_other", {}, {}),
+        ([], "s_data", {}, {}),
+    ],
+)
+def test_the_data_on_a_fixed_host_are_the_ones_to_adopt(constraints, source, owners, adopted):
+    found = translated({"a": using("data")})
+    task = {"Placement": {"Constraints": constraints}, "ContainerSpec": {"Mounts": [{"Source": source}]}}
+    user = User.of("a", "s_a", found["services"]["a"], found["steps"]["a"])
+    assert adoptions([user], {"a": {"Name": "s_a", "TaskTemplate": task}}, owners) == adopted
+
+
+def test_an_older_cluster_gets_only_fixed_hosts():
+    decision = decided(None, a=using("data"))
+    assert (decision.labels, decision.pinned) == ({}, {"a": ""})
+
+
+def test_plain_labels_for_the_cluster_go_to_the_service():
+    given = {"swarm.http.host": "a.test", "swarm.backup.keep": "7", "swarm.volumes": "local", "swarm.httpd": "x"}
+    service = translated({"a": {"labels": given}})["services"]["a"]
+    assert set(given) - set(service["labels"]) == {"swarm.httpd"} == set(given) & set(service["container_labels"])
+
+
+def test_a_label_with_two_values_is_refused():
+    with pytest.raises(ComposeError, match="another value"):
+        translated({"a": {"labels": ["swarm.http.host=a.test"], "deploy": {"labels": ["swarm.http.host=b.test"]}}})
+
+
+def test_labels_without_an_effect_warn():
+    findings = Findings()
+    service = {"labels": ["swarm.http.host=a.test"], "volumes": ["data:/d"]}
+    translated({"a": service}, findings, True, volumes={"data": {"labels": ["swarm.backup.keep=7"]}})
+    said = "\n".join(findings.warnings)
+    assert "put it under deploy.labels" in said and "put it on the service that mounts the volume" in said
+
+
+def test_a_secret_that_a_label_names_is_created_but_not_mounted():
+    labels = {"swarm.http.certificate": "chain, key", "swarm.backup.password": "made_by_hand"}
+    found = translated(
+        {"a": {"labels": labels}}, secrets={name: {"environment": "KEY"} for name in ("chain", "key", "x")}
+    )
+    assert sorted(found["secrets"]) == ["chain", "key"] and found["services"]["a"]["secrets"] == []

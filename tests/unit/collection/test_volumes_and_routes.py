@@ -1,0 +1,151 @@
+"""The modules for managed volumes and HTTPS, against the agent's API. No control loop runs, so nothing moves."""
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import levels
+from swarm_agent.model.levels import V0_5, LevelReport
+from swarm_agent.model.volumes import Found, HostVolumes, Marker, MarkerState, Volume, VolumeReport, VolumeState
+from swarm_agent.node.introspection import Introspection
+from tests.unit.api.kit import make_node
+
+SECOND = "node00000000000000000000b"
+DATA = [{"type": "volume", "source": "data", "target": "/data"}]
+
+
+@pytest.fixture
+async def cluster(swarm, monkeypatch):
+    """A cluster at the feature level of volumes, whose worker `second` owns the volume `data`."""
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(V0_5, V0_5))
+
+    def fill(tx):
+        levels.raise_to(tx, V0_5)
+        tx.create(make_node(SECOND, "second"))
+        tx.create(Volume(id="v", name="data", state=VolumeState.READY, node_id=SECOND, hostname="second", generation=1))
+        found = Found("data", marker=Marker("v", 1, MarkerState.OPEN), size=5)
+        tx.create(HostVolumes(id=SECOND, report=VolumeReport(volumes=[found])))
+
+    await swarm.store.update(fill)
+    return swarm
+
+
+async def labels(door, path="/swarm"):
+    return (await door.call("GET", path))[1]["Spec"].get("Labels") or {}
+
+
+def warned(result):
+    return str(result.get("warnings"))
+
+
+async def test_the_settings_become_labels_and_stay_when_omitted(cluster, module):
+    given = {"acme_contact": ["a@b.test", "c@b.test"], "access_log": True, "local_ca": False, "managed_volumes": True}
+    assert (await module("swarm_cluster", check=True, **given))["changed"] and await labels(cluster) == {}
+    assert (await module("swarm_cluster", **given))["changed"]
+    assert not (await module("swarm_cluster", **given))["changed"]
+    await module("swarm_cluster", labels={"own": "1"}, access_log=False)
+    assert await labels(cluster) == {
+        "own": "1",
+        "swarm.http.acme.contact": "a@b.test,c@b.test",
+        "swarm.http.local_ca": "off",
+        "swarm.volumes": "managed",
+    }
+    assert "is not an IP address" in (await module("swarm_cluster", trusted_proxies=["lb"]))["msg"]
+
+
+async def test_a_new_binding_key_replaces_the_old_secret(cluster, module):
+    for key, changed in (("b2xk", True), ("b2xk", False), ("bmV3", True)):
+        result = await module("swarm_cluster", acme_eab_id="id", acme_eab_key=key)
+        assert result.get("changed") is changed, result
+    assert [it["Spec"]["Name"] for it in (await cluster.call("GET", "/secrets"))[1]] == ["acme_eab_key_v2"]
+    assert (await labels(cluster))["swarm.http.acme.eab_secret"] == "acme_eab_key_v2"
+
+
+async def test_the_label_of_the_clusters_default_is_no_difference(cluster, module):
+    await module("swarm_cluster", managed_volumes=True)
+    service = {"name": "db", "image": "db", "mounts": DATA, "labels": {"a": "b"}, "wait": False}
+    await module("swarm_service", **service)
+    assert (await labels(cluster, "/services/db"))["swarm.volumes"] == "managed"
+    assert not (await module("swarm_service", **service))["changed"]
+
+
+async def test_volumes_are_listed_by_node(cluster, module):
+    [volume] = (await module("swarm_volume_info", node="second"))["volumes"]
+    assert (volume["name"], volume["state"], volume["size"], volume["backup"]["state"]) == ("data", "ready", 5, "none")
+    assert (await module("swarm_volume_info", node="first"))["volumes"] == []
+    assert "no node has" in (await module("swarm_volume_info", node="third"))["msg"]
+
+
+async def test_a_move_is_planned_started_once_and_awaited(cluster, module):
+    assert not (await module("swarm_volume", name="data", node="second"))["changed"]
+    planned = await module("swarm_volume", name="data", node="first", check=True)
+    assert planned["actions"] == ["moved volume data from second to first"] and not planned["volume"]["move"]
+    assert (await module("swarm_volume", name="data", node="first", wait=False))["volume"]["move"]["target"] == "first"
+    late = await module("swarm_volume", name="data", node="first", wait_timeout=0)
+    assert late["actions"] == [] and "is moving to first (prepare" in late["msg"]
+
+
+async def test_a_volume_that_cannot_be_used_fails_the_module(cluster, module):
+    assert "manages no volume dat" in (await module("swarm_volume", name="dat"))["msg"]
+    await cluster.store.update(lambda tx: tx.update(replace(tx.get(HostVolumes, SECOND), report=VolumeReport())))
+    assert "has vanished" in (await module("swarm_volume", name="data"))["msg"]
+
+
+@pytest.mark.parametrize(("state", "meanwhile"), [("absent", "removing"), ("released", "releasing")])
+async def test_a_volume_is_removed_once(cluster, module, state, meanwhile):
+    assert (await module("swarm_volume", name="data", state=state, check=True))["volume"]["state"] == "ready"
+    assert (await module("swarm_volume", name="data", state=state, wait=False))["volume"]["state"] == meanwhile
+    assert not (await module("swarm_volume", name="data", state=state, wait=False))["changed"]
+    assert not (await module("swarm_volume", name="other", state=state))["changed"]
+
+
+async def test_check_mode_needs_no_cluster(module):
+    assert (await module("swarm_volume_info", check=True))["volumes"] == []
+    assert "does not exist yet" in warned(await module("swarm_volume", name="data", node="first", check=True))
+
+
+async def test_only_consent_removes_the_owner_of_a_volume(cluster, module):
+    removal = {"name": "second", "state": "absent"}
+    for check in (True, False):
+        assert "owns the volumes data" in (await module("swarm_node", force=True, check=check, **removal))["msg"]
+    assert (await module("swarm_node", abandon_volumes=True, **removal))["failed"]  # it is not down
+    assert await labels(cluster, f"/nodes/{SECOND}") == {}
+    assert (await module("swarm_node", abandon_volumes=True, force=True, **removal))["node"] == {}
+
+
+async def test_a_drain_waits_for_a_used_volume_and_warns_about_an_unused_one(cluster, module):
+    drain = {"name": "second", "availability": "drain", "wait_timeout": 0}
+    assert "data stay on second" in warned(await module("swarm_node", **drain))
+    await module("swarm_service", name="db", image="db", mounts=DATA, wait=False)
+    assert "is not drained after 0 s; last seen: volume data" in (await module("swarm_node", **drain))["msg"]
+
+
+async def test_a_router_that_does_not_serve_fails_the_module(cluster, module):
+    failed = await module("swarm_node", name="second", router=True, wait_timeout=0)
+    assert "the router on second does not serve" in failed["msg"]
+    assert "the router on second" in (await module("swarm_ready", routers=True, wait_timeout=0))["msg"]
+    assert (await module("swarm_node", name="second", router=False))["node"]["labels"] == {}
+
+
+async def test_a_project_gets_its_labels_and_secrets(cluster, module):
+    async def deploy(password):
+        given = {"swarm.http.host": "shop.test", "swarm.backup.repository": "/mnt/b", "swarm.backup.password": "pw"}
+        document = {
+            "services": {"db": {"image": "db", "volumes": ["data:/data"], "labels": given}},
+            "volumes": {"data": None},
+            "secrets": {"pw": {"environment": "PW"}},
+        }
+        found = translate(load(Request([document], "/project", "shop", {"PW": password}), Findings()))
+        parsed = {"desired": found.desired, "contents": found.contents}
+        return await module("swarm_stack", name="shop", mode="compose", definition={"x": 1}, wait=False, **parsed)
+
+    first = await deploy("one")
+    assert [entry["url"] for entry in first["urls"]] == ["https://shop.test/"] and "router" in warned(first)
+    spec = (await cluster.call("GET", "/services/shop_db"))[1]["Spec"]
+    assert (spec["Labels"]["swarm.volumes"], spec["Labels"]["swarm.backup.password"]) == ("managed", "shop_pw_v1")
+    assert not (spec["TaskTemplate"].get("Placement") or {}).get("Constraints")
+    assert not (await deploy("one"))["changed"]
+    assert "restic key add" in warned(await deploy("two"))
+    assert (await labels(cluster, "/services/shop_db"))["swarm.backup.password"] == "shop_pw_v2"

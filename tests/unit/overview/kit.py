@@ -1,0 +1,94 @@
+"""Stored objects of routes, volumes and backups, as their control loops leave them."""
+
+from __future__ import annotations
+
+import time
+
+from msgspec.structs import replace
+
+from swarm_agent.model import routes
+from swarm_agent.model.backups import BackupPlan, BackupState, JobOutcome, Snapshot
+from swarm_agent.model.objects import Service, Task, TaskStatus
+from swarm_agent.model.routes import Certificate, RouterReport, RouterState
+from swarm_agent.model.specs import ContainerSpec, Mount, Replicated, ServiceMode, ServiceSpec, TaskSpec
+from swarm_agent.model.states import TaskState
+from swarm_agent.model.times import SECOND, rfc3339
+from swarm_agent.model.volumes import (
+    Found,
+    HostVolumes,
+    Marker,
+    MarkerState,
+    MovePhase,
+    Volume,
+    VolumeMove,
+    VolumeReport,
+    VolumeState,
+)
+
+NOW = time.time_ns() // SECOND * SECOND
+HOUR = 3600 * SECOND
+DAY = 24 * HOUR
+
+
+def running(name, node_id, labels=None, volume=""):
+    """A service whose id is its name, and its one task."""
+    mounts = [Mount(type="volume", source=volume, target="/data")] if volume else []
+    template = TaskSpec(container_spec=ContainerSpec(image=f"{name}:1", mounts=mounts))
+    mode = ServiceMode(replicated=Replicated(replicas=1))
+    task = Task(
+        id=f"{name}-task",
+        service_id=name,
+        service_name=name,
+        slot=1,
+        node_id=node_id,
+        spec=template,
+        status=TaskStatus(timestamp=rfc3339(NOW - HOUR), state=TaskState.RUNNING),
+        desired_state=TaskState.RUNNING,
+    )
+    return Service(id=name, spec=ServiceSpec(name=name, labels=labels or {}, task_template=template, mode=mode)), task
+
+
+def router(node, error=""):
+    """The node as a router, and its report."""
+    labelled = replace(node, spec=replace(node.spec, labels={routes.ROUTER: "true"}))
+    return labelled, RouterState(id=node.id, report=RouterReport(digest="any", error=error))
+
+
+def certificate(name, days_left, **fields):
+    """A certificate that is valid for 90 days."""
+    end = NOW + int(days_left * DAY)
+    issued_by = "local" if routes.is_local(name) else "https://ca.test/directory"
+    return Certificate(id=name, chain="PEM", issued_by=issued_by, not_before=end - 90 * DAY, not_after=end, **fields)
+
+
+def volume(name, node, **fields):
+    """A ready volume with the id NAME-id."""
+    owner = {"node_id": node.id, "hostname": node.description.hostname}
+    return Volume(id=f"{name}-id", name=name, state=VolumeState.READY, generation=1, **owner, **fields)
+
+
+def marked(name, size):
+    """What the owner of `volume(name)` reports."""
+    return Found(name=name, size=size, marker=Marker(f"{name}-id", 1, MarkerState.OPEN))
+
+
+def report(node_id, *found, **fields):
+    return HostVolumes(id=node_id, report=VolumeReport(volumes=list(found), **fields))
+
+
+def move(source, target, size, **fields):
+    """The move "m1", while it copies."""
+    began = rfc3339(NOW)
+    return VolumeMove("m1", source, target, MovePhase.COPY, began, began, size=size, **fields)
+
+
+def backups(name, age, error=""):
+    """Daily backups of `volume(name)`. The last good one is `age` nanoseconds old."""
+    then = rfc3339(NOW - age)
+    return BackupState(
+        id=f"{name}-id",
+        plan=BackupPlan(repository="/backups", password_secret="password", schedule="@daily"),
+        covered_to=then,
+        last=Snapshot(id="b1", time=then, dump=False, size=1),
+        failure=JobOutcome(job="j2", ended_at=rfc3339(NOW), error=error) if error else None,
+    )

@@ -1,0 +1,82 @@
+"""Which tasks HAProxy gets, and which texts may reach it."""
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.model.objects import Network
+from swarm_agent.model.routes import HttpRoute, RouteTable, ServedCertificate
+from swarm_agent.model.rows import AddressRow, EndpointRow, PortRow, encode_row, exposed_ports
+from swarm_agent.model.specs import NetworkSpec
+from swarm_agent.network.plan.tables import NetworkTables
+from swarm_agent.router import config
+from swarm_agent.router.plan import plan
+
+ROUTE = HttpRoute(host="shop.test", path="", service_id="shop", service_name="shop")
+ON_INGRESS, ON_FRONT = AddressRow("ing", "10.0.0.5", ""), AddressRow("front", "10.0.1.5", "")
+ROW = EndpointRow("t1", "shop", "shop", 1, "", (ON_INGRESS,))
+
+
+def planned(*rows, route=ROUTE):
+    ingress = Network(id="ing", spec=NetworkSpec(ingress=True))
+    own = {"ing": "10.0.0.2/24", "front": "10.0.1.2/24"}
+    return plan(RouteTable(routes=(route,)), NetworkTables([ingress], own, endpoints=[("n", row) for row in rows]))
+
+
+@pytest.mark.parametrize(
+    ("row", "labelled", "port"),
+    [
+        ({}, 0, 80),
+        ({"exposed": (3000,)}, 0, 3000),
+        ({"exposed": exposed_ports({*range(1, 100), 443})}, 0, 80),
+        ({"ports": (PortRow("tcp", 5000, 8080, "ingress"), PortRow("udp", 53, 53, "ingress"))}, 0, 5000),
+        ({"exposed": (3000,)}, 9000, 9000),  # the task is older than the route
+        ({"exposed": (3000,), "web_protocol": "http"}, 9000, 3000),  # it is older than the port's label
+        ({"web_protocol": "http", "web_port": 8000}, 9000, 8000),
+    ],
+)
+def test_the_port_comes_from_the_tasks_label_or_its_image(row, labelled, port):
+    (server,) = planned(replace(ROW, **row), route=replace(ROUTE, port=labelled)).servers["shop"]
+    assert server.port == port
+
+
+def test_several_ports_are_a_problem_and_no_guess():
+    found = planned(replace(ROW, exposed=(3000, 9229)))
+    assert found.servers == {"shop": ()}
+    assert "(3000, 9229); choose one with the label swarm.http.port" in found.problems["shop"]
+
+
+def test_a_tasks_own_network_wins_over_ingress_because_it_may_be_encrypted():
+    (server,) = planned(replace(ROW, addresses=(ON_INGRESS, ON_FRONT))).servers["shop"]
+    assert (server.source, server.address) == ("10.0.1.2", "10.0.1.5")
+    found = planned(replace(ROW, addresses=(ON_INGRESS, replace(ON_FRONT, network_id="unknown"))))
+    assert (found.servers["shop"], "has no address" in found.problems["shop"]) == ((), True)
+
+
+@pytest.mark.parametrize(
+    "row",
+    [
+        {"active": False},
+        {"service_id": "other"},
+        {"task_id": "t; help"},
+        {"addresses": (AddressRow("ing", "a b", ""),)},
+    ],
+)
+def test_rows_that_are_inactive_foreign_or_malformed_get_no_requests(row):
+    assert planned(replace(ROW, **row)).servers == {"shop": ()}
+
+
+@pytest.mark.parametrize("text", ["a b", "a\n", "a;b", "a'", "%[src]", "${HOME}", "a#"])
+def test_no_text_of_the_table_can_mean_something_to_haproxy(text):
+    routes = [replace(ROUTE, **{field: text}) for field in ("host", "service_id", "service_name")]
+    named = ServedCertificate(id="", names=(text,), chain="", private_key="")
+    tables = [RouteTable(routes=(one,)) for one in (*routes, replace(ROUTE, path=f"/{text}"))]
+    tables += [RouteTable(thumbprint=text), RouteTable(trusted_proxies=(text,)), RouteTable(certificates=(named,))]
+    for table in tables:
+        with pytest.raises(ValueError, match="invalid text"):
+            config.check(table)
+
+
+def test_older_agents_read_rows_with_the_routers_fields():
+    older = msgspec.defstruct("Older", EndpointRow.__struct_fields__[:-3], array_like=True)
+    assert msgspec.msgpack.decode(encode_row(replace(ROW, exposed=(80,))), type=older).task_id == "t1"

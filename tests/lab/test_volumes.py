@@ -84,7 +84,11 @@ def assert_one_at_a_time(hosts, at_least):
 
 
 def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hosts, commits):
-    first, third = hosts.host("host1"), hosts.host("host3")
+    first, second, third = hosts
+    first.exec("swarmctl image sharing off")  # so host3 cannot get the image
+    assert "the tasks could not start here" in str(move(first, "host3", check=False))
+    commits.check(second)
+    first.exec("swarmctl image sharing on")
     move(first, "host3")
     commits.check(third)
     update(first, "--env-add", "VERSION=2")

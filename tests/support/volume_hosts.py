@@ -49,7 +49,7 @@ class VolumeHost:
         self._streams = StreamServer(Keyring(b"cluster1", [bytes(32)]), lambda message: b"", Counter(), guests)
         self._server = await asyncio.start_server(self._streams.handle, self.address, port or self.port)
         self.port = self._server.sockets[0].getsockname()[1]
-        self.keeper = VolumeKeeper(self._client, lambda: self.certificate, self.port, self._publish)
+        self.keeper = VolumeKeeper(self._client, lambda: self.certificate, self.port, self._publish, self._fetch)
 
     async def stop(self):
         self._server.close()
@@ -60,6 +60,9 @@ class VolumeHost:
     async def restart(self):
         await self.stop()
         await self.start()
+
+    async def _fetch(self, needed):
+        raise AssertionError(f"no order names the image {needed.image}")
 
     def _publish(self, report):
         self.report = report

@@ -156,7 +156,7 @@ class MovePhase(enum.StrEnum):
     """The steps of a move. The commit follows the last one."""
 
     PREPARE = "prepare"  # the source measures the volume and checks that it can send it
-    COPY = "copy"  # the target checks its free space and copies, while the tasks run
+    COPY = "copy"  # the target fetches the images, checks its free space and copies, while the tasks run
     STOP = "stop"  # the tasks stop; the source seals the volume as soon as no container uses it
     FINISH = "finish"  # the target copies the rest, verifies all of it and syncs its disk
 
@@ -214,6 +214,11 @@ class Own(Object, frozen=True):
     labels: dict[str, str] = {}  # for an engine volume that the host creates
 
 
+class NeededImage(Object, frozen=True):
+    image: str
+    registry_auth: str = ""
+
+
 class Transfer(Object, frozen=True):
     """One side of a move. Each side talks only to the peer that its order names.
 
@@ -231,6 +236,7 @@ class Transfer(Object, frozen=True):
     peer_hostname: str
     peer_address: str
     size: int = 0  # as the source measured it; known from COPY on
+    images: list[NeededImage] = []  # what the target fetches before it copies, so that no pull prolongs the downtime
 
 
 class Disposal(enum.StrEnum):

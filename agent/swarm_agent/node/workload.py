@@ -52,10 +52,12 @@ class Workload:
             settings.gossip_port,
             settings.unused_image_days * DAY,
         )
-        self.volumes = VolumeKeeper(engine, certificate, settings.gossip_port, news.publish)
+        self.volumes = VolumeKeeper(
+            engine, certificate, settings.gossip_port, news.publish, lambda needed: self.worker.fetch(needed)
+        )
         guests = {GREETING: self.images.serve, moves.GREETING: self.volumes.serve}
         self.data_plane: DataPlane = DataPlane(state, settings, on_data_path=news.description_changed, guests=guests)
-        self.worker = Worker(
+        self.worker: Worker = Worker(
             engine=engine,
             node_id=state.node_id,
             hostname=socket.gethostname(),

@@ -18,7 +18,7 @@ from swarm_agent.model.volumes import MovePhase, MoveProgress, Survey, Transfer,
 
 from . import moves, programs
 from .errors import VolumeError
-from .moves import Reception
+from .moves import FetchImage, Reception
 from .ownership import Ownership
 from .programs import FolderUsage
 from .store import VolumeStore
@@ -34,8 +34,10 @@ Work = Callable[[], Coroutine[Any, Any, Any]]
 class Jobs:
     """`ended()` is called whenever a job has ended."""
 
-    def __init__(self, port: int, context: Callable[[], ssl.SSLContext], ended: Callable[[], None]) -> None:
-        self._port, self._context, self._ended = port, context, ended
+    def __init__(
+        self, port: int, context: Callable[[], ssl.SSLContext], fetch: FetchImage, ended: Callable[[], None]
+    ) -> None:
+        self._port, self._context, self._fetch, self._ended = port, context, fetch, ended
         self._tasks: dict[Hashable, asyncio.Task[Any]] = {}
         self._receptions: dict[Hashable, Reception] = {}
         self._deleting: dict[str, asyncio.Task[None]] = {}  # by entry of the trash
@@ -48,7 +50,7 @@ class Jobs:
     async def follow(self, orders: VolumeOrders, ownership: Ownership) -> None:
         self._receptions = {
             (key := _receiving(order)): self._receptions.get(key)
-            or Reception(order, ownership, self._port, self._context, partial(self._reserved, key))
+            or Reception(order, ownership, self._port, self._context, partial(self._reserved, key), self._fetch)
             for order in orders.receive
         }
         wanted: dict[Hashable, Work] = {key: reception.run for key, reception in self._receptions.items()}

@@ -39,7 +39,7 @@ from . import moves, reports
 from .engine_volumes import EngineVolumes
 from .errors import VolumeBusy, VolumeError
 from .jobs import PROGRESS_INTERVAL, Jobs
-from .moves import PassRequest, PassVerdict
+from .moves import FetchImage, PassRequest, PassVerdict
 from .ownership import Holding, Ownership, holdings, sealed_text
 from .programs import FolderUsage
 from .sizes import Sizes, Subject
@@ -60,6 +60,7 @@ class VolumeKeeper:
     certificate: Callable[[], NodeCertificate]
     port: int  # the gossip port, which transfers also use
     publish: Callable[[VolumeReport], None]
+    fetch: FetchImage
 
     def __post_init__(self) -> None:
         self._engine = EngineVolumes(self.engine)
@@ -68,7 +69,7 @@ class VolumeKeeper:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._wake = asyncio.Event()
         self._loops: set[asyncio.Task[None]] = set()
-        self._jobs = Jobs(self.port, lambda: tls.client_context(self.certificate()), self._wake.set)
+        self._jobs = Jobs(self.port, lambda: tls.client_context(self.certificate()), self.fetch, self._wake.set)
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
 

@@ -19,16 +19,16 @@ import os
 import shutil
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 
-from swarm_agent.engine import EngineError
+from swarm_agent.engine import EngineError, EngineRefusal
 from swarm_agent.images.receiving import format_size
 from swarm_agent.model.errors import reason_of
-from swarm_agent.model.volumes import MovePhase, MoveProgress, Transfer
+from swarm_agent.model.volumes import MovePhase, MoveProgress, NeededImage, Transfer
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tunnel import Tunnel
 
@@ -44,6 +44,8 @@ FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0  # seconds between attempts
 SPARE_BYTES, SPARE_SHARE = 64 * 1024 * 1024, 0.05  # what must stay free on the target: this, and a share of the size
 ANSWER_TIMEOUT = 90.0  # seconds; the source asks its engine before it answers
 MAX_ERROR = 500  # characters of a peer's error
+
+FetchImage = Callable[[NeededImage], Awaitable[None]]
 
 
 class PassRequest(msgspec.Struct, frozen=True):
@@ -111,6 +113,7 @@ class Reception:
     port: int
     context: Callable[[], ssl.SSLContext]
     reserved: Callable[[], int]
+    fetch: FetchImage
 
     def __post_init__(self) -> None:
         self.final = self.order.phase is MovePhase.FINISH
@@ -133,6 +136,8 @@ class Reception:
 
     async def run(self) -> None:
         try:
+            if not self.final:
+                await self._fetch_images()
             staging = await asyncio.to_thread(self.ownership.store.create, "moves", self.order.copy_id)
             async with locked(staging) as lock:
                 if not self._is_verified(staging):
@@ -142,6 +147,13 @@ class Reception:
             log.warning("volume %s: move %s failed: %s", self.order.name, self.order.move_id, error)
         else:
             self._done, self._staged = MovePhase.FINISH if self.final else MovePhase.COPY, self.order.size
+
+    async def _fetch_images(self) -> None:
+        for needed in self.order.images:
+            try:
+                await self.fetch(needed)
+            except EngineRefusal as error:
+                raise VolumeError(f"the tasks could not start here: {error}") from error
 
     def _is_verified(self, staging: Path) -> bool:
         note = staging / VERIFIED

@@ -21,11 +21,13 @@ import msgspec
 
 from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.engine import EngineError, EngineGone
+from swarm_agent.images.references import image_reference
 from swarm_agent.images.sharing import ImageSharing
 from swarm_agent.model.objects import Node, NodeDescription, Task
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import Platform
 from swarm_agent.model.states import TaskState
+from swarm_agent.model.volumes import NeededImage
 from swarm_agent.volumes.keeper import VolumeKeeper
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
@@ -177,6 +179,12 @@ class Worker:
             for runner in self._runners.values():
                 runner.wake()
         self._save_wanted.set()
+
+    async def fetch(self, needed: NeededImage) -> None:
+        """Get an image for a task that will come, unless this host has it. Raises EngineError."""
+        reference = image_reference(needed.image)
+        if not await self.images.present(reference):
+            await self._host.puller.fetch(reference, needed.registry_auth, lambda progress: None)
 
     async def describe(self) -> NodeDescription:
         """The engine's description of this host, or the last known one while the engine is unavailable."""

@@ -1,6 +1,7 @@
 """POST /v1/image on the leader: a member asks where it can get an image.
 
-A node gets a ticket only for images that its tasks need, or that a manager has ordered for it (`ImageRoutes.order`).
+A node gets a ticket only for images that its tasks need, now or after a volume's move, or that a manager has ordered
+for it (`ImageRoutes.order`).
 
 The leader finds the image by querying engines. An image id is verifiable, so any node may supply that image. Only
 managers, or two nodes that agree, can resolve a tag or registry digest. So no single worker can inject an image.
@@ -23,11 +24,13 @@ from swarm_agent.images.platforms import architecture, can_run
 from swarm_agent.images.references import ImageInfo, digest_in, find, image_reference
 from swarm_agent.management.engine_streams import ask_engines
 from swarm_agent.manager.image_sources import ImageSources, agreed
+from swarm_agent.manager.volumes.orders import images_for
 from swarm_agent.model.errors import FailedPrecondition, Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Task
 from swarm_agent.model.session import GetImage
 from swarm_agent.model.transfers import Source
+from swarm_agent.store.view import Reader
 from swarm_agent.transfers import tickets
 
 from .engine_streams import StreamBroker
@@ -75,7 +78,7 @@ class ImageRoutes:
         """Offer the node sources for the image. With `asked.done`, record the outcome instead. Raises Forbidden."""
         view = self._manager.store.view()
         reference = asked.reference
-        if (reference, node_id) not in self._ordered and not _is_needed(view.find(Task, node_id=node_id), reference):
+        if (reference, node_id) not in self._ordered and not _is_needed(view, node_id, reference):
             raise Forbidden(f"node {node_id} has no task with image {reference}")
         node = view.get(Node, node_id)
         wanted = Wanted(reference, architecture(node.description.platform.architecture) if node else "")
@@ -171,12 +174,10 @@ class ImageRoutes:
         return {node_id: end for (ordered, node_id), end in self._ordered.items() if ordered == reference}
 
 
-def _is_needed(tasks: Iterable[Task], reference: str) -> bool:
-    return any(
-        image_reference(task.spec.container_spec.image) == reference
-        for task in tasks
-        if task.spec.container_spec is not None and not task.status.state.is_terminal
-    )
+def _is_needed(view: Reader, node_id: str, reference: str) -> bool:
+    specs = (task.spec.container_spec for task in view.find(Task, node_id=node_id) if not task.status.state.is_terminal)
+    images = [spec.image for spec in specs if spec is not None] + [it.image for it in images_for(view, node_id)]
+    return reference in map(image_reference, images)
 
 
 def _runnable(wanted: Wanted, found: Mapping[str, ImageInfo]) -> dict[str, ImageInfo]:

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.levels import V0_5
-from swarm_agent.model.objects import FeatureLevel, Node
+from swarm_agent.model.objects import FeatureLevel, Node, Service
+from swarm_agent.model.states import TaskState
 from swarm_agent.model.volumes import (
     Disposal,
     Dispose,
     HostVolumes,
     MarkerState,
     MovePhase,
+    NeededImage,
     OldCopy,
     Own,
     SetAside,
@@ -27,7 +31,7 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.store.view import Change, Reader
 
-from .records import LEAVING, by_name, hostname, report_of
+from .records import LEAVING, active_tasks, by_name, hostname, report_of
 
 _SURVEYED = (VolumeState.SEARCHING, VolumeState.AMBIGUOUS)
 
@@ -47,7 +51,7 @@ def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
         ],
         send=[_transfer(view, it, move, move.target) for it, move in moves if move.source == node.id],
         receive=[
-            _transfer(view, it, move, move.source)
+            replace(_transfer(view, it, move, move.source), images=_images(view, it))
             for it, move in moves
             if move.target == node.id and move.phase is not MovePhase.PREPARE
         ],
@@ -76,6 +80,22 @@ def _transfer(view: Reader, volume: Volume, move: VolumeMove, peer_id: str) -> T
         peer_address=peer.status.addr if peer is not None else "",
         size=move.size,
     )
+
+
+def images_for(view: Reader, node_id: str) -> list[NeededImage]:
+    """The images that the node needs for the volumes that are moving to it."""
+    coming = (it for it in view.find(Volume, node_id=node_id) if it.move is not None and it.move.target == node_id)
+    return [image for volume in coming for image in _images(view, volume)]
+
+
+def _images(view: Reader, volume: Volume) -> list[NeededImage]:
+    """What replaces the running tasks. A service that does not run has no downtime, and must not hold up a drain."""
+    running = {it.service_id for it in active_tasks(view, [volume.name]) if it.status.state is TaskState.RUNNING}
+    return [
+        NeededImage(container.image, service.registry_auth)
+        for service_id in sorted(running)
+        if (service := view.get(Service, service_id)) and (container := service.spec.task_template.container_spec)
+    ]
 
 
 def _disposals(view: Reader, node_id: str, report: VolumeReport) -> Iterator[Dispose]:

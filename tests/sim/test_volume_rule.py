@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from swarm_agent.manager.orchestrator import rebalance
 from swarm_agent.manager.volumes import unmanaged
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_agent.model.specs import Global, ReplicatedJob, ServiceMode
@@ -190,3 +191,32 @@ async def test_a_drain_without_a_target_stops_the_task_and_says_why(world):
     await world.until(lambda: not world.running("db") and "cannot leave drained host2" in world.info("data").problem)
     await world.set_node(host, availability="active")
     await world.until(lambda: world.running("db") == ["host2"])
+
+
+@simulated
+async def test_a_released_volume_keeps_its_data_and_can_be_adopted_again(world):
+    host = await world.start("db", "data")
+    await world.remove("db")
+    await world.wait(3)
+    await world.remove_volume("data", keep_data=True)
+    assert host.disk.data["data"] == world.writes["data"]
+    assert await world.start("db", "data") is host
+
+
+@simulated
+async def test_a_task_still_waits_after_its_owner_was_removed_with_consent(world):
+    host = await world.start("db", "data")
+    host.power_off()
+    await world.until(lambda: "which is down" in world.reason("db"))
+    await world.set_node(host, labels={"swarm.volumes": "abandon"})
+    await world.remove_node(host)
+    await world.wait(30)
+    assert world.info("data").state == "unavailable"
+    assert not any("data" in other.disk.data for other in world.others(host))
+
+
+@simulated
+async def test_rebalancing_skips_a_service_that_follows_a_volume_without_the_label(world):
+    await world.start("db", "data")
+    service = await world.update("db", "data", label="")
+    assert "swarmctl volume move" in rebalance.why_not(service, world.live("db"), explicit=True)

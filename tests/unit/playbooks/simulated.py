@@ -114,10 +114,17 @@ def swarm_agent(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> d
     return {"actions": [], **answer}
 
 
+def swarm_volume_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """List the `volumes` of all hosts."""
+    hosts = [json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))]
+    return {"volumes": [{"name": it, "node_id": one["node"]} for one in hosts for it in one.get("volumes", ())]}
+
+
 ANSWERS = {
     function.__name__: function
     for function in (
         swarm_host_facts, swarm_info, swarm_cluster, swarm_join_token_info, swarm_agent, swarm_node_info,
+        swarm_volume_info,
     )
 }  # fmt: skip
 """Modules with simulated behaviour. Calls of other modules are only logged."""

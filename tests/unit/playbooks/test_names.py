@@ -38,6 +38,14 @@ def test_removing(hosts: Fleet, name: str, host: str) -> None:
     assert host in [call["host"] for call in hosts.calls("swarm_node") if call["arguments"].get("state") == "left"]
 
 
+def test_the_owner_of_a_volume_is_removed_only_with_consent(hosts: Fleet) -> None:
+    hosts.add("db", "workers", member=True, dead=True, volumes=["ledger"])
+    done = hosts.play("playbooks/remove_node.yml", "-e", "swarm_node=db")
+    assert done.code != 0 and "db still owns the volumes ledger" in done.text and changed(hosts) == []
+    done = hosts.play("playbooks/remove_node.yml", "-e", "swarm_node=db", "-e", "swarm_abandon_volumes=true")
+    assert done.code == 0 and changed(hosts) == [("id-db", "absent")], done.text
+
+
 @pytest.mark.parametrize("playbook", ["drain", "remove_node"])
 def test_a_typo_is_an_error(hosts: Fleet, playbook: str) -> None:
     done = hosts.play(f"playbooks/{playbook}.yml", "-e", "swarm_node=web11")

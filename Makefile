@@ -130,7 +130,7 @@ lint-python: $(VENV)/.made
 
 lint-ansible: $(VENV)/.made
 	tests/ansible-lint
-	cd collections/swarm/cluster && PATH=$(CURDIR)/$(BIN):$$PATH && antsibull-changelog lint && antsibull-docs lint-collection-docs --plugin-docs .
+	cd collections/swarm/cluster && PATH=$(CURDIR)/$(BIN):$$PATH && antsibull-docs lint-collection-docs --plugin-docs .
 
 test-unit: $(VENV)/.made ## unit tests and simulations
 	$(PYTEST) -n auto --dist worksteal tests/unit tests/sim

@@ -1,3 +1,0 @@
----
-minor_changes:
-  - swarmctl - ``swarmctl top`` shows the cluster live in a terminal, including problems and their causes.

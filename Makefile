@@ -75,7 +75,7 @@ check test test-deep test-release: export PYTHONPATH = $(CURDIR)/tests/startup
 check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the unit tests that need no engine
 	@$(BIN)/python -m tests.summary --suite check -- $(MAKE) lint-python lane-unit
 
-test: $(VENV)/.made ## does the product work? `check`, `up`, the simulations, and the main journeys on real hosts
+test: $(VENV)/.made ## does the product work? `check`, the simulations, the tutorial under faults, and the main journeys on real hosts
 	@$(BIN)/python -m tests.summary --suite check --suite test -- $(MAKE) lane-journeys
 
 test-deep: $(VENV)/.made ## may this land? Playbook lint, the other lab tests and the operations; CI runs it after `test`
@@ -88,16 +88,22 @@ test-release: $(VENV)/.made ## may this be released? More Pythons and engines, f
 lane-unit: $(VENV)/.made
 	$(PYTEST) -n auto --dist worksteal --suite check tests/unit
 
-lane-hosts lane-up:
-	$(AS_ROOT) $(MAKE) $(@:lane-%=%)
+lane-hosts:
+	$(AS_ROOT) $(MAKE) hosts
 
-# `hosts` comes first, because it installs programs and starts this machine's engine. Its second run takes the routers
-# of `up` out of the inventory, because tests publish port 80.
+# The tutorial begins with `make up`.
+lane-story:
+	$(PYTEST) $(STORY)
+
+# The story leaves a core free, so this lane has one process once the quick tests are done.
+lane-logic: lane-unit
+	$(PYTEST) --suite test tests/sim
+
+# `hosts` comes first, because it installs programs and starts this machine's engine.
 lane-journeys:
 	$(MAKE) -j2 lane-hosts lint-python
-	$(MAKE) -j2 lane-up lane-unit
-	$(MAKE) lane-hosts
-	$(IN_LABS) --suite test
+	$(MAKE) -j2 lane-story lane-logic
+	$(IN_LABS) --suite test --ignore $(STORY) --ignore tests/sim
 	$(AS_ROOT) tests/lab/lab down
 
 lane-lab: hosts
@@ -110,9 +116,8 @@ lane-static:
 	nice -n 19 $(MAKE) lint-ansible
 
 lane-release: hosts
-	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE) --ignore $(STORY)
+	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE)
 	$(PYTEST) $(UPGRADE)
-	$(PYTEST) $(STORY)
 
 lane-oldest: test-oldest
 	tests/lab/lab down

@@ -26,6 +26,13 @@ ROWS = (
     ("tests/engines/*", "release"),
     ("tests/operations/test_engine_upgrade.py", "release"),
     ("tests/lab/test_lab.py", "release"),
+    # Each takes minutes, and quicker tests cover its main path.
+    ("tests/operations/test_first_hour.py", "release"),
+    ("tests/operations/test_repairs.py", "release"),
+    ("tests/lab/test_deploy.py", "release"),
+    ("tests/lab/test_hostile_member.py", "release"),
+    ("tests/lab/test_netcheck.py", "release"),
+    ("tests/compat/test_community_docker.py", "release"),
     # These install Node.js and several clients.
     ("tests/compat/test_released_clients.py", "release"),
     ("tests/compat/test_page_build.py", "release"),
@@ -43,6 +50,7 @@ ROWS = (
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
     # The main journeys.
+    ("tests/lab/test_story.py", "test"),
     ("tests/compat/test_tutorial.py", "test"),
     ("tests/compat/test_stack.py", "test"),
     ("tests/lab/test_failures.py", "test"),

@@ -19,7 +19,7 @@ from tests.support.records import SAVED, Site, Writers, violations
 from tests.support.tutorial import AFTER_DEPLOY, PAGE, start_over
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.release]  # overloaded hosts can lose requests, so run it alone
+pytestmark = pytest.mark.lab  # overloaded hosts can lose requests, so run no other lab beside it
 
 MINUTES = float(os.environ.get("FAULT_MINUTES", "0"))
 SEED = int(os.environ.get("SEED", "1"))

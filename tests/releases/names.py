@@ -61,7 +61,7 @@ def variables(tree: Path) -> Iterator[str]:
         yield from (f"variable {name}" for name in yaml.safe_load(path.read_text()))
     text = "".join(path.read_text() for path in files(tree, "playbooks/*.yml", "playbooks/tasks/*", "roles/*/*/*.yml"))
     assigned = {name for pair in ASSIGNED.findall(text) for name in pair}
-    read = {*OPTIONAL.findall(text), *re.findall(r"old_name: (\w+)", text)}
+    read = {*OPTIONAL.findall(text), *re.findall(r"(?<!# - )old_name: (\w+)", text)}
     yield from (f"variable {name}" for name in read - assigned if not NOT_OURS.fullmatch(name))
 
 

@@ -1,4 +1,4 @@
-"""Records the data that a release's agent writes: a manager's and a worker's state folder, and a backup.
+"""Records the data that a release's agent writes: a manager's and a worker's state folder and volumes, and a backup.
 
     .venv/bin/python -m tests.releases.record_data COMMIT
 
@@ -17,6 +17,7 @@ from pathlib import Path
 
 from tests.support.clusterkit import nodes, outside, running, with_agents
 from tests.support.labkit import ROOT, Lab, run
+from tests.support.routers import routers
 from tests.support.upgrading import python_of
 from tests.support.waiting import eventually
 
@@ -41,6 +42,11 @@ OTHERS = (
     "--name failing --restart-condition none alpine false",
     "--name waiting --constraint node.labels.zone==none alpine true",
 )
+LEDGER = """service create --name ledger --mount src=ledger,dst=/data --constraint node.role==worker --stop-signal KILL
+    --label swarm.volumes=managed --label swarm.http.host=ledger.test --label swarm.backup.password=password
+    --label swarm.backup.repository=/var/backups/recorded --label swarm.backup.keep=3
+    alpine sh -c 'echo kept > /data/file; exec httpd -f'"""
+VOLUMES = "volumes/ledger swarm-volumes"  # below the engine's data root
 
 
 def archive_of(commit, python):
@@ -105,6 +111,15 @@ def fill(manager, worker):
     eventually(lambda: len(running(manager, "everywhere")) == 2, timeout=120)
 
 
+def add_volume_and_route(manager):
+    """A service with a certificate, and a managed volume that has moved to the manager and has a backup."""
+    manager.docker(LEDGER, timeout=120)
+    manager.docker("service update --detach --constraint-rm node.role==worker ledger")
+    for command in (f"volume move ledger {manager.name}", "volume backup ledger", "route renew ledger.test"):
+        manager.exec(f"{program('swarm_agent.cli.main')} {command}", timeout=240)
+    eventually(lambda: running(manager, "ledger"), timeout=120)
+
+
 def api(host, path):
     return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
 
@@ -124,14 +139,18 @@ def record(commit, lab):
     manager, worker = lab.host("host1"), lab.host("host2")
     archive, folder = archive_of(commit, python_of(manager)), DATA / commit
     folder.mkdir(parents=True, exist_ok=True)
-    with released_agent(manager, archive), released_agent(worker, archive):
+    with released_agent(manager, archive), released_agent(worker, archive), contextlib.ExitStack() as stack:
         fill(manager, worker)
+        stack.enter_context(routers(manager, [worker]))
+        add_volume_and_route(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())
         for name, host in (("manager", manager), ("worker", worker)):
             host.exec("systemctl stop recorded-agent")
             run(["tar", "-czf", str(folder / f"{name}.tar.gz"), "-C", str(path_on(host, STATE)), "."])
+            volumes = [str(folder / f"{name}-volumes.tar.gz"), "-C", str(path_on(host, "/var/lib/docker"))]
+            run(["tar", "--ignore-failed-read", "-czf", *volumes, *VOLUMES.split()])
         facts = {"unlock_key": key, "passphrase": PASSPHRASE, "api": shown}
         (folder / "record.json").write_text(json.dumps(facts, indent=1) + "\n")
 
@@ -147,6 +166,8 @@ def main():
         lab.host("host2").engine("rm --force plain", check=False)
         for name in ("host1", "host2"):
             lab.host(name).docker("swarm leave --force", check=False, timeout=120)
+            lab.host(name).engine("volume rm --force ledger", check=False)
+            lab.host(name).exec("rm -rf /var/lib/docker/swarm-volumes /var/backups/recorded")
 
 
 if __name__ == "__main__":

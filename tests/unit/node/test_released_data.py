@@ -16,15 +16,20 @@ from swarm_agent.identity.state import FORMAT, StateError, StateFolder
 from swarm_agent.manager.control import levels
 from swarm_agent.model.base import encode, encode_stored
 from swarm_agent.model.kinds import BY_NAME, KINDS
-from swarm_agent.model.levels import CURRENT
+from swarm_agent.model.levels import CURRENT, V0_5
 from swarm_agent.model.objects import Cluster, Config, Node, Secret, Service
 from swarm_agent.model.requests import RestoreRequest
+from swarm_agent.model.routes import RouteTable
+from swarm_agent.model.session import Welcome
+from swarm_agent.model.volumes import Marker, MarkerState, Volume
 from swarm_agent.node import backup
 from swarm_agent.pki import locking
 from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.files import OsFiles
+from swarm_agent.router.sealed import SealedFile
 from swarm_agent.store import archive
 from swarm_agent.store.store import Store
+from swarm_agent.volumes.store import VolumeStore
 from swarm_agent.worker.statefile import StateFile
 from swarm_agent.worker.worker import STATE_FILE
 from tests.unit.node.test_backup import Nowhere
@@ -33,6 +38,7 @@ from tests.unit.ports import free_port
 
 DATA = Path(__file__).parents[2] / "releases" / "data"
 LEVELS = {"c8b5bad": 1, "9ae54e9f": 2}
+WITH_VOLUMES = [name for name, level in LEVELS.items() if level >= V0_5]
 FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
 
 
@@ -53,12 +59,15 @@ class Release:
         self.objects = {(frame["kind"], one["ID"]): one for frame in frames[1:-1] for one in frame["objects"]}
 
     def folder(self, role):
-        root = self._scratch / role
-        with tarfile.open(DATA / self.name / f"{role}.tar.gz") as tar:
+        return StateFolder(self.unpacked(role))
+
+    def unpacked(self, name):
+        root = self._scratch / name
+        with tarfile.open(DATA / self.name / f"{name}.tar.gz") as tar:
             for member in filter(tarfile.TarInfo.isfile, tar):
                 (root / member.name).parent.mkdir(parents=True, exist_ok=True)
                 (root / member.name).write_bytes(tar.extractfile(member).read())
-        return StateFolder(root)
+        return root
 
 
 @pytest.fixture(params=LEVELS)
@@ -81,7 +90,8 @@ def lost(old, new, path=""):
 
 def test_every_recorded_release_is_tested_and_has_every_kind(release):
     assert {path.name for path in DATA.iterdir()} == LEVELS.keys()
-    assert FIRST_KINDS <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
+    expected = BY_NAME.keys() if LEVELS[release.name] == CURRENT else FIRST_KINDS
+    assert expected <= {kind for kind, _ in release.objects} <= BY_NAME.keys()
 
 
 def test_a_backup_has_all_objects_with_all_fields(release):
@@ -128,6 +138,27 @@ def test_a_hosts_state_and_tasks_keep_all_fields(release, role):
     tasks = StateFile(folder.worker / STATE_FILE, state.node_id)
     saved = tasks.load()
     assert saved.tasks and lost(json.loads(tasks.path.read_text()), json.loads(encode_stored(saved))) == []
+
+
+@pytest.mark.parametrize("release", WITH_VOLUMES, indirect=True)
+def test_a_volume_stays_open_on_its_owner_and_retired_on_its_former_host(release):
+    [volume] = backup.load(release.backup, release.secret).view.all(Volume)
+    owner, former = (VolumeStore(release.unpacked(f"{role}-volumes")) for role in ("manager", "worker"))
+    assert owner.marker("ledger") == Marker(volume.id, volume.generation, MarkerState.OPEN)
+    assert owner.is_tagged("ledger", owner.marker("ledger"))
+    assert (owner.data("ledger") / "file").read_text() == "kept\n"
+    assert former.marker("ledger").state is MarkerState.RETIRED
+    [copy] = former.copies()
+    assert (copy.volume_id, Path(copy.path, "file").read_text()) == (volume.id, "kept\n")
+
+
+@pytest.mark.parametrize("release", WITH_VOLUMES, indirect=True)
+def test_a_router_opens_its_saved_routes(release):
+    folder = release.folder("worker")
+    key = load_certificate(folder, None).key
+    table = SealedFile(folder.router / "routes", RouteTable).load(key)
+    assert [route.host for route in table.routes] == [name for it in table.certificates for name in it.names] != []
+    assert SealedFile(folder.router / "welcome", Welcome).load(key).node.id == folder.load().node_id
 
 
 async def test_a_backup_is_restored_to_a_running_cluster(release, hosts):

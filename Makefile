@@ -95,7 +95,7 @@ lane-hosts:
 lane-story:
 	$(PYTEST) $(STORY)
 
-# The story leaves a core free, so this lane has one process once the quick tests are done.
+# The simulations run in one process, because `lane-story` needs the other core.
 lane-logic: lane-unit
 	$(PYTEST) --suite test tests/sim
 

@@ -26,7 +26,7 @@ ROWS = (
     ("tests/engines/*", "release"),
     ("tests/operations/test_engine_upgrade.py", "release"),
     ("tests/lab/test_lab.py", "release"),
-    # Each takes minutes, and quicker tests cover its main path.
+    # Each takes minutes, and CI has no time for them.
     ("tests/operations/test_first_hour.py", "release"),
     ("tests/operations/test_repairs.py", "release"),
     ("tests/lab/test_deploy.py", "release"),

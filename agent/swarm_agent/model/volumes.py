@@ -215,6 +215,8 @@ class Own(Object, frozen=True):
 
 
 class NeededImage(Object, frozen=True):
+    """An image as a service's spec names it, with the service's X-Registry-Auth."""
+
     image: str
     registry_auth: str = ""
 

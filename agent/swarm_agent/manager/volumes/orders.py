@@ -89,7 +89,7 @@ def images_for(view: Reader, node_id: str) -> list[NeededImage]:
 
 
 def _images(view: Reader, volume: Volume) -> list[NeededImage]:
-    """What replaces the running tasks. A service that does not run has no downtime, and must not hold up a drain."""
+    """The images of the services that run on the volume. A stopped service must not hold up a drain."""
     running = {it.service_id for it in active_tasks(view, [volume.name]) if it.status.state is TaskState.RUNNING}
     return [
         NeededImage(container.image, service.registry_auth)

@@ -220,3 +220,21 @@ async def test_rebalancing_skips_a_service_that_follows_a_volume_without_the_lab
     await world.start("db", "data")
     service = await world.update("db", "data", label="")
     assert "swarmctl volume move" in rebalance.why_not(service, world.live("db"), explicit=True)
+
+
+@simulated
+async def test_a_volume_that_the_hosts_define_with_options_has_no_owner(world):
+    """As after `docker volume create --opt type=nfs` on each host."""
+    world.unchecked.add("data")
+    for host in world.hosts.values():
+        host.disk.external.add("data")
+        host.disk.data["data"] = 0
+    await world.create("db", "data")
+    await world.until(lambda: world.running("db"))
+    host = world.hosts[world.running("db")[0]]
+    with pytest.raises(FailedPrecondition, match="has no owner"):
+        await world.move("data", world.others(host)[0])
+    host.power_off()
+    await world.until(lambda: world.running("db"))
+    assert world.info("data").state == "external"
+    assert not any(host.disk.markers or host.disk.aside for host in world.hosts.values())

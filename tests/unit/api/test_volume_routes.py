@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.control import levels
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, NodeDescription, NodeStatus
 from swarm_agent.model.volumes import Found, HostVolumes, Marker, MarkerState, Volume, VolumeReport, VolumeState
+
+from .test_swarmctl_door import ctl
 
 PATH = "/swarm-agent/v1/volumes"
 
@@ -67,6 +70,27 @@ async def test_a_service_without_the_label_is_warned(cluster):
     _, sharing = await cluster.call("POST", "/services/create", service("two", "db"))
     assert plain["Warnings"][0].startswith("volume other is not managed")
     assert sharing["Warnings"][0].startswith("volume db is managed, so the service's tasks run only on its node, a")
+
+
+async def test_the_settings_give_new_services_the_label_except_on_nfs(cluster):
+    async def label_of(spec):
+        assert (await cluster.call("POST", "/services/create", spec))[0] == 201
+        return (await cluster.call("GET", f"/services/{spec['Name']}"))[1]["Spec"]["Labels"].get("swarm.volumes")
+
+    async def settings(line=""):
+        return (await ctl(cluster, "volume", "settings", *line.split())).splitlines()
+
+    remote = service("remote", "share")
+    [mount] = remote["TaskTemplate"]["ContainerSpec"]["Mounts"]
+    mount["VolumeOptions"] = {"DriverConfig": {"Name": "local", "Options": {"type": "nfs", "device": ":/share"}}}
+    assert await settings() == ["default: local", "keep-old: 7d"]
+    assert await settings("--default managed --keep-old 2d") == ["default: managed", "keep-old: 2d"]
+    assert (await label_of(service("one", "first")), await label_of(remote)) == ("managed", None)
+    with pytest.raises(CommandError, match=r"keep_old: .*soon"):
+        await settings("--default local --keep-old soon")
+    assert await settings() == ["default: managed", "keep-old: 2d"]
+    assert await settings("--default local") == ["default: local", "keep-old: 2d"]
+    assert await label_of(service("two", "second")) is None
 
 
 async def test_the_label_needs_the_feature_level(swarm):

@@ -4,6 +4,9 @@ Two hosts' volume code runs in this process, with two engines, TLS and rsync on 
 the data changes. "Move" is the hosts' part of the downtime: seal, final pass, sync to disk and installation. "Bare" is
 a local `rsync --checksum` of the same change with the same options, and the same sync. The leader's writes and the
 task's restart are in neither.
+
+The cost for a running task is measured on the moved volume of many files: synced writes in it, with and without the
+hosts' volume code in turn, and the processor time of that code and its programs at rest.
 """
 
 import argparse
@@ -12,6 +15,7 @@ import os
 import random
 import resource
 import shutil
+import statistics
 import subprocess
 import time
 
@@ -23,6 +27,7 @@ from tests.support.private_engine import PrivateEngine
 from tests.support.volume_hosts import VolumeHost, install_rsync
 
 PAGE = 8192
+ROUNDS, ROUND, REST = 5, 5, 60  # the last two in seconds
 
 
 def write(folder, size, files):
@@ -53,6 +58,34 @@ def bare(data, mirror, *more):
     return time.monotonic() - began
 
 
+def synced_writes(folder):
+    """How many pages a second reach the disk one by one, as in a database's log."""
+    count, end = 0, time.monotonic() + ROUND
+    with (folder / "log").open("wb") as file:
+        while time.monotonic() < end:
+            os.pwrite(file.fileno(), bytes(PAGE), count % 1000 * PAGE)
+            os.fdatasync(file.fileno())
+            count += 1
+    return count / ROUND
+
+
+async def running_cost(host, own):
+    """Each start makes the host measure the volume at once, so the rounds with its code show the worst case."""
+    plain, managed = [], []
+    for _ in range(ROUNDS):
+        await host.stop()
+        plain.append(await asyncio.to_thread(synced_writes, host.data(own.name)))
+        await host.start()
+        host.order(own=[own])
+        managed.append(await asyncio.to_thread(synced_writes, host.data(own.name)))
+    for title, rates in (("managed", managed), ("plain", plain)):
+        print(f"{title}: {statistics.median(rates):.0f} synced writes a second ({min(rates):.0f} to {max(rates):.0f})")
+    await host.found(own.name, lambda it: it.size >= 0)
+    before = sum(os.times()[:4])
+    await asyncio.sleep(REST)
+    print(f"at rest: {(sum(os.times()[:4]) - before) / REST:.2%} of a core")
+
+
 async def measure(source, target, size, files):
     own = await source.create(f"files-{files}")
     data, mirror = source.data(own.name), target.engine.folder / "mirror"
@@ -77,6 +110,9 @@ async def measure(source, target, size, files):
     move = time.monotonic() - began
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     print(f"| {size // 10**6} | {files} | {first:.1f} | {move:.1f} | {peer:.1f} | {move / peer:.2f} | {memory:.0f} |")
+    if files > 1:
+        source.order()
+        await running_cost(target, replace(own, generation=2))
     shutil.rmtree(mirror)
     for host in (source, target):
         host.engine.docker("volume", "rm", own.name)

@@ -158,9 +158,9 @@ test-engine-upgrade: $(VENV)/.made
 	tests/lab/lab down
 
 test-oldest: export LAB_NAME = oldest
-test-oldest: $(VENV)/.made ## the oldest engine: main features, comparison with its Swarm, upgrade to the newest
+test-oldest: $(VENV)/.made ## Debian 12 and its engine: main features, the router, comparison with its Swarm, upgrade to the newest
 	tests/lab/lab up --engine 20.10
-	$(PYTEST) tests/beside tests/compat/test_other_clients.py tests/engines
+	$(PYTEST) tests/beside tests/compat/test_other_clients.py tests/lab/test_router.py tests/lab/test_acme.py tests/engines
 	tests/lab/lab down
 
 test-beside: export LAB_NAME = oldest
@@ -237,7 +237,7 @@ bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrad
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
 
-bench-router: $(VENV)/.made ## ten minutes: the router beside Traefik on the same host (ROUNDS=3)
+bench-router: $(VENV)/.made ## five minutes: the router beside Traefik on the same host (ROUNDS=3)
 	$(BIN)/python -m tests.bench.router --rounds $(ROUNDS)
 
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy

@@ -51,6 +51,11 @@ def change(folder, size, files):
             os.pwrite(file.fileno(), os.urandom(PAGE), page * PAGE)
 
 
+def read(*folders):
+    """Fill the page cache. Otherwise whoever goes first reads the source from the disk for the other."""
+    subprocess.run(["find", *folders, "-type", "f", "-exec", "cat", "{}", "+"], stdout=subprocess.DEVNULL, check=True)
+
+
 def bare(data, mirror, *more):
     began = time.monotonic()
     subprocess.run(["rsync", *OPTIONS, "--no-whole-file", *more, f"{data}/", mirror], check=True)
@@ -102,7 +107,9 @@ async def measure(source, target, size, files):
     first = time.monotonic() - began
     change(data, size, files)
     os.sync()
+    await asyncio.to_thread(read, data, mirror)
     peer = await asyncio.to_thread(bare, data, mirror, "--checksum")
+    await asyncio.to_thread(read, data, target.root / "swarm-volumes")
     began = time.monotonic()
     await phase(MovePhase.STOP, source)
     await phase(MovePhase.FINISH, target)

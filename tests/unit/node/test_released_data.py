@@ -37,7 +37,7 @@ from tests.unit.node.two_managers import until
 from tests.unit.ports import free_port
 
 DATA = Path(__file__).parents[2] / "releases" / "data"
-LEVELS = {"c8b5bad": 1, "9ae54e9f": 2}
+LEVELS = {"c8b5bad": 1, "9ae54e9f": 2, "48b48c0c": 3}
 WITH_VOLUMES = [name for name, level in LEVELS.items() if level >= V0_5]
 FIRST_KINDS = {"cluster", "node", "service", "task", "network", "secret", "config"}
 
@@ -104,7 +104,8 @@ def test_a_backup_has_all_objects_with_all_fields(release):
 
 def test_clients_see_what_the_release_showed_them(release):
     view = backup.load(release.backup, release.secret).view
-    shown = {one.id: json.loads(encode(one)) for kind in KINDS for one in view.all(kind)}
+    kinds = [BY_NAME[name] for name in FIRST_KINDS]  # the others are not in Docker's API, and some have a node's id
+    shown = {one.id: json.loads(encode(one)) for kind in kinds for one in view.all(kind)}
     assert lost({one["ID"]: one for one in release.facts["api"]}, shown) == []
 
 

@@ -146,3 +146,7 @@ def test_a_trial_boot_without_output_times_out(tmp_path: Path, monkeypatch: pyte
     assert not vm_image.boots(vm_image.VmImage(tmp_path), vm_image.HARDWARE, 0.2)
     silent.write_text("#!/bin/sh\necho '[0.000000] Linux version 6.1'\nexec sleep 600\n")
     assert vm_image.boots(vm_image.VmImage(tmp_path), vm_image.HARDWARE, 30)
+
+
+def test_an_emulated_kernel_avoids_cmpxchg16b() -> None:
+    assert " clearcpuid=cx16 " in line()

@@ -30,7 +30,7 @@ from pathlib import Path
 
 from .command import LabError, run
 from .identity import choose_subnet, host_address, host_names, lab_id
-from .vm_image import QEMU, Accelerator, VmImage, accelerator
+from .vm_image import EMULATION, QEMU, Accelerator, VmImage, accelerator
 
 # The network of eth0 is the same in all VMs. It is outside the pool for overlay networks (10.0.0.0/8 in Swarm).
 _DOOR_NETWORK, _DOOR_ADDRESS = "192.168.200.0/24", "192.168.200.15/24"
@@ -178,6 +178,9 @@ def command_line(settings: Settings, name: str, folder: Path, chosen: Accelerato
     prefix = settings.network.prefixlen
     words = [
         *("root=/dev/vda", "rw", "console=ttyS0", "net.ifnames=0", "panic=-1", "loglevel=4", "mitigations=off"),
+        # QEMU 7.2 can corrupt the flags when it emulates cmpxchg16b, and the kernel's allocator then panics. Programs
+        # such as HAProxy need the instruction, so only the kernel does without it.
+        *(["clearcpuid=cx16"] if chosen == EMULATION else []),
         # An emulated VM on a busy machine can need minutes to start a unit. systemd's default timeout is 90 seconds.
         "systemd.default_timeout_start_sec=900",
         *("systemd.show_status=auto", f"systemd.hostname={name}"),
@@ -316,7 +319,7 @@ def _wait_ready(fleet: Fleet, settings: Settings, name: str, chosen: Accelerator
     while not (_host_key(fleet, name) and _greets(settings.ssh_port(name))):
         gone = fleet.pid(name) is None
         if gone or silence.too_long(log.stat().st_size if log.exists() else 0, time.monotonic()):
-            last = "\n".join(log.read_text(errors="replace").splitlines()[-12:]) if log.exists() else "(no log)"
+            last = "\n".join(log.read_text(errors="replace").splitlines()[-60:]) if log.exists() else "(no log)"
             what = "exited unexpectedly" if gone else f"is not ready and printed no output for {silence.limit} s"
             raise LabError(f"{name} ({chosen.name}) {what}. Last lines of its serial console ({log}):\n{last}")
         time.sleep(0.25)

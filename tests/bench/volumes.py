@@ -54,6 +54,7 @@ def change(folder, size, files):
 def read(*folders):
     """Fill the page cache. Otherwise whoever goes first reads the source from the disk for the other."""
     subprocess.run(["find", *folders, "-type", "f", "-exec", "cat", "{}", "+"], stdout=subprocess.DEVNULL, check=True)
+    os.sync()  # the change, and the access times
 
 
 def bare(data, mirror, *more):
@@ -106,7 +107,6 @@ async def measure(source, target, size, files):
     await phase(MovePhase.COPY, target)
     first = time.monotonic() - began
     change(data, size, files)
-    os.sync()
     await asyncio.to_thread(read, data, mirror)
     peer = await asyncio.to_thread(bare, data, mirror, "--checksum")
     await asyncio.to_thread(read, data, target.root / "swarm-volumes")

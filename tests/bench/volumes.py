@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model.volumes import DataOrigin, MovePhase
 from swarm_agent.volumes.rsync import OPTIONS
+from swarm_agent.volumes.store import HOME
 from tests.support.private_engine import PrivateEngine
 from tests.support.volume_hosts import VolumeHost, install_rsync
 
@@ -109,7 +110,7 @@ async def measure(source, target, size, files):
     change(data, size, files)
     await asyncio.to_thread(read, data, mirror)
     peer = await asyncio.to_thread(bare, data, mirror, "--checksum")
-    await asyncio.to_thread(read, data, target.root / "swarm-volumes")
+    await asyncio.to_thread(read, data, target.root / HOME)
     began = time.monotonic()
     await phase(MovePhase.STOP, source)
     await phase(MovePhase.FINISH, target)

@@ -27,6 +27,7 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 STARTS = [
+    pytest.param(("57f1fcbc", 3), id="0.5", marks=pytest.mark.release),
     pytest.param(("9ae54e9f", 3), id="0.4"),
     pytest.param(("9ae54e9f", 1), id="0.4-one-manager", marks=pytest.mark.release),
     pytest.param(("c8b5bad", 3), id="0.3", marks=pytest.mark.release),

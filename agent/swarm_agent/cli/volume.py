@@ -120,6 +120,7 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
     console.print(table)
     texts = [it.problem for it in volumes if it.problem]
     texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
+    texts += [f"volume {it.name}: {it.backup_warning}" for it in volumes if it.backup_warning]
     for text in texts + [it.text for it in warnings if it.left]:
         console.print(f"warning: {text}", soft_wrap=True)
 
@@ -144,6 +145,7 @@ def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         ("Last move", outcome),
         ("Last backup", _time(it.last_backup)),
         ("Backup problem", it.backup_problem),
+        ("Backup warning", it.backup_warning),
     ):
         if text:
             table.add_row(f"{title}:", text)

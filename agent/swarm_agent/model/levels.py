@@ -8,6 +8,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 1 | 0.3 | |
 | 2 | 0.4 | signed rows, page tokens, images between hosts |
 | 3 | 0.5 | the stored level; agents that skip unknown messages |
+| 4 | 0.6 | named volumes that take over the data of anonymous ones |
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ import msgspec
 from .base import api_name
 from .objects import Node
 
-V0_3, V0_4, V0_5 = 1, 2, 3
+V0_3, V0_4, V0_5, V0_6 = 1, 2, 3, 4
 
-CURRENT = 3
+CURRENT = 4
 """This agent's level. The collection reads this line from an agent's archive, so it must stay a plain number."""
 
 UPGRADE = "upgrade this host with the playbook swarm.cluster.upgrade"

@@ -317,6 +317,13 @@ class OldCopy(Object, frozen=True):
     expired: bool = False  # its time is over, and the owner has the current data
 
 
+class FailedArrival(Object, frozen=True):
+    """A generation that its host could not install. The volume went back to its former data."""
+
+    generation: int
+    reason: str
+
+
 class Volume(Stored, frozen=True):
     """The record of a managed volume. Indexes: "volume" (the exact name), "node_id" (owner and target), "state"."""
 
@@ -337,6 +344,7 @@ class Volume(Stored, frozen=True):
     reopen: str = ""  # the last move that was aborted after the source was told to seal
     old_copies: list[OldCopy] = []
     hold: str = ""  # why no task may start, if the state and the move do not say it
+    failed_arrival: FailedArrival | None = None  # the last one
     stranded: str = ""  # why the volume cannot leave its drained owner
 
     @property
@@ -413,6 +421,7 @@ class VolumeInfo(Object, frozen=True):
     created_at: str = ""
     last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
     backup_problem: str = ""  # why backups have failed or are overdue
+    backup_warning: str = ""  # why the last backup would be lost together with the volume's host
 
 
 class MoveRequest(Object, frozen=True):

@@ -42,6 +42,7 @@ ROWS = (
     ("tests/unit/collection/test_package.py", "test"),
     ("tests/unit/collection/test_wheel.py", "test"),
     ("tests/unit/backups/test_restic.py", "deep"),  # downloads two releases of restic
+    ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
     # It downloads Pebble.
     ("tests/unit/routes/test_acme.py", "deep"),
     # Long runs on random input.

@@ -4,21 +4,23 @@ of their own, as when a cloud disk is mounted at DATA_ROOT/volumes."""
 import asyncio
 import os
 import re
+import shutil
 import subprocess
 
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.objects import VolumeClaim
 from swarm_agent.model.specs import HealthConfig, Mount
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volumes import DataOrigin, Disposal, Dispose, MarkerState, MovePhase, Own, Survey
 from swarm_agent.pki import tls
 from swarm_agent.transfers.tunnel import Tunnel
-from swarm_agent.volumes import moves, ownership, store
+from swarm_agent.volumes import keeper, moves, ownership, rounds, rsync, store
 from swarm_agent.volumes.moves import GREETING, PassRequest, PassVerdict
 from tests.support.private_engine import IMAGE, PrivateEngine, missing
-from tests.support.volume_hosts import VolumeHost, fill, install_rsync, inventory
+from tests.support.volume_hosts import VolumeHost, fill, inventory, path_with_oldest_rsync
 from tests.support.waiting import eventually
 from tests.support.workerkit import Bench, make_task, wanting
 
@@ -26,8 +28,7 @@ pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
 
 
 @pytest.fixture(scope="module")
-def engines():
-    install_rsync()
+def engines(tmp_path_factory):
     engines = [PrivateEngine(), PrivateEngine()]
     try:
         disk, volumes = engines[1].folder / "disk", engines[1].folder / "data/volumes"
@@ -38,7 +39,9 @@ def engines():
         for engine in engines:
             engine.start("--bridge=none", "--iptables=false")
         engines[0].load_image()
-        yield engines
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("PATH", path_with_oldest_rsync(tmp_path_factory.mktemp("rsync")))
+            yield engines
     finally:
         for engine in engines:
             engine.close()
@@ -124,7 +127,7 @@ async def test_a_task_never_gets_other_data(source, bench, name, damage, reason)
     if damage == "stale":
         own = replace(own, generation=2)
     else:
-        source.engine.docker("volume", "rm", name)
+        await source.lose(name)
     if damage == "recreated":
         source.engine.docker("volume", "create", name)
     source.order(own=[own])
@@ -148,7 +151,7 @@ async def test_a_prepared_task_waits_while_its_volume_is_sealed(source, target, 
         await bench.seen.until(
             lambda one=one: one.id in bench.seen.statuses and "sealed" in bench.seen.statuses[one.id].err, "it waits"
         )
-    assert not source.engine.docker("ps", "-q")
+    assert not source.engine.docker("ps", "-q", "--filter", f"ancestor={IMAGE}")
     source.order(own=[replace(own, reopen="m1")])
     await bench.seen.state(task, TaskState.RUNNING)
 
@@ -265,6 +268,10 @@ async def test_a_move_keeps_everything_and_sees_changes_that_left_no_trace(sourc
     with (data / "plain").open("r+b") as file:
         file.write(bytes(100_000))
     os.utime(data / "plain", ns=(before.st_atime_ns, before.st_mtime_ns))
+    with (data / "plain").open("r+b") as file:
+        file.seek(2_000_000)
+        file.write(bytes(1_000_000))
+    os.utime(data / "plain", ns=(before.st_atime_ns, before.st_mtime_ns))
     (data / "shared/two").unlink()
     (data / "shared/two").write_text("split!")
     (data / "shared/three").hardlink_to(data / "shared/two")
@@ -290,8 +297,8 @@ async def test_a_prune_spares_the_agents_folder_on_a_disk_of_volumes(target, nam
     (target.data(name) / "file").write_text("kept")
     target.order(dispose=[retirement(own)])
     kept = await copy_of(target, name)
-    target.engine.stop()
-    target.engine.start("--bridge=none", "--iptables=false")
+    await asyncio.to_thread(target.engine.stop)
+    await asyncio.to_thread(target.engine.start, "--bridge=none", "--iptables=false")
     await target.keeper.engine.ask("POST", "/v1.41/volumes/prune")
     assert os.listdir(kept.path) == ["file"]
 
@@ -358,7 +365,7 @@ async def test_a_full_target_fails_the_move_and_gets_its_space_back(source, targ
     assert reason in await target.move_error()
     target.order()
     await asyncio.to_thread(eventually, lambda: os.statvfs(target.root / "volumes").f_bavail * 4096 > 90_000_000)
-    source.engine.docker("volume", "rm", name)
+    await source.lose(name)
 
 
 async def test_each_side_talks_only_to_the_node_of_its_order(source, target, name, monkeypatch):
@@ -370,3 +377,141 @@ async def test_each_side_talks_only_to_the_node_of_its_order(source, target, nam
     monkeypatch.setattr(moves, "PATIENCE", 0)
     target.order(receive=[replace(source.transfer(own, MovePhase.COPY), peer_id="third")])
     assert "another node (source) answers" in await target.move_error()
+
+
+async def test_the_final_pass_skips_verified_files_unless_an_agent_has_restarted(source, target, name, monkeypatch):
+    monkeypatch.setattr(rounds, "SETTLED", 0)
+    runs, send = [], rsync.send
+    monkeypatch.setattr(rsync, "send", lambda tunnel, data, run: (runs.append(run), send(tunnel, data, run))[1])
+    for restarted in (None, source, target):
+        own = await source.create(f"{name}-{restarted and restarted.name}")
+        (source.data(own.name) / "file").write_text("same")
+        await copy(source, target, own)
+        assert target.report.moves[0].stop_ms > 0
+        if restarted:
+            await restarted.restart()
+        runs.clear()
+        await finish(source, target, own)
+        assert runs == [rsync.EVERYTHING if restarted else rsync.TREE]
+
+
+async def test_the_target_of_a_failed_move_keeps_its_copy_until_it_is_told(source, target, name):
+    own = await source.create(name)
+    (source.data(name) / "file").write_text("the last copy")
+    await copy(source, target, own)
+    target.order()
+    kept = await copy_of(target, name)
+    assert (kept.move_id, kept.volume_id, kept.generation) == ("m1", own.id, 1)
+    await target.owns(replace(own, generation=2, origin=DataOrigin.COPY, copy_id=kept.id))
+    assert (target.data(name) / "file").read_text() == "the last copy"
+
+
+@pytest.mark.parametrize("failed", ["before", "midway", "not at all"])
+async def test_a_host_goes_back_to_the_former_data(source, name, monkeypatch, failed):
+    own = await source.create(name)
+    (source.data(name) / "file").write_text("former")
+    restored = await source.keeper.root() / "backups" / name / "data"
+    restored.mkdir(parents=True)
+    (restored / "file").write_text("restored")
+    restore = replace(own, generation=2, origin=DataOrigin.RESTORE, copy_id=name)
+    if failed == "before":
+        source.engine.docker("run", "-d", "-v", f"{name}:/data", IMAGE)
+    with monkeypatch.context() as patch:
+        if failed == "midway":
+            patch.setattr(ownership, "rename", lambda *_: os.rmdir("/proc"))
+        source.order(own=[restore])
+        await source.found(name, lambda it: it.marker.generation == 2 if failed == "not at all" else it.error)
+        source.order()
+    await source.owns(replace(own, generation=3, origin=DataOrigin.FORMER, former=1))
+    assert (source.data(name) / "file").read_text() == "former"
+    source.engine.remove_containers()
+
+
+# --- clean-ups -------------------------------------------------------------------------------------------------------
+
+
+async def prune(host):
+    for kind in ("containers", "images", "volumes"):
+        await host.keeper.engine.ask("POST", f"/v1.41/{kind}/prune")  # this version prunes named volumes too
+    return host.engine.docker("volume", "ls", "-q").split()
+
+
+async def held(host, name):
+    filters = "--filter", "label=swarm.volumes.holder", "--filter", f"volume={name}"
+    await asyncio.to_thread(eventually, lambda: host.engine.docker("ps", "-q", *filters))
+
+
+async def test_a_prune_on_the_engine_spares_an_idle_volume_until_it_is_released(source, name):
+    own = await source.create(name)
+    source.engine.docker("volume", "create", "unmanaged")
+    await held(source, name)
+    assert {name, "unmanaged"} & set(await prune(source)) == {name}
+    source.order(dispose=[retirement(own, Disposal.FORGET)])
+    await source.until(lambda report: not any(it.name == name and it.marker for it in report.volumes))
+    assert name not in await prune(source)
+    assert not source.engine.docker("ps", "-aq", "--filter", "label=swarm.volumes.holder")
+
+
+async def test_a_prune_on_the_engine_spares_the_source_of_a_move(source, target, name, monkeypatch):
+    monkeypatch.setattr(keeper, "IDLE_AFTER", 1000)
+    own = await source.create(name)
+    fill(source.data(name))
+    await copy(source, target, own)
+    await held(source, name)
+    await advance(source, target, own, MovePhase.STOP)
+    await source.reaches(MovePhase.STOP)
+    assert name in await prune(source)
+    await finish(source, target, own)
+    await target.owns(committed(own))
+    assert inventory(target.data(name)) == inventory(source.data(name))
+
+
+async def test_a_prune_through_the_agent_spares_a_volume_that_has_just_become_idle(source, name, monkeypatch):
+    monkeypatch.setattr(keeper, "IDLE_AFTER", 1000)
+    await source.create(name)
+    async with source.keeper.sheltered():
+        assert name in await prune(source)
+
+
+# --- other data under the same name ----------------------------------------------------------------------------------
+
+
+async def waits_until_accepted(source, bench, own, reason):
+    source.order(own=[own])
+    await source.found(own.name, lambda it: reason in it.doubt)
+    bench.assign(task := task_on(own))
+    await bench.seen.until(lambda: task.id in bench.seen.statuses and reason in bench.seen.statuses[task.id].err, "why")
+    assert task.name not in bench.containers()
+    with pytest.raises(ClusterError, match=reason):
+        await source.keeper.data_of(own.id, own.generation)
+    accepted = replace(own, generation=2, origin=DataOrigin.ADOPT, stamp=0)
+    await source.owns(accepted)
+    bench.assign(task := task_on(accepted))
+    await bench.seen.state(task, TaskState.RUNNING)
+
+
+@pytest.mark.parametrize("kind", ["tmpfs", "ramfs"])  # the second has no extended attributes
+async def test_a_task_waits_while_the_volumes_own_disk_is_not_mounted(source, bench, name, kind):
+    own = await source.create(name)
+    subprocess.run(["mount", "-t", kind, "disk", source.data(name)], check=True)  # noqa: ASYNC221
+    source.order(own=[own])
+    await source.found(name, lambda it: "another one than before" in it.doubt)
+    own = replace(own, id=f"{own.id}-on-disk")
+    await source.owns(replace(own, origin=DataOrigin.ADOPT))
+    await source.found(name, lambda it: it.stamp and not it.doubt)
+    subprocess.run(["umount", "--lazy", source.data(name)], check=True)  # noqa: ASYNC221
+    await waits_until_accepted(source, bench, own, "is not mounted now")
+
+
+@pytest.mark.parametrize("disk", ["the host's", "the volume's"])
+async def test_a_task_waits_on_a_snapshot_from_before_the_last_backup(source, bench, name, tmp_path, disk):
+    own = await source.create(name)
+    folders = [source.data(name), *([source.root / "swarm-volumes/markers" / name] if disk == "the host's" else [])]
+    before = (await source.found(name, lambda it: it.stamp)).stamp
+    for number, folder in enumerate(folders):
+        shutil.copytree(folder, tmp_path / str(number))
+    await source.keeper.data_of(own.id, own.generation)
+    known = (await source.found(name, lambda it: it.stamp > before)).stamp
+    for number, folder in enumerate(folders):
+        shutil.copytree(tmp_path / str(number), folder, dirs_exist_ok=True)
+    await waits_until_accepted(source, bench, replace(own, stamp=known), "older than the cluster knew")

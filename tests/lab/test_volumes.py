@@ -99,9 +99,16 @@ def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hos
     assert_one_at_a_time(hosts, at_least=4)
 
     first.docker("service", "scale", "--detach", f"{NAME}=0")
-    eventually(lambda: not owner.engine("ps", "-q", "--filter", f"volume={NAME}").out)
+    eventually(lambda: not owner.engine("ps", "-q", "--filter", f"name={NAME}").out)
+    assert "swarmctl volume rm" in owner.docker("volume", "rm", NAME, check=False).err
+    for cli in (owner.docker, owner.engine):
+        cli("container prune --force")
+        cli("volume prune --all --force")
+        assert NAME in owner.engine("volume ls -q").lines
+        eventually(lambda: owner.engine("ps -q --filter label=swarm.volumes.holder").out)
+    owner.exec(f"rm -r /var/lib/docker/volumes/{NAME}/_data")
     eventually(
-        lambda: owner.exec(f"docker ps -aq --filter volume={NAME} | xargs -r docker rm; docker volume rm {NAME}")
+        lambda: owner.exec(f"docker ps -aq --filter volume={NAME} | xargs -r docker rm -f; docker volume rm {NAME}")
     )
     first.docker("service", "scale", "--detach", f"{NAME}=1")
     eventually(lambda: any("vanished" in task["error"] for task in tasks(first, NAME)))

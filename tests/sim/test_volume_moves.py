@@ -42,6 +42,7 @@ async def has_one_owner(world, *names, services=("db",)):
             and holders == {owner}
             and all(world.running(service) == [owner] for service in services)
             and not any(host.disk.staging for host in world.hosts.values())
+            and not any(copy.incomplete for it in infos for copy in it.copies)
         )
 
     await world.until(is_at_rest, 200)

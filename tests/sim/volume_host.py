@@ -50,6 +50,8 @@ class Disk:
     markers: dict[str, Marker] = field(default_factory=dict)
     staging: dict[str, int] = field(default_factory=dict)
     aside: dict[str, tuple[SetAside, int]] = field(default_factory=dict)
+    moves: dict[str, SetAside] = field(default_factory=dict)  # what each staging folder is
+    stamps: dict[tuple[str, int], int] = field(default_factory=dict)  # by name and generation
     external: set[str] = field(default_factory=set)
 
 
@@ -74,6 +76,7 @@ class Host:
         self.disk = disk or Disk()
         self.powered = self.reachable = True
         self.full = False  # its disk takes no move
+        self.fails = ""  # what it never manages: a phase of a move, "install", or "install midway"
         self.stop_takes = 0.5  # seconds
         self.plain: dict[str, str] = {}  # containers that are no tasks, by volume
         self.containers: dict[str, Task] = {}
@@ -171,13 +174,25 @@ class Host:
                     changed_at="2025-01-02T03:04:05Z",
                     containers=[self.plain[name]] if name in self.plain else [],
                     error=self._errors.get(name, ""),
+                    stamp=self._stamp(name),
+                    doubt=self._doubt(name, max((it.stamp for it in orders.own if it.name == name), default=0)),
                 )
-                for name in sorted({*disk.data, *disk.markers})
+                for name in sorted({*disk.data, *disk.markers, *self._errors})
             ],
             set_aside=[copy for copy, _ in disk.aside.values()],
             moves=moves,
             surveyed=[survey.id for survey in orders.surveys],
         )
+
+    def _stamp(self, name):
+        marker = self.disk.markers.get(name)
+        return self.disk.stamps.get((name, marker.generation), 0) if marker else 0
+
+    def _doubt(self, name, stamp):
+        return "the data is older than the cluster knew it" if self._stamp(name) < stamp else ""
+
+    def raise_stamp(self, name):
+        self.disk.stamps[name, self.disk.markers[name].generation] = self._stamp(name) + 1
 
     # --- tasks -------------------------------------------------------------------------------------------------------
 
@@ -212,6 +227,8 @@ class Host:
         for claim in task.claims:
             if markers.get(claim.name) != Marker(claim.id, claim.generation, OPEN) or claim.name not in self.disk.data:
                 return self._set(task, S.REJECTED, f"volume {claim.name} has vanished")
+            if self._doubt(claim.name, claim.stamp):
+                return False
         for name in mounts_of(task):
             self.disk.data.setdefault(name, 0)  # the engine creates what is missing
         self.containers[task.id] = task
@@ -228,8 +245,12 @@ class Host:
     def _volume_step(self):
         """Do one piece of work, and return whether there was any."""
         orders, disk = self.orders, self.disk
+        self._errors = {name: text for name, text in self._errors.items() if name in {it.name for it in orders.own}}
         named = {it.copy_id for it in (*orders.own, *orders.receive)}
-        disk.staging = {id_: data for id_, data in disk.staging.items() if id_ in named}
+        for id_ in sorted(disk.staging.keys() - named):
+            if (copy := disk.moves.pop(id_, None)) is not None:
+                disk.aside[id_] = copy, disk.staging[id_]
+            del disk.staging[id_]
         return (
             any(map(self._own, orders.own))
             or any(map(self._send, orders.send))
@@ -252,8 +273,16 @@ class Host:
         if order.origin is DataOrigin.CREATE:
             disk.data.setdefault(name, 0)
         elif order.origin in (DataOrigin.EMPTY, DataOrigin.COPY, DataOrigin.RESTORE):
-            if self._is_used(name) or not self._install(order):
+            if self._is_used(name) or self.fails.startswith("install"):
+                if self.fails == "install midway" and not self._is_used(name):
+                    self._set_aside(name)
+                self._errors[name] = "a container uses it" if self._is_used(name) else "input/output error"
                 return False
+            if not self._install(order):
+                return False
+        elif order.origin is DataOrigin.FORMER and not (name in disk.data and marker.generation == order.former):
+            copy = next(it for it, _ in disk.aside.values() if it.generation == order.former and not it.move_id)
+            self._install(replace(order, copy_id=copy.id))
         elif order.origin is DataOrigin.NONE or name not in disk.data:
             self._errors[name] = "the data is not here"
             return False
@@ -284,6 +313,8 @@ class Host:
 
     def _send(self, order):
         marker = self.disk.markers.get(order.name)
+        if self.fails == order.phase == MovePhase.STOP:
+            return False
         if order.phase in (MovePhase.PREPARE, MovePhase.COPY):
             return self._complete(order, MovePhase.PREPARE)
         if marker != Marker(order.id, order.generation, OPEN) or self._is_used(order.name):
@@ -298,9 +329,13 @@ class Host:
             return False
         if order.copy_id not in self.disk.staging:
             self.disk.staging[order.copy_id] = TORN
+            copy = SetAside(order.copy_id, order.name, order.id, order.generation, move_id=order.move_id)
+            self.disk.moves[order.copy_id] = copy
             return True
         if order.phase is not MovePhase.FINISH:
             return self._complete(order, MovePhase.COPY)
+        if self.fails == MovePhase.FINISH:
+            return False
         self.disk.staging[order.copy_id] = source.disk.data[order.name]
         return self._complete(order, MovePhase.FINISH)
 

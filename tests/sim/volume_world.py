@@ -77,7 +77,7 @@ class World:
 
     async def begin(self):
         self.store.subscribe(lambda _: self.step())
-        first = Cluster(id="cluster"), FeatureLevel(id=FeatureLevel.ID, level=levels.V0_5)
+        first = Cluster(id="cluster"), FeatureLevel(id=FeatureLevel.ID, level=levels.CURRENT)
         await self.store.update(lambda tx: [tx.create(obj) for obj in first])
         await self.lead()
         for number in (1, 2, 3):

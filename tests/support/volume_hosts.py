@@ -19,6 +19,8 @@ from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.volumes.keeper import VolumeKeeper
 from swarm_agent.volumes.moves import GREETING
+from swarm_agent.volumes.stamps import ATTRIBUTE
+from tests.support import programs
 from tests.support.waiting import PATIENCE
 
 NOW = datetime.datetime.now(datetime.UTC)
@@ -29,6 +31,14 @@ def install_rsync():
     if not shutil.which("rsync"):
         command = "apt-get -o DPkg::Lock::Timeout=300 install -qq --no-install-recommends rsync"
         subprocess.run(f"{command} || {{ apt-get update -qq; {command}; }}", shell=True, check=True)
+
+
+def path_with_oldest_rsync(folder: Path) -> str:
+    """A PATH on which `rsync` is 3.2.7, as Debian 12 and Ubuntu 24.04 shipped it."""
+    script = folder / "rsync"
+    script.write_text(f'#!/bin/sh\nexec {programs.from_debian("rsync", "usr/bin/rsync", "bookworm")} "$@"\n')
+    script.chmod(0o755)
+    return f"{folder}:{os.environ['PATH']}"
 
 
 class VolumeHost:
@@ -51,14 +61,14 @@ class VolumeHost:
         self.port = self._server.sockets[0].getsockname()[1]
         self.keeper = VolumeKeeper(self._client, lambda: self.certificate, self.port, self._publish, self._fetch)
 
-    async def stop(self):
+    async def stop(self, *, leave=True):
         self._server.close()
         await self._streams.close()
-        await self.keeper.stop()
+        await self.keeper.stop(leave=leave)
         await self._client.close()
 
     async def restart(self):
-        await self.stop()
+        await self.stop(leave=False)
         await self.start()
 
     async def _fetch(self, needed):
@@ -109,6 +119,12 @@ class VolumeHost:
         await self.owns(order)
         return order
 
+    async def lose(self, name):
+        """Remove a volume by force. Without its folder, the agent holds it no more."""
+        shutil.rmtree(self.data(name))
+        await self.keeper._holder.change(lambda names: names - {name})
+        self.engine.docker("volume", "rm", name)
+
     def data(self, name):
         return self.root / "volumes" / name / "_data"
 
@@ -133,7 +149,9 @@ def inventory(folder: Path) -> dict:
             "time": about.st_mtime_ns,
             "same file as": first_names.setdefault(about.st_ino, name),
             "attributes": {
-                key: os.getxattr(path, key, follow_symlinks=False) for key in os.listxattr(path, follow_symlinks=False)
+                key: os.getxattr(path, key, follow_symlinks=False)
+                for key in os.listxattr(path, follow_symlinks=False)
+                if key != ATTRIBUTE
             },
         }
     return found

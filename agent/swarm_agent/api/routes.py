@@ -15,7 +15,7 @@ from typing import NamedTuple
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.node.cluster_node import ClusterNode
 
-from . import events, images, logs, networks, plain_containers, system, this_node
+from . import engine_volumes, events, images, logs, networks, plain_containers, system, this_node
 from .context import LocalContext, LocalHandler, match
 from .message import Response, Stream
 
@@ -108,6 +108,8 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/networks/{id}/disconnect"): Route(plain_containers.disconnect, when=_member),
     ("POST", "/containers/create"): Route(plain_containers.create_container),
     ("GET", "/containers/json"): Route(plain_containers.list_containers, when=_cluster_filter),
+    ("POST", "/volumes/prune"): Route(engine_volumes.prune, when=_member),
+    ("DELETE", "/volumes/{id}"): Route(engine_volumes.remove, when=_member),
     ("GET", "/distribution/{path}/json"): Route(images.distribution, when=_manager),
     # Calls of swarmctl and the web page, which Swarm does not have
     ("GET", "/swarm-agent/metrics"): Route(this_node.metrics),

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
+from swarm_agent.model.volumes import duration_text
 from swarm_agent.volumes import programs, rsync
+from swarm_agent.volumes.errors import VolumeError
+from swarm_agent.volumes.programs import Outcome
+from swarm_agent.volumes.rounds import Rounds
 
 from . import pause
 from .errors import BackupError
@@ -33,20 +39,25 @@ async def make(
     """Copy each volume from the first path to the second. Returns the instant that all copies show."""
     require_room(folder, sum([(await programs.measure(source)).size for source, _ in volumes.values()]))
     step("copying while the containers run")
-    for source, copy in volumes.values():
-        await _mirror(source, copy, final=False)
-        # rsync never splits a hard link, but the source may do so. With one name left, the last pass links anew.
-        await programs.succeed("find", copy, "!", "-type", "d", "-links", "+1", "-delete")
-    step("copying the rest while the containers pause")
-    async with pause.paused(engine, volumes.keys(), folder, max_pause):
-        instant = times.now()
-        for source, copy in volumes.values():
-            await _mirror(source, copy, final=True)
+    with contextlib.ExitStack() as stack:
+        mirrors = [
+            (stack.enter_context(contextlib.closing(Rounds(source))), partial(_mirror, source, copy))
+            for source, copy in volumes.values()
+        ]
+        try:
+            expected = sum([await rounds.approach(carry, is_empty=True) for rounds, carry in mirrors])
+            step(f"copying the rest while the containers pause, for {duration_text(expected)}")
+            async with pause.paused(engine, volumes.keys(), folder, max_pause):
+                instant = times.now()
+                for rounds, carry in mirrors:
+                    await rounds.finish(carry)
+        except VolumeError as error:
+            raise BackupError(f"cannot copy the volume: {error}") from None
     return instant
 
 
-async def _mirror(source: Path, copy: Path, *, final: bool) -> None:
-    arguments = [programs.require("rsync"), *rsync.OPTIONS, *(["--checksum"] if final else []), f"{source}/"]
-    outcome = await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, copy)
-    if reason := rsync.failure(outcome, final=final):
-        raise BackupError(f"cannot copy the volume: {reason}")
+async def _mirror(source: Path, copy: Path, run: rsync.Run) -> Outcome:
+    if run.unlink:
+        await rsync.unlink_shared(copy)
+    arguments = [programs.require("rsync"), *run.arguments, f"{source}/", str(copy)]
+    return await programs.run("setpriv", "--pdeathsig", "TERM", *arguments, stdin=run.stdin)

@@ -29,6 +29,7 @@ from swarm_agent.model.volumes import (
     MovePhase,
     VolumeInfo,
     VolumeState,
+    duration_text,
     size_text,
 )
 
@@ -159,7 +160,8 @@ def _copies(volume: VolumeInfo) -> Table:
     table = plain_table("COPY ON", "ID", "SIZE", "CHANGED", "KEPT UNTIL", "PLACE")
     for it in volume.copies:
         until = _time(it.keep_until) or "you delete it"
-        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, it.path or "engine volume")
+        place = (it.path or "engine volume") + (" (from a failed move; may be incomplete)" if it.incomplete else "")
+        table.add_row(it.hostname, it.id, _size(it.size), _time(it.changed_at), until, place)
     return table
 
 
@@ -177,6 +179,8 @@ def _state(volume: VolumeInfo) -> str:
 
 def _progress(move: MoveInfo) -> str:
     amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
+    if move.expected_stop and not move.ended_at:
+        amount = f"; the last copy should take {duration_text(move.expected_stop)}"
     return _PHASES.get(move.phase, move.phase) + amount
 
 
@@ -197,7 +201,7 @@ def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, det
     console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
     if not detach:
         _watch_move(agent, console, name, volume.move)
-        console.print(f"volume {name} is on {_settled(agent, name).hostname}")
+        console.print(f"volume {name} is on {_settled(agent, name, volume.generation + 1).hostname}")
 
 
 def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) -> None:
@@ -217,13 +221,18 @@ def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) ->
             console.print(_progress(shown))
 
 
-def _settled(agent: Agent, name: str) -> VolumeInfo:
-    """Wait until the owner has installed the data. Raises CommandError if it cannot.
+def _settled(agent: Agent, name: str, generation: int) -> VolumeInfo:
+    """Wait until the owner has installed this generation. Raises CommandError if it cannot.
 
     A problem may pass: the owner reports one until the old container has stopped."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + 2 * PATIENCE
     for volume in _follow(agent, name):
-        if volume is None or volume.state != VolumeState.ARRIVING or (volume.problem and time.monotonic() > deadline):
+        if volume is None or (volume.state == VolumeState.READY and volume.generation == generation):
+            break
+        if (failure := volume.failed_arrival) is not None and failure.generation >= generation:
+            back = f"; volume {name} goes back to its former data on {volume.hostname}"
+            raise CommandError(failure.reason + (back if volume.generation > failure.generation else ""))
+        if volume.state != VolumeState.ARRIVING or (volume.problem and time.monotonic() > deadline):
             break
     if volume is None or volume.state not in (VolumeState.READY, "moving"):
         raise CommandError(volume.problem if volume is not None and volume.problem else f"volume {name} was removed")
@@ -232,9 +241,11 @@ def _settled(agent: Agent, name: str) -> VolumeInfo:
 
 def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
     """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
-    owner has left and joined again, or to go back to an old copy. No data is deleted."""
-    agent.call("POST", f"{_path(name)}/adopt", {"Node": node, "Copy": copy, "Empty": empty, "Force": force})
-    console.print(f"volume {name} is on {_settled(agent, name).hostname}")
+    owner has left and joined again, to accept a changed disk, or to go back to an old copy.
+    No data is deleted."""
+    request = {"Node": node, "Copy": copy, "Empty": empty, "Force": force}
+    adopted = _read(agent.call("POST", f"{_path(name)}/adopt", request))
+    console.print(f"volume {name} is on {_settled(agent, name, adopted.generation).hostname}")
 
 
 def rm(agent: Agent, console: Console, names: list[str]) -> None:

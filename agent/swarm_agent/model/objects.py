@@ -165,6 +165,7 @@ class VolumeClaim(Object, frozen=True):
     name: str
     id: str
     generation: int
+    stamp: int = 0
 
 
 class Task(Stored, frozen=True):

@@ -138,6 +138,8 @@ class Found(Object, frozen=True):
     changed_at: str = ""  # the newest modification of a file (RFC 3339)
     containers: list[str] = []  # running containers that mount it and are no tasks; needed only during a move
     error: str = ""  # why the host cannot carry out its order; it keeps trying
+    stamp: int = 0  # a count that rises over time within one generation (volumes/stamps.py)
+    doubt: str = ""  # why the folder may not hold the latest data, although its marker fits
 
 
 class SetAside(Object, frozen=True):
@@ -150,6 +152,7 @@ class SetAside(Object, frozen=True):
     path: str = ""
     size: int = -1
     changed_at: str = ""
+    move_id: str = ""  # of the failed move that has left it on its target; it may be incomplete
 
 
 class MovePhase(enum.StrEnum):
@@ -172,6 +175,7 @@ class MoveProgress(Object, frozen=True):
     size: int = 0  # the volume's, from the source
     copied: int = 0  # bytes so far, from either side
     error: str = ""  # the leader aborts the move
+    stop_ms: int = 0  # how long FINISH should take, from the target after COPY
 
 
 class VolumeReport(SessionMessage, frozen=True, tag="volume-report"):
@@ -196,6 +200,7 @@ class DataOrigin(enum.StrEnum):
     EMPTY = "empty"  # a new volume; an existing one is set aside
     COPY = "copy"  # the staging folder or set-aside copy `copy_id`; an existing volume is set aside
     RESTORE = "restore"  # like COPY, but `copy_id` is the folder of a restore job (backups.py)
+    FORMER = "former"  # the data of the generation `former`, in the engine or set aside; from level 4 on
 
 
 class Own(Object, frozen=True):
@@ -212,6 +217,8 @@ class Own(Object, frozen=True):
     copy_id: str = ""
     reopen: str = ""
     labels: dict[str, str] = {}  # for an engine volume that the host creates
+    stamp: int = 0  # the highest that the host has reported
+    former: int = 0
 
 
 class NeededImage(Object, frozen=True):
@@ -224,8 +231,8 @@ class NeededImage(Object, frozen=True):
 class Transfer(Object, frozen=True):
     """One side of a move. Each side talks only to the peer that its order names.
 
-    The target copies into the staging folder `copy_id`. It deletes a move's folder when neither a `Transfer` nor an
-    `Own` names it.
+    The target copies into the staging folder `copy_id`. It sets a move's folder aside when neither a `Transfer` nor
+    an `Own` names it.
     """
 
     name: str
@@ -306,10 +313,11 @@ class VolumeMove(Object, frozen=True):
     size: int = 0
     ended_at: str = ""
     error: str = ""  # why it was aborted
+    stop_ms: int = 0  # how long FINISH should take; known from STOP on
 
 
 class OldCopy(Object, frozen=True):
-    """The copy that a move left on its source. No other set-aside copy is ever deleted."""
+    """The copy that a move left on its source. Of the others, only those of failed moves are deleted."""
 
     node_id: str
     generation: int
@@ -317,8 +325,18 @@ class OldCopy(Object, frozen=True):
     expired: bool = False  # its time is over, and the owner has the current data
 
 
+class Fallback(Object, frozen=True):
+    """The data that a volume had before the arriving generation. No task has written since."""
+
+    node_id: str
+    generation: int
+    emptied: int = 0
+    descends_from: int = 0
+    old_copies: list[OldCopy] = []
+
+
 class FailedArrival(Object, frozen=True):
-    """A generation that its host could not install. The volume went back to its former data."""
+    """A generation that its host could not install in time. The volume went back to its former data, if it had any."""
 
     generation: int
     reason: str
@@ -344,6 +362,10 @@ class Volume(Stored, frozen=True):
     reopen: str = ""  # the last move that was aborted after the source was told to seal
     old_copies: list[OldCopy] = []
     hold: str = ""  # why no task may start, if the state and the move do not say it
+    stamp: int = 0  # the highest that the owner has reported for this generation
+    descends_from: int = 0  # an earlier generation of which this one has all data, because only moves lie between
+    arriving_since: str = ""
+    fallback: Fallback | None = None  # while ARRIVING
     failed_arrival: FailedArrival | None = None  # the last one
     stranded: str = ""  # why the volume cannot leave its drained owner
 
@@ -384,6 +406,7 @@ class CopyInfo(Object, frozen=True):
     size: int = always(lambda: -1)
     changed_at: str = ""
     keep_until: str = ""  # "": the cluster never deletes it
+    incomplete: bool = False  # a failed move has left it
 
 
 class MoveInfo(Object, frozen=True):
@@ -399,6 +422,7 @@ class MoveInfo(Object, frozen=True):
     started_at: str = ""
     ended_at: str = ""
     error: str = ""
+    expected_stop: float = 0.0  # seconds for the last copy, without the tasks' restart; known from the phase stop on
 
 
 class VolumeInfo(Object, frozen=True):
@@ -419,6 +443,7 @@ class VolumeInfo(Object, frozen=True):
     last_move: MoveInfo | None = None
     copies: list[CopyInfo] = always(list)
     created_at: str = ""
+    failed_arrival: FailedArrival | None = None
     last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
     backup_problem: str = ""  # why backups have failed or are overdue
     backup_warning: str = ""  # why the last backup would be lost together with the volume's host
@@ -448,6 +473,13 @@ class DataWarning(Object, frozen=True):
     hostname: str = always(str)
     left: bool = always(bool)
     text: str = always(str)
+
+
+def duration_text(seconds: float) -> str:
+    """An expected duration for display."""
+    if seconds < 1:
+        return "less than a second"
+    return f"about {seconds:.0f} s" if seconds < 120 else f"about {seconds / 60:.0f} minutes"
 
 
 def size_text(size: int) -> str:

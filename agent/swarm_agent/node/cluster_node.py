@@ -44,6 +44,7 @@ from swarm_agent.model.traffic import TrafficHistory
 from swarm_agent.network.report import MeshReport
 from swarm_agent.pki import locking
 from swarm_agent.pki.files import NodeCertificate
+from swarm_agent.volumes.keeper import VolumeKeeper
 from swarm_agent.worker.engine_calls import Engine
 
 from . import bootstrap
@@ -157,6 +158,11 @@ class ClusterNode:
     def attachments(self) -> Attachments | None:
         """The network attachments of plain containers; None outside a cluster."""
         return self._membership.workload.attachments if self._membership is not None else None
+
+    @property
+    def volumes(self) -> VolumeKeeper | None:
+        """This host's managed volumes; None outside a cluster."""
+        return self._membership.workload.volumes if self._membership is not None else None
 
     async def connect_engine(self, node_id: str, *, agent: bool = False) -> socket.socket:
         """A connection to the engine (or agent) of any node of the cluster, from a manager. Raises Unavailable."""

@@ -94,7 +94,7 @@ class Workload:
         await self.router.start()
         self._parts.push_async_callback(lambda: self.images.stop(leave=self._leaving))
         await self.images.start()
-        self._parts.push_async_callback(self.volumes.stop)
+        self._parts.push_async_callback(lambda: self.volumes.stop(leave=self._leaving))
         self._parts.push_async_callback(lambda: self.worker.remove_all() if self._leaving else self.worker.stop())
         await self.worker.start()
         self._parts.push_async_callback(lambda: self.attachments.stop(leave=self._leaving))

@@ -12,6 +12,8 @@ import msgspec
 from swarm_agent.engine import EngineHttp, EngineRefusal, lines
 
 TASK_ID_LABEL = "com.docker.swarm.task.id"
+HOLDER_LABEL = "swarm.volumes.holder"
+"""On the container of holder.py."""
 
 
 class EngineVolume(msgspec.Struct, frozen=True, rename="pascal"):
@@ -46,6 +48,14 @@ class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
     @property
     def task_id(self) -> str:
         return (self.labels or {}).get(TASK_ID_LABEL, "")
+
+    @property
+    def volumes(self) -> set[str]:
+        return {mount.name for mount in self.mounts or []} - {""}
+
+    @property
+    def is_holder(self) -> bool:
+        return HOLDER_LABEL in (self.labels or {})
 
     @property
     def runs(self) -> bool:
@@ -89,9 +99,15 @@ class EngineVolumes:
         return True
 
     async def users(self, name: str) -> list[VolumeUser]:
+        """The containers that mount the volume, except the holder."""
         query = {"all": "1", "filters": json.dumps({"volume": [name]})}
         listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
-        return [user for user in listed if any(mount.name == name for mount in user.mounts or [])]
+        return [user for user in listed if name in user.volumes and not user.is_holder]
+
+    async def in_use(self) -> set[str]:
+        """The volumes of running containers, except the holder."""
+        listed = await self._engine.get(list[VolumeUser], "/containers/json")
+        return {name for user in listed if not user.is_holder for name in user.volumes}
 
     async def running(self, name: str) -> list[VolumeUser]:
         return [user for user in await self.users(name) if user.runs]

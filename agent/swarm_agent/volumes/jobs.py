@@ -18,7 +18,7 @@ from swarm_agent.model.volumes import MovePhase, MoveProgress, Survey, Transfer,
 
 from . import moves, programs
 from .errors import VolumeError
-from .moves import FetchImage, Reception
+from .moves import FetchImage, Memory, Reception
 from .ownership import Ownership
 from .programs import FolderUsage
 from .store import VolumeStore
@@ -40,17 +40,33 @@ class Jobs:
         self._port, self._context, self._fetch, self._ended = port, context, fetch, ended
         self._tasks: dict[Hashable, asyncio.Task[Any]] = {}
         self._receptions: dict[Hashable, Reception] = {}
+        self._memories: dict[tuple[str, str], Memory] = {}  # by volume and move
         self._deleting: dict[str, asyncio.Task[None]] = {}  # by entry of the trash
         self._shown: dict[Hashable, int] = {}  # the bytes of each reception, as of `_shown_at`
         self._shown_at = 0.0
 
     async def stop(self) -> None:
         await end(*self._tasks.values(), *self._deleting.values())
+        for memory in self._memories.values():
+            memory.forget()
+
+    def memory(self, order: Transfer) -> Memory:
+        return self._memories.setdefault((order.name, order.move_id), Memory())
 
     async def follow(self, orders: VolumeOrders, ownership: Ownership) -> None:
+        for over in self._memories.keys() - {(it.name, it.move_id) for it in (*orders.send, *orders.receive)}:
+            self._memories.pop(over).forget()
         self._receptions = {
             (key := _receiving(order)): self._receptions.get(key)
-            or Reception(order, ownership, self._port, self._context, partial(self._reserved, key), self._fetch)
+            or Reception(
+                order,
+                ownership,
+                self._port,
+                self._context,
+                partial(self._reserved, key),
+                self._fetch,
+                self.memory(order),
+            )
             for order in orders.receive
         }
         wanted: dict[Hashable, Work] = {key: reception.run for key, reception in self._receptions.items()}

@@ -11,8 +11,10 @@ import asyncio
 import contextlib
 import logging
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
@@ -38,9 +40,10 @@ from swarm_agent.transfers.tunnel import Tunnel
 from . import moves, reports
 from .engine_volumes import EngineVolumes
 from .errors import VolumeBusy, VolumeError
+from .holder import Holder
 from .jobs import PROGRESS_INTERVAL, Jobs
 from .moves import FetchImage, PassRequest, PassVerdict
-from .ownership import Holding, Ownership, holdings, sealed_text
+from .ownership import Holding, Ownership, Step, holdings, sealed_text
 from .programs import FolderUsage
 from .sizes import Sizes, Subject
 from .store import VolumeStore
@@ -51,6 +54,8 @@ ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 FIRST_RETRY, LONGEST_RETRY = 0.02, 5.0  # seconds between the attempts of a step that failed
 RESCAN_INTERVAL = 30.0  # seconds; this finds what the engine has no event for
 RECONNECT = 1.0  # seconds between attempts to reach the engine's events
+STAMP_INTERVAL = 240.0  # seconds; with a rescan and the report, the leader has a new stamp within five minutes
+IDLE_AFTER = 2.0  # seconds without a container after which a volume is held; a task's restart is usually shorter
 LOCK_TIMEOUT = 0.2  # seconds; a start or a backup may hold a lock for long, and other volumes must not wait for it
 
 
@@ -72,20 +77,30 @@ class VolumeKeeper:
         self._jobs = Jobs(self.port, lambda: tls.client_context(self.certificate()), self.fetch, self._wake.set)
         self._serving: dict[asyncio.Task[Any], tuple[str, str]] = {}  # → name and id of the move
         self._sizes = Sizes(self._wake.set)
+        self._holder = Holder(self.engine)
+        self._use_changed = asyncio.Event()
+        self._pruning = asyncio.Lock()
+        self._stamp_at = 0.0  # when the stamps rise next
 
     def order(self, orders: VolumeOrders) -> None:
+        if (orders.own, orders.send) != (self._orders.own, self._orders.send) or not self._loops:
+            self._use_changed.set()
         self._orders = orders
         self._wake.set()
         if not self._loops:
             spawn(self._loops, self._follow_orders(), "volume orders")
             spawn(self._loops, self._follow_engine(), "volume events")
             spawn(self._loops, self._sizes.run(), "volume sizes")
+            spawn(self._loops, self._follow_use(), "volume holder")
 
-    async def stop(self) -> None:
+    async def stop(self, *, leave: bool = False) -> None:
         """Markers and data stay, also when the host leaves its cluster."""
         await end(*self._loops)
         await end(*self._serving)
         await self._jobs.stop()
+        if leave:
+            with contextlib.suppress(EngineError):
+                await self._holder.change(lambda _: ())
 
     def lock(self, name: str) -> asyncio.Lock:
         """Whoever holds it may rely on the volume's marker and data staying as they are."""
@@ -93,7 +108,7 @@ class VolumeKeeper:
 
     async def _owner(self) -> Ownership:
         if self._ownership is None:
-            self._ownership = Ownership(self._engine, VolumeStore(await self._engine.data_root()))
+            self._ownership = Ownership(self._engine, VolumeStore(await self._engine.data_root()), self._holder)
         return self._ownership
 
     # --- for backups -------------------------------------------------------------------------------------------------
@@ -103,13 +118,61 @@ class VolumeKeeper:
         return await asyncio.to_thread((await self._owner()).store.create_home)
 
     async def data_of(self, volume_id: str, generation: int) -> Path:
-        """The data of a volume that this host owns. Raises ClusterError unless it is that generation's."""
-        name = next((order.name for order in self._orders.own if order.id == volume_id), None)
-        if name is None:
+        """The data of a volume that this host owns. Raises ClusterError unless it is that generation's.
+
+        It raises the stamp, so that the cluster notices a disk that goes back to before the backup."""
+        order = next((order for order in self._orders.own if order.id == volume_id), None)
+        if order is None:
             raise VolumeError(f"this host does not own volume {volume_id}")
         ownership = await self._owner()
-        _require_open(await ownership.look(name), volume_id, generation)
-        return ownership.store.data(name)
+        async with self.lock(order.name):
+            _require_open(await ownership.look(order.name), volume_id, generation, order.stamp)
+            await ownership.stamp(order)
+        self._wake.set()
+        return ownership.store.data(order.name)
+
+    # --- for clean-ups -----------------------------------------------------------------------------------------------
+
+    async def is_managed(self, name: str) -> bool:
+        """Whether the engine's volume of this name is a managed one. Raises EngineError."""
+        return bool(NAME.fullmatch(name)) and (await (await self._owner()).look(name)).is_current
+
+    @contextlib.asynccontextmanager
+    async def sheltered(self) -> AsyncIterator[None]:
+        """A prune inside this block spares all managed volumes. Raises EngineError."""
+        async with self._pruning:
+            try:
+                await self._hold(lambda name, held: True)
+                yield
+            finally:
+                self._use_changed.set()
+
+    async def _hold(self, wants: Callable[[str, bool], bool]) -> None:
+        """`wants(name, is held now)`. The engine would create a volume that the holder mounts, so it must exist."""
+        store = (await self._owner()).store
+        current = {name for name, it in (await self._holdings(store)).items() if it.is_current}
+        await self._holder.change(
+            lambda held: [name for name in current if wants(name, name in held) and store.data(name).is_dir()]
+        )
+
+    async def _follow_use(self) -> None:
+        """Hold the volumes that are idle, and those whose tasks a move is about to stop."""
+        idle: dict[str, float] = {}  # → since when
+        while True:
+            self._use_changed.clear()
+            owned, now = _names(self._orders.own), time.monotonic()
+            try:
+                idle = {name: idle.get(name, now) for name in owned - await self._engine.in_use()} if owned else {}
+                due = {name for name, since in idle.items() if now - since >= IDLE_AFTER}
+                async with self._pruning:
+                    await self._hold(partial(_needs_holding, due | _names(self._orders.send), idle))
+            except EngineGone:
+                await asyncio.sleep(RECONNECT)
+            except (EngineError, OSError) as error:
+                log.warning("cannot protect the idle managed volumes from a prune: %s", error)
+                await asyncio.sleep(RESCAN_INTERVAL)
+            else:
+                await is_set_within(self._use_changed, IDLE_AFTER if idle.keys() - due else RESCAN_INTERVAL)
 
     # --- for tasks ---------------------------------------------------------------------------------------------------
 
@@ -130,7 +193,11 @@ class VolumeKeeper:
                     await ownership.own(order)  # it may have arrived together with the task
                 held = await ownership.look(name)
                 if name in claims:
-                    _require_open(held, claims[name].id, claims[name].generation)
+                    if held.doubt(claims[name].stamp) or not held.stamps.is_noted:
+                        self._wake.set()  # no event tells of a mount
+                    claim = claims[name]
+                    known = order.stamp if order is not None and order.generation == claim.generation else 0
+                    _require_open(held, claim.id, claim.generation, max(claim.stamp, known))
                     if may_share is not None:
                         await self._require_alone(name, may_share)
                 elif held.is_marked and held.marker is not None and held.marker.state is MarkerState.SEALED:
@@ -155,7 +222,8 @@ class VolumeKeeper:
                 return
             proven()
             await end(*(task for task, move in self._serving.items() if move == _key(order)))  # a broken attempt
-            serving = asyncio.create_task(moves.serve_pass(tunnel, await self._owner(), order, final=asked.final))
+            work = moves.serve_pass(tunnel, await self._owner(), order, asked, self._jobs.memory(order))
+            serving = asyncio.create_task(work)
             self._serving[serving] = _key(order)
             try:
                 await asyncio.wait([serving])
@@ -173,6 +241,8 @@ class VolumeKeeper:
                 async for action, name in self._engine.changes():
                     if not action:
                         self._ownership = None  # a restarted engine may have another data root
+                    if not action or name in _names(self._orders.own):
+                        self._use_changed.set()
                     is_awaited = name in _names(self._orders.send, self._orders.dispose)
                     if is_awaited or (action not in ("mount", "unmount") and not ANONYMOUS.fullmatch(name)):
                         self._wake.set()
@@ -202,7 +272,7 @@ class VolumeKeeper:
         surveyed = self._jobs.surveyed()  # before the listing, which must be at least as new
         held = await self._holdings(ownership.store)
         errors: dict[str, Exception] = {}
-        if steps := list(ownership.steps(orders, held)):
+        if steps := [*ownership.steps(orders, held), *self._stamping(ownership, orders, held)]:
             for name, step in steps:
                 if name not in errors and (error := await self._attempt(orders, name, step)):
                     errors[name] = error
@@ -215,7 +285,18 @@ class VolumeKeeper:
             log.warning("cannot delete a copy of a volume: %s", error)
         self._jobs.empty_trash(ownership.store)
         await self._report(orders, ownership.store, held, errors, surveyed)
-        return not errors
+        return not errors and not any(held[it.name].doubt(it.stamp) for it in orders.own)
+
+    def _stamping(
+        self, ownership: Ownership, orders: VolumeOrders, held: Mapping[str, Holding]
+    ) -> Iterator[tuple[str, Step]]:
+        """All stamps rise together, which costs the leader one report."""
+        if is_due := bool(orders.own) and time.monotonic() >= self._stamp_at:
+            self._stamp_at = time.monotonic() + STAMP_INTERVAL
+        for own in orders.own:
+            it = held[own.name]
+            if it.is_current and not it.doubt(own.stamp) and (is_due or not it.stamps.is_noted):
+                yield own.name, partial(ownership.stamp, own)
 
     async def _holdings(self, store: VolumeStore) -> dict[str, Holding]:
         named = [it for it in await self._engine.all() if NAME.fullmatch(it.name) and not ANONYMOUS.fullmatch(it.name)]
@@ -249,8 +330,10 @@ class VolumeKeeper:
         usages = {survey.name: usage for survey, usage in surveyed.items()}
         usages |= {name: usage for name, subject in live.items() if (usage := self._sizes.of(subject))}
         users = {it.name: await self._engine.running(it.name) for it in orders.send}
+        owns = {it.name: it for it in orders.own}
         found = [
-            reports.found(it, usages.get(name), users.get(name, []), errors.get(name)) for name, it in held.items()
+            reports.found(it, usages.get(name), users.get(name, []), errors.get(name), owns.get(name))
+            for name, it in held.items()
         ]
         sending = [
             reports.sent(it, self._jobs.prepared(it), held.get(it.name), errors.get(it.name)) for it in orders.send
@@ -273,18 +356,23 @@ def _key(order: Transfer) -> tuple[str, str]:
     return order.name, order.move_id
 
 
-def _require_open(held: Holding, volume_id: str, generation: int) -> None:
+def _needs_holding(due: set[str], idle: Container[str], name: str, is_held: bool) -> bool:
+    return name in due or (is_held and name in idle)
+
+
+def _require_open(held: Holding, volume_id: str, generation: int, stamp: int) -> None:
     if reason := held.mismatch(volume_id, generation):
         raise VolumeError(reason)
+    if reason := held.doubt(stamp):
+        raise VolumeBusy(reason)
     if held.marker is not None and held.marker.state is MarkerState.SEALED:
         raise VolumeBusy(sealed_text(held.name, held.marker))
 
 
 def _throw_away(orders: VolumeOrders, store: VolumeStore) -> None:
-    """No task has written to a staging folder, so its data is always on the move's source too."""
     wanted = {it.copy_id for it in orders.receive} | {it.copy_id for it in orders.own}
     for entry in set(store.entries("moves")) - wanted:
-        store.throw_away(store.folder("moves", entry))
+        store.keep_staging(entry)
     for entry in set(store.entries("set-aside")) & set(orders.discard) - wanted:
         log.info("deleting the old copy %s", entry)
         store.throw_away(store.folder("set-aside", entry))

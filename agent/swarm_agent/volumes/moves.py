@@ -1,9 +1,12 @@
-"""Both sides of a move. The target connects to the source once for each pass of rsync:
+"""Both sides of a move. The target connects to the source once while the tasks run, and once for the final pass:
 
     target → source   PassRequest
     source → target   PassVerdict: whether it will send
-    both              rsync's streams
+    both              rsync's streams; the source may announce further runs (rounds.py), each with a PassVerdict
     source → target   PassVerdict: whether all was sent; after the final pass, also that nobody has used the volume
+
+The first pass ends with a *token* for what the source knows of the copy. Both sides keep it only in memory. So after
+a restart of either, which may have lost unsynced data, the final pass compares everything.
 
 Each side talks only to the node that its own order names. The target notes durably that it has verified the data, and
 never writes to it again. So the leader may commit on any report of that, however old.
@@ -16,6 +19,7 @@ import contextlib
 import fcntl
 import logging
 import os
+import secrets
 import shutil
 import ssl
 import time
@@ -35,6 +39,9 @@ from swarm_agent.transfers.tunnel import Tunnel
 from . import programs, rsync
 from .errors import VolumeBusy, VolumeError
 from .ownership import VERIFIED, Ownership
+from .programs import Outcome
+from .rounds import Rounds
+from .store import is_empty
 
 log = logging.getLogger(__name__)
 
@@ -42,7 +49,7 @@ GREETING = b"swarm-volume-tls1"
 PATIENCE = 60.0  # seconds without a working connection after which the move fails
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0  # seconds between attempts
 SPARE_BYTES, SPARE_SHARE = 64 * 1024 * 1024, 0.05  # what must stay free on the target: this, and a share of the size
-ANSWER_TIMEOUT = 90.0  # seconds; the source asks its engine before it answers
+LONGEST_STOP = 1e6  # seconds; bounds what a peer expects
 MAX_ERROR = 500  # characters of a peer's error
 
 FetchImage = Callable[[NeededImage], Awaitable[None]]
@@ -52,15 +59,36 @@ class PassRequest(msgspec.Struct, frozen=True):
     name: str
     move_id: str
     final: bool
+    rounds: bool = False  # the target takes several runs; release 0.5 takes one
+    is_empty: bool = False  # the target has nothing yet
+    token: str = ""
 
 
 class PassVerdict(msgspec.Struct, frozen=True):
     error: str = ""
     retry: bool = False
+    more: bool = False  # another run follows
+    unlink: bool = True  # see Run.unlink; release 0.5 needs it in the final pass, and does not say so
+    token: str = ""
+    expected: float = 0.0  # seconds of the final pass
 
     def check(self) -> None:
         if self.error:
             raise (VolumeBusy if self.retry else VolumeError)(self.error[:MAX_ERROR])
+
+
+@dataclass(eq=False)
+class Memory:
+    """What one side keeps from the first pass of a move for the final one."""
+
+    token: str = ""
+    rounds: Rounds | None = None  # on the source
+    expected: float = 0.0  # on the target
+
+    def forget(self) -> None:
+        if self.rounds is not None:
+            self.rounds.close()
+        self.token, self.rounds = "", None
 
 
 # --- the source ------------------------------------------------------------------------------------------------------
@@ -72,6 +100,8 @@ async def sendable(ownership: Ownership, order: Transfer, *, final: bool) -> Pat
     held = await ownership.look(order.name)
     if (reason := held.mismatch(order.id, order.generation)) or held.marker is None:
         raise VolumeError(reason)
+    if reason := held.doubt():
+        raise VolumeError(reason)
     data = ownership.store.data(order.name)
     _require_plain(data)
     if final:
@@ -82,18 +112,31 @@ async def sendable(ownership: Ownership, order: Transfer, *, final: bool) -> Pat
     return data
 
 
-async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, *, final: bool) -> None:
+async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, asked: PassRequest, memory: Memory) -> None:
     """Answer an allowed request. Raises OSError."""
+
+    async def carry(run: rsync.Run) -> Outcome:
+        await tunnel.send(PassVerdict(more=True, unlink=run.unlink))
+        return await rsync.send(tunnel, data, run)
+
+    expected = 0.0
     try:
-        data = await sendable(ownership, order, final=final)
-        await tunnel.send(PassVerdict())
-        if error := await rsync.send(tunnel, data, final=final):
+        data = await sendable(ownership, order, final=asked.final)
+        if not (asked.final and asked.token and asked.token == memory.token):
+            memory.forget()
+        rounds = memory.rounds = memory.rounds or Rounds(data)
+        if asked.final:
+            await rounds.finish(carry)
+        elif asked.rounds:
+            expected = await rounds.approach(carry, is_empty=asked.is_empty)
+            memory.token = secrets.token_hex(8)
+        elif error := rsync.failure(await carry(rsync.TREE), final=False):
             raise VolumeError(error)
-        await sendable(ownership, order, final=final)
+        await sendable(ownership, order, final=asked.final)
     except (VolumeError, EngineError) as error:
         await tunnel.send(PassVerdict(str(error), retry=isinstance(error, VolumeBusy | EngineError)))
     else:
-        await tunnel.send(PassVerdict())
+        await tunnel.send(PassVerdict(token=memory.token, expected=expected))
 
 
 def _require_plain(data: Path) -> None:
@@ -114,6 +157,7 @@ class Reception:
     context: Callable[[], ssl.SSLContext]
     reserved: Callable[[], int]
     fetch: FetchImage
+    memory: Memory
 
     def __post_init__(self) -> None:
         self.final = self.order.phase is MovePhase.FINISH
@@ -130,15 +174,14 @@ class Reception:
 
     def progress(self) -> MoveProgress:
         order = self.order
-        return MoveProgress(
-            name=order.name, move_id=order.move_id, done=self._done, copied=self.copied, error=self._error
-        )
+        stop = round(self.memory.expected * 1000) if self._done else 0
+        return MoveProgress(order.name, order.move_id, self._done, copied=self.copied, error=self._error, stop_ms=stop)
 
     async def run(self) -> None:
         try:
             if not self.final:
                 await self._fetch_images()
-            staging = await asyncio.to_thread(self.ownership.store.create, "moves", self.order.copy_id)
+            staging = await asyncio.to_thread(self.ownership.store.create_staging, self.order)
             async with locked(staging) as lock:
                 if not self._is_verified(staging):
                     await self._fill(staging, lock)
@@ -180,9 +223,8 @@ class Reception:
         order = self.order
         try:
             await self._check_name()
-            if self.final:
-                await rsync.unlink_shared(staging / "data", lock)
-            else:
+            if not self.final:
+                self.memory.forget()
                 await self._check_space(staging)
             async with Tunnel.dial(GREETING, (order.peer_address, self.port), self.context()) as tunnel:
                 if tunnel.peer != order.peer_id:
@@ -193,12 +235,17 @@ class Reception:
         return ""
 
     async def _pass(self, tunnel: Tunnel, staging: Path, lock: int) -> None:
-        await tunnel.send(PassRequest(self.order.name, self.order.move_id, self.final))
-        (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()
-        self._tunnel = tunnel
+        order, data = self.order, staging / "data"
+        await tunnel.send(PassRequest(order.name, order.move_id, self.final, True, is_empty(data), self.memory.token))
+        verdict = await _verdict(tunnel)
+        self._tunnel, error = tunnel, ""
         try:
-            error = await rsync.receive(tunnel, staging, lock)
-            (await tunnel.receive(PassVerdict, ANSWER_TIMEOUT)).check()  # it has the errors of both sides
+            while True:
+                if verdict.unlink:
+                    await rsync.unlink_shared(data, lock)
+                error = await rsync.receive(tunnel, staging, lock) or error
+                if not (verdict := await _verdict(tunnel)).more:  # it has the errors of both sides
+                    break
         except VolumeBusy:
             raise
         except VolumeError:
@@ -209,6 +256,8 @@ class Reception:
                 self._deadline = time.monotonic() + PATIENCE
         if error and self.final:
             raise VolumeError(error)
+        if not self.final:
+            self.memory.token, self.memory.expected = verdict.token, min(max(0.0, verdict.expected), LONGEST_STOP)
 
     async def _check_name(self) -> None:
         """Fail now if the installation would fail after the commit."""
@@ -229,6 +278,13 @@ class Reception:
                 f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
                 f"but only {format_size(free)} are free"
             )
+
+
+async def _verdict(tunnel: Tunnel) -> PassVerdict:
+    """There is no time limit, because the source scans the volume and syncs its disk first. The leader has one."""
+    verdict = await tunnel.receive(PassVerdict, None)
+    verdict.check()
+    return verdict
 
 
 async def _explain_full_disk(staging: Path) -> None:

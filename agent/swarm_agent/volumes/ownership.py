@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from asyncio import to_thread
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
@@ -29,9 +29,12 @@ from swarm_agent.model.volumes import (
     VolumeOrders,
 )
 
+from . import stamps
 from .engine_volumes import EngineVolume, EngineVolumes
 from .errors import VolumeBusy, VolumeError
-from .store import Tag, VolumeStore, is_empty, rename
+from .holder import Holder
+from .stamps import Stamps
+from .store import Tag, VolumeStore, is_empty, is_other_mount, rename
 
 log = logging.getLogger(__name__)
 
@@ -49,6 +52,7 @@ class Holding:
     marker: Marker | None
     has_data: bool  # False also for a volume whose data was set aside, while stopped containers refer to it
     is_tagged: bool
+    stamps: Stamps = field(default_factory=Stamps)
 
     @property
     def is_external(self) -> bool:
@@ -63,6 +67,15 @@ class Holding:
     def generation(self) -> int:
         return self.marker.generation if self.marker is not None else 0
 
+    @property
+    def is_current(self) -> bool:
+        """Whether the engine has data that was not retired."""
+        return self.is_marked and self.marker is not None and self.marker.state is not MarkerState.RETIRED
+
+    def doubt(self, stamp: int = 0) -> str:
+        """Why the marked folder may not have the latest data; "" if it has. `stamp`: the last that the leader saw."""
+        return self.stamps.doubt(self.name, stamp) if self.is_current else ""
+
     def mismatch(self, volume_id: str, generation: int) -> str:
         """Why this is not that generation of that volume; "" if it is. It may be sealed."""
         marker, name = self.marker, self.name
@@ -75,7 +88,7 @@ class Holding:
         if marker.state is MarkerState.RETIRED:
             return f"volume {name} has left this host, and its copy here was set aside"
         if not self.has_data:
-            return f"volume {name} has vanished from this host; it was removed or pruned"
+            return f"volume {name} has vanished from this host; it was removed or pruned, or its disk is not mounted"
         if not self.is_tagged:
             return f"volume {name} was removed from this host and created again, so it lacks its data"
         return ""
@@ -86,7 +99,8 @@ def holding(store: VolumeStore, name: str, volume: EngineVolume | None) -> Holdi
     marker, data = store.marker(name), store.data(name)
     is_here = volume is not None and not volume.is_external and volume.mountpoint == str(data)
     is_tagged = is_here and marker is not None and store.is_tagged(name, marker)
-    return Holding(name, volume, marker, is_here and data.is_dir(), is_tagged)
+    found = stamps.read(store, name, marker) if is_tagged and marker is not None else Stamps()
+    return Holding(name, volume, marker, is_here and data.is_dir(), is_tagged, found)
 
 
 def holdings(store: VolumeStore, volumes: Iterable[EngineVolume], more: Iterable[str]) -> dict[str, Holding]:
@@ -100,6 +114,7 @@ def holdings(store: VolumeStore, volumes: Iterable[EngineVolume], more: Iterable
 class Ownership:
     engine: EngineVolumes
     store: VolumeStore
+    holder: Holder
 
     async def look(self, name: str) -> Holding:
         self.store.data(name)  # checks the name
@@ -116,8 +131,9 @@ class Ownership:
             marker = markers.get(disposal.name)
             if marker and not (disposal.how is Disposal.RETIRE and marker.state is MarkerState.RETIRED):
                 yield disposal.name, partial(self.dispose, disposal)
+        returning = {own.name for own in orders.own if own.origin is DataOrigin.FORMER}
         for name, marker in markers.items():
-            if marker.state is MarkerState.RETIRED and held[name].is_tagged:
+            if marker.state is MarkerState.RETIRED and held[name].is_tagged and name not in returning:
                 yield name, partial(self._finish_retiring, name)
         for own in orders.own:
             marker = markers.get(own.name)
@@ -135,6 +151,7 @@ class Ownership:
         is_new = marker is None or marker.id != order.id or marker.generation < order.generation
         if is_new and order.origin is not DataOrigin.NONE:
             await self._take(order, held)
+            await self.stamp(order)
         elif reason := held.mismatch(order.id, order.generation):
             raise VolumeError(reason)
         elif marker is not None and marker.state is MarkerState.SEALED and marker.sealed_by == order.reopen:
@@ -145,12 +162,23 @@ class Ownership:
         await to_thread(self.store.write_marker, order.name, marker)
         log.info("volume %s: generation %d is open on this host", order.name, order.generation)
 
+    async def stamp(self, order: Own) -> None:
+        """Raise the volume's stamp, unless the data is in doubt. A full disk is no reason to stop using it."""
+        held = await self.look(order.name)
+        if held.marker is not None and not held.mismatch(order.id, order.generation) and not held.doubt(order.stamp):
+            try:
+                await to_thread(stamps.advance, self.store, order.name, held.marker)
+            except OSError as error:
+                log.warning("volume %s: cannot raise its stamp: %s", order.name, error)
+
     async def _take(self, order: Own, held: Holding) -> None:
         name = order.name
         if held.is_external:
             raise VolumeError(f"this host has a volume {name} with a driver or options; remove it first")
         if order.origin in (DataOrigin.COPY, DataOrigin.RESTORE):
             await self._install(order, held)
+        elif order.origin is DataOrigin.FORMER:
+            await self._go_back(order, held)
         else:
             if order.origin is DataOrigin.ADOPT and not held.has_data:
                 raise VolumeError(f"volume {name} cannot be adopted, because this host does not have it")
@@ -161,6 +189,19 @@ class Ownership:
                 await to_thread(self.store.data(name).mkdir, mode=0o755, exist_ok=True)
             await to_thread(self.store.write_tag, name, Tag(order.id, order.generation))
         await self._open(order)
+
+    async def _go_back(self, order: Own, held: Holding) -> None:
+        """The former data is still in the engine, or the failed installation has set it aside."""
+        name, former = order.name, (order.id, order.former)
+        kept = await to_thread(self.store.copies)
+        copies = [it.id for it in kept if (it.volume_id, it.generation) == former and not it.move_id]
+        tag = await to_thread(self.store.tag, name) if held.has_data else None
+        if tag is not None and (tag.id, tag.generation) in (former, (order.id, order.generation)) and not copies:
+            await to_thread(self.store.write_tag, name, Tag(order.id, order.generation))
+        elif copies:
+            await self._install(replace(order, origin=DataOrigin.COPY, copy_id=copies[0]), held)
+        else:
+            raise VolumeError(f"the former data of volume {name} is not on this host")
 
     async def _install(self, order: Own, held: Holding) -> None:
         name, data = order.name, self.store.data(order.name)
@@ -189,6 +230,8 @@ class Ownership:
         name, marker = held.name, held.marker
         if held.has_data:
             await self.require_unused(name)
+        if held.has_data and is_other_mount(data := self.store.data(name), data.parent):
+            raise VolumeError(f"{data} is a mount point, so its data cannot be set aside; unmount it first")
         if marker is not None and marker.state is not MarkerState.RETIRED:
             await to_thread(self.store.write_marker, name, replace(marker, state=MarkerState.RETIRED))
         if held.has_data and not await to_thread(is_empty, self.store.data(name)):
@@ -225,6 +268,7 @@ class Ownership:
                 await to_thread(self.store.data(order.name).mkdir, mode=0o755, exist_ok=True)
         elif order.how is Disposal.DELETE and held.is_tagged:
             await self._delete(held)
+        await self._let_go(order.name)
         await to_thread(self.store.remove_marker, order.name)
         log.info("volume %s: no longer managed on this host", order.name)
 
@@ -240,7 +284,11 @@ class Ownership:
         if held.is_tagged:
             if (data := self.store.data(held.name)).is_dir():
                 await to_thread(data.rmdir)  # it is empty
+            await self._let_go(held.name)
             await self.engine.remove(held.name)
+
+    async def _let_go(self, name: str) -> None:
+        await self.holder.change(lambda names: names - {name})
 
     async def _delete(self, held: Holding) -> None:
         users = await self.engine.users(held.name)
@@ -248,6 +296,7 @@ class Ownership:
             raise VolumeBusy(f"container {others[0].name} still uses volume {held.name}")
         for user in users:
             await self.engine.remove_stopped(user)
+        await self._let_go(held.name)
         if not await self.engine.remove(held.name):
             raise VolumeBusy(f"a container still uses volume {held.name}")
 

@@ -14,6 +14,7 @@ from swarm_agent.model.volumes import (
     MarkerState,
     MovePhase,
     MoveProgress,
+    Own,
     SetAside,
     Survey,
     Transfer,
@@ -38,7 +39,9 @@ def measured(entry: T, usage: FolderUsage | None) -> T:
     return replace(entry, size=usage.size, changed_at=times.rfc3339(changed * times.SECOND))
 
 
-def found(held: Holding, usage: FolderUsage | None, users: Sequence[VolumeUser], error: Exception | None) -> Found:
+def found(
+    held: Holding, usage: FolderUsage | None, users: Sequence[VolumeUser], error: Exception | None, own: Own | None
+) -> Found:
     is_current = held.marker is not None and held.marker.state is not MarkerState.RETIRED
     # Beside a retired marker, a volume that somebody created later is an ordinary one.
     exists = held.is_marked if is_current else held.is_external or (held.has_data and not held.is_tagged)
@@ -50,6 +53,8 @@ def found(held: Holding, usage: FolderUsage | None, users: Sequence[VolumeUser],
         marker=held.marker,
         containers=sorted(user.name for user in users if not user.task_id)[:MAX_CONTAINERS],
         error=str(error or ""),
+        stamp=held.stamps.count,
+        doubt=held.doubt(own.stamp if own is not None and own.generation == held.generation else 0),
     )
     return measured(entry, usage if exists or entry.replaced else None)
 

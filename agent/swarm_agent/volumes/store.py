@@ -4,7 +4,8 @@
     DATA_ROOT/volumes/NAME/swarm-tag.json    ties this very volume to its marker; a prune removes it with the data
     DATA_ROOT/swarm-volumes/
         markers/NAME/marker.json             id, generation and state; it outlives the volume
-        moves/ID/data, verified              the staging folder of a move
+        markers/NAME/stamp.json              see stamps.py
+        moves/ID/data, copy.json, verified   the staging folder of a move
         backups/ID/data                      the same for a restore
         set-aside/ID/data, copy.json         data that was taken out of the engine
         trash/                               what is being deleted
@@ -25,7 +26,7 @@ from typing import TypeVar
 
 import msgspec
 
-from swarm_agent.model.volumes import NAME, Marker, SetAside
+from swarm_agent.model.volumes import NAME, Marker, SetAside, Transfer
 from swarm_agent.pki.files import write_private
 
 from .errors import VolumeError
@@ -51,7 +52,7 @@ class VolumeStore:
 
     def __init__(self, data_root: Path) -> None:
         self._volumes = data_root / "volumes"
-        self._is_apart = _is_other_mount(self._volumes, data_root)
+        self._is_apart = is_other_mount(self._volumes, data_root)
         self.home = self._volumes / f".{HOME}" if self._is_apart else data_root / HOME
 
     def create_home(self) -> Path:
@@ -98,7 +99,7 @@ class VolumeStore:
         return self._volumes / name / "_data"
 
     def tag(self, name: str) -> Tag | None:
-        return _read(self.data(name).with_name("swarm-tag.json"), Tag)
+        return read_file(self.data(name).with_name("swarm-tag.json"), Tag)
 
     def write_tag(self, name: str, tag: Tag) -> None:
         write_private(self.data(name).with_name("swarm-tag.json"), msgspec.json.encode(tag))
@@ -112,7 +113,7 @@ class VolumeStore:
     # --- markers -----------------------------------------------------------------------------------------------------
 
     def marker(self, name: str) -> Marker | None:
-        return _read(self.folder("markers", name) / "marker.json", Marker)
+        return read_file(self.folder("markers", name) / "marker.json", Marker)
 
     def write_marker(self, name: str, marker: Marker) -> None:
         write_private(self.create("markers", name) / "marker.json", msgspec.json.encode(marker))
@@ -139,12 +140,28 @@ class VolumeStore:
             raise
         return folder / "data"
 
+    def create_staging(self, order: Transfer) -> Path:
+        folder = self.create("moves", order.copy_id)
+        if not (folder / "copy.json").exists():
+            copy = SetAside(order.copy_id, order.name, order.id, order.generation, move_id=order.move_id)
+            write_private(folder / "copy.json", msgspec.json.encode(copy))
+        return folder
+
+    def keep_staging(self, entry: str) -> None:
+        """Set aside what a move has left. Its source may have lost the data, so only the leader may delete it."""
+        folder = self.folder("moves", entry)
+        if (folder / "copy.json").exists() and (folder / "data").is_dir() and not is_empty(folder / "data"):
+            (self.home / "set-aside").mkdir(mode=0o700, exist_ok=True)
+            rename(folder, self.folder("set-aside", secrets.token_hex(6)))
+        else:
+            self.throw_away(folder)
+
     def copies(self) -> list[SetAside]:
         found = []
         for entry in self.entries("set-aside"):
             folder = self.folder("set-aside", entry)
             if (folder / "data").is_dir():
-                copy = _read(folder / "copy.json", SetAside) or SetAside(id=entry, name="")
+                copy = read_file(folder / "copy.json", SetAside) or SetAside(id=entry, name="")
                 found.append(msgspec.structs.replace(copy, id=entry, path=str(folder / "data")))
         return found
 
@@ -169,7 +186,7 @@ def is_empty(folder: Path) -> bool:
         return next(entries, None) is None
 
 
-def _is_other_mount(one: Path, other: Path) -> bool:
+def is_other_mount(one: Path, other: Path) -> bool:
     """Whether a rename between two folders fails. Linux checks the mounts before it looks for the file."""
     absent = f".absent-{secrets.token_hex(8)}"
     try:
@@ -179,7 +196,7 @@ def _is_other_mount(one: Path, other: Path) -> bool:
     return False
 
 
-def _read(path: Path, kind: type[T]) -> T | None:
+def read_file(path: Path, kind: type[T]) -> T | None:
     """A file that is damaged counts as missing, which lets no task start."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=kind)

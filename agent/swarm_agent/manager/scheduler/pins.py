@@ -19,7 +19,7 @@ from swarm_agent.store.view import Change, Reader
 
 from .node_set import NodeSet
 
-_OTHER_DATA = (DataOrigin.COPY, DataOrigin.RESTORE, DataOrigin.EMPTY)
+_OTHER_DATA = (DataOrigin.COPY, DataOrigin.RESTORE, DataOrigin.EMPTY, DataOrigin.FORMER)
 
 
 class Ledger(Protocol):
@@ -134,7 +134,7 @@ def pin_of(ledger: Ledger, task: Task) -> Pin | None:
     # A replacement may pull its image meanwhile. The orchestrator looks for rivals before it starts the task.
     if task.desired_state is not TaskState.READY:
         waits.append(rival_of(ledger, task))
-    claims = [VolumeClaim(volume.name, volume.id, volume.generation) for volume in volumes]
+    claims = [VolumeClaim(volume.name, volume.id, volume.generation, volume.stamp) for volume in volumes]
     return Pin(first.node_id, claims, next(filter(None, waits), ""), where)
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import node_is_lost, occupies_node
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.volumes import DataOrigin, Found, Volume, VolumeState
+from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from .records import found_anywhere, hostname, measured, report_of, with_new_data
@@ -25,7 +26,7 @@ def silent_nodes(view: Reader, volume: Volume, current: Container[str]) -> list[
     return [id_ for id_ in asked if id_ not in current or volume.survey not in report_of(view, id_).surveyed]
 
 
-def decide(view: Reader, volume: Volume) -> Volume | None:
+def decide(view: Tx, volume: Volume) -> Volume | None:
     """The record after a complete survey; None if no host has or had such a volume."""
     found = found_anywhere(view, volume.name)
     holders = _holders(view, volume.name, found)

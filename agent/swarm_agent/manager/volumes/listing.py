@@ -48,6 +48,7 @@ def describe(view: Reader, volume: Volume, services: Sequence[Service] | None = 
         last_move=_move(view, volume, volume.last_move) if volume.last_move is not None else None,
         copies=sorted(_copies(view, volume), key=lambda copy: (copy.hostname, copy.id)),
         created_at=volume.created_at,
+        failed_arrival=volume.failed_arrival,
     )
 
 
@@ -66,7 +67,7 @@ def _condition(view: Reader, volume: Volume) -> tuple[str, str]:
         return "moving", ""
     if volume.state is VolumeState.READY and not holds(found, volume, MarkerState.OPEN, MarkerState.SEALED):
         return "missing", volume.hold or (
-            f"the data of volume {name} has vanished from {volume.hostname}, as after a prune; "
+            f"the data of volume {name} has vanished from {volume.hostname}, as after a prune or a failed mount; "
             "restore it with swarmctl volume restore, or choose other data with swarmctl volume adopt"
         )
     if volume.hold or error:
@@ -92,6 +93,7 @@ def _move(view: Reader, volume: Volume, move: VolumeMove) -> MoveInfo:
         started_at=move.started_at,
         ended_at=move.ended_at,
         error=move.error,
+        expected_stop=move.stop_ms / 1000,
     )
 
 
@@ -103,4 +105,6 @@ def _copies(view: Reader, volume: Volume) -> Iterator[CopyInfo]:
         for copy in (copy for copy in host.report.set_aside if copy.name == volume.name):
             olds = (old for old in volume.old_copies if old.node_id == host.id and is_old_copy(volume, old, copy))
             keep_until = next((old.keep_until for old in olds), "")
-            yield CopyInfo(host.id, name, copy.id, copy.path, copy.size, copy.changed_at, keep_until)
+            yield CopyInfo(
+                host.id, name, copy.id, copy.path, copy.size, copy.changed_at, keep_until, bool(copy.move_id)
+            )

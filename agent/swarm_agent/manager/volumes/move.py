@@ -22,6 +22,9 @@ from .records import holds
 SEAL_WITHIN = 120 * SECOND
 """How long the source may take to seal a volume, beyond the time that its tasks have to stop."""
 
+FINISH_WITHIN, FINISH_FACTOR = 600 * SECOND, 4
+"""How long the last copy may take: this time, and a multiple of what the move took before it."""
+
 _ORDER = (None, *MovePhase)
 
 
@@ -82,6 +85,10 @@ def next_step(facts: MoveFacts) -> EnterPhase | CommitMove | AbortMove | None:
         return CommitMove() if move.phase is MovePhase.FINISH else EnterPhase(_following(move.phase))
     if move.phase is MovePhase.STOP and facts.now > parse_rfc3339(move.phase_at) + facts.grace + SEAL_WITHIN:
         return AbortMove(f"the containers on {facts.source.name} did not stop in time")
+    began = parse_rfc3339(move.phase_at)
+    limit = FINISH_WITHIN + FINISH_FACTOR * (began - parse_rfc3339(move.started_at))
+    if move.phase is MovePhase.FINISH and facts.now > began + limit:
+        return AbortMove(f"the last copy to {facts.target.name} did not end within {limit // SECOND // 60} minutes")
     return None
 
 

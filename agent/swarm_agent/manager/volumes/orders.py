@@ -31,7 +31,7 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.store.view import Change, Reader
 
-from .records import LEAVING, active_tasks, by_name, hostname, report_of
+from .records import LEAVING, active_tasks, by_name, has_whole_data, hostname, report_of
 
 _SURVEYED = (VolumeState.SEARCHING, VolumeState.AMBIGUOUS)
 
@@ -44,11 +44,7 @@ def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
     moves = [(it, it.move) for it in mine if it.move is not None]
     report = report_of(view, node.id)
     return VolumeOrders(
-        own=[
-            Own(it.name, it.id, it.generation, it.origin, it.copy_id, it.reopen, it.labels)
-            for it in mine
-            if it.node_id == node.id
-        ],
+        own=[_own(it) for it in mine if it.node_id == node.id],
         send=[_transfer(view, it, move, move.target) for it, move in moves if move.source == node.id],
         receive=[
             replace(_transfer(view, it, move, move.source), images=_images(view, it))
@@ -57,8 +53,27 @@ def orders_for(view: Reader, node: Node) -> VolumeOrders | None:
         ],
         dispose=list(_disposals(view, node.id, report)),
         discard=[copy.id for copy in report.set_aside if _is_due(view, node.id, copy)],
-        surveys=[Survey(it.survey, it.name) for state in _SURVEYED for it in view.find(Volume, state=state)],
+        surveys=[
+            *(Survey(it.survey, it.name) for state in _SURVEYED for it in view.find(Volume, state=state)),
+            *(Survey(copy.id, it.name) for it in mine if it.node_id == node.id for copy in _left_by_moves(view, it)),
+        ],
     )
+
+
+def _own(it: Volume) -> Own:
+    former = it.fallback.generation if it.fallback is not None else 0
+    return Own(it.name, it.id, it.generation, it.origin, it.copy_id, it.reopen, it.labels, it.stamp, former)
+
+
+def _left_by_moves(view: Reader, volume: Volume) -> Iterator[SetAside]:
+    for host in view.find(HostVolumes, volume=volume.name):
+        yield from (copy for copy in host.report.set_aside if _is_superseded(volume, copy))
+
+
+def _is_superseded(volume: Volume, copy: SetAside) -> bool:
+    """Whether a failed move left the copy, and the volume's data has not been replaced since."""
+    oldest = volume.descends_from or volume.generation
+    return bool(copy.move_id) and copy.volume_id == volume.id and oldest <= copy.generation <= volume.generation
 
 
 def copy_id_of(volume: Volume, move: VolumeMove) -> str:
@@ -115,7 +130,7 @@ def _disposals(view: Reader, node_id: str, report: VolumeReport) -> Iterator[Dis
 
 
 def is_old_copy(volume: Volume, old: OldCopy, copy: SetAside) -> bool:
-    return (copy.volume_id, copy.generation) == (volume.id, old.generation)
+    return (copy.volume_id, copy.generation) == (volume.id, old.generation) and not copy.move_id
 
 
 def _is_due(view: Reader, node_id: str, copy: SetAside) -> bool:
@@ -123,6 +138,11 @@ def _is_due(view: Reader, node_id: str, copy: SetAside) -> bool:
     volume = by_name(view, copy.name)
     if volume is None or volume.copy_id == copy.id:
         return False
+    if copy.move_id:
+        # The owner's report may be older than the failure. Its answer to a survey for this copy is not.
+        is_confirmed = copy.id in report_of(view, volume.node_id).surveyed and has_whole_data(view, volume)
+        is_removed = volume.state is VolumeState.REMOVING and copy.volume_id == volume.id
+        return is_removed or (_is_superseded(volume, copy) and is_confirmed)
     olds = (old for old in volume.old_copies if old.node_id == node_id and is_old_copy(volume, old, copy))
     return any(old.expired or volume.state is VolumeState.REMOVING for old in olds)
 
@@ -136,7 +156,8 @@ def _matters(change: Change) -> bool:
 
 def _inventory(host: HostVolumes | None) -> tuple[object, ...]:
     report = host.report if host is not None else VolumeReport()
-    return *(it.marker for it in report.volumes if it.marker is not None), *(it.id for it in report.set_aside)
+    marked = [(it.marker, it.exists, it.doubt) for it in report.volumes if it.marker is not None]
+    return marked, [it.id for it in report.set_aside], report.surveyed
 
 
 FEED = Feed(kinds=(Volume, HostVolumes, FeatureLevel), compute=orders_for, matters=_matters)

@@ -31,7 +31,7 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.store.tx import Tx
 
-from . import adoption, commands, records
+from . import adoption, arrival, commands, records
 from .move import AbortMove, CommitMove, EnterPhase, MoveFacts, Side, next_step
 from .orders import copy_id_of, is_old_copy
 from .records import found_anywhere, found_on, holds, hostname, marker_of, report_of, with_new_data
@@ -111,7 +111,7 @@ class VolumePlan:
         elif volume.move is not None:
             self._move(volume.move)
         else:
-            self._drain(self._follow_owner(volume))
+            self._drain(self._await_arrival(self._follow_owner(volume)))
 
     # --- volumes without an owner ------------------------------------------------------------------------------------
 
@@ -168,9 +168,10 @@ class VolumePlan:
         found = found_on(tx, volume.node_id, volume.name)
         marker = marker_of(found, volume)
         if marker is not None and marker.generation > volume.generation and marker.state is MarkerState.OPEN:
-            volume = self._change(volume, generation=marker.generation)  # the store was restored from a backup
-        if volume.node_id in self._current and holds(found, volume, MarkerState.OPEN):
-            volume = self._change(volume, state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+            volume = self._change(volume, generation=marker.generation, stamp=0)  # the store was restored from a backup
+        if found is not None and volume.node_id in self._current and holds(found, volume, MarkerState.OPEN):
+            arrived = {"origin": DataOrigin.NONE, "copy_id": "", "arriving_since": "", "fallback": None}
+            volume = self._change(volume, state=VolumeState.READY, stamp=max(volume.stamp, found.stamp), **arrived)
         self.waits |= bool(volume.old_copies)
         return self._change(
             volume,
@@ -178,6 +179,16 @@ class VolumePlan:
             hold=self._hold(volume),
             old_copies=self._old_copies(volume),
         )
+
+    def _await_arrival(self, volume: Volume) -> Volume:
+        if volume.state is not VolumeState.ARRIVING:
+            return volume
+        self.waits = True
+        grace = _grace(tasks_of(self._tx, self._usage, [volume.name]))
+        after = arrival.after_deadline(self._tx, volume, self._current, grace, self._now)
+        if after.failed_arrival is not None and after.failed_arrival != volume.failed_arrival:
+            self.events.append(f"volume {volume.name}: {after.failed_arrival.reason}")
+        return self._tx.update(after) if after != volume else volume
 
     def _hold(self, volume: Volume) -> str:
         """What keeps tasks from a volume that has an owner: newer data elsewhere, or an owner's failure."""
@@ -195,13 +206,17 @@ class VolumePlan:
         own = found_on(tx, volume.node_id, name)
         if volume.state is VolumeState.ARRIVING and own is not None and own.error and not is_lost:
             return f"{volume.hostname} cannot prepare volume {name}: {own.error}"
+        if own is not None and own.doubt and holds(own, volume, MarkerState.OPEN) and not is_lost:
+            return (
+                f"on {volume.hostname}, {own.doubt}; bring the right disk back, restore a backup, or accept this data "
+                f"with: swarmctl volume adopt {name} {volume.hostname} --force"
+            )
         return ""
 
     def _old_copies(self, volume: Volume) -> list[OldCopy]:
         """The old copies that still exist. They expire only while the owner has the current data."""
         tx = self._tx
-        is_safe = volume.node_id in self._current and not volume.hold
-        is_safe = is_safe and holds(found_on(tx, volume.node_id, volume.name), volume, MarkerState.OPEN)
+        is_safe = volume.node_id in self._current and records.has_whole_data(tx, volume)
         return [
             replace(old, expired=is_safe and self._now >= parse_rfc3339(old.keep_until))
             for old in volume.old_copies
@@ -273,9 +288,11 @@ class VolumePlan:
         subject = f"volume {', '.join(it.name for it in volumes)}: move from {source.name} to {target.name}"
         match next_step(MoveFacts(move, volumes, source, target, len(running), _grace(running), self._now)):
             case EnterPhase(phase):
+                stop = max(target.progress(volume, move).stop_ms for volume in volumes)
                 for volume in volumes:
                     size = source.progress(volume, move).size or (volume.move or move).size
-                    tx.update(replace(volume, move=replace(move, phase=phase, phase_at=tx.now, size=size)))
+                    entered = replace(move, phase=phase, phase_at=tx.now, size=size, stop_ms=move.stop_ms or stop)
+                    tx.update(replace(volume, move=entered))
                 self.events.append(f"{subject}: phase {phase}")
             case CommitMove():
                 for volume in volumes:
@@ -293,6 +310,7 @@ class VolumePlan:
         tx = self._tx
         old = OldCopy(move.source, volume.generation, rfc3339(min(self._now + self._keep_old(), _LATEST)))
         moved = with_new_data(tx, volume, move.target, DataOrigin.COPY, copy_id_of(volume, move))
+        moved = replace(moved, descends_from=volume.descends_from or volume.generation)
         return replace(moved, last_move=replace(move, ended_at=tx.now), old_copies=[*volume.old_copies, old])
 
     def _keep_old(self) -> int:

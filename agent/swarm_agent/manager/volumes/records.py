@@ -18,6 +18,7 @@ from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volumes import (
     NAME,
     DataOrigin,
+    Fallback,
     Found,
     HostVolumes,
     Marker,
@@ -130,15 +131,15 @@ def active_tasks(view: Reader, names: Iterable[str]) -> list[Task]:
 # --- generations -----------------------------------------------------------------------------------------------------
 
 
-def with_new_data(view: Reader, volume: Volume, node_id: str, origin: DataOrigin, copy_id: str = "") -> Volume:
+def with_new_data(tx: Tx, volume: Volume, node_id: str, origin: DataOrigin, copy_id: str = "") -> Volume:
     """The record with its next generation. That is above those of all markers, which a restored store may not know."""
-    seen = [it.marker.generation for it in found_anywhere(view, volume.name).values() if it.marker is not None]
+    seen = [it.marker.generation for it in found_anywhere(tx, volume.name).values() if it.marker is not None]
     generation = max([volume.generation, *seen]) + 1
     return replace(
         volume,
         state=VolumeState.ARRIVING,
         node_id=node_id,
-        hostname=hostname(view, node_id),
+        hostname=hostname(tx, node_id),
         generation=generation,
         emptied=generation if origin is DataOrigin.EMPTY else volume.emptied,
         origin=origin,
@@ -148,7 +149,28 @@ def with_new_data(view: Reader, volume: Volume, node_id: str, origin: DataOrigin
         reopen="",
         hold="",
         stranded="",
+        stamp=0,
+        descends_from=0,
+        arriving_since=tx.now,
+        fallback=_fallback(tx, volume),
     )
+
+
+def _fallback(view: Reader, volume: Volume) -> Fallback | None:
+    """The volume's present data, if tasks may use it."""
+    if volume.state is VolumeState.ARRIVING:
+        return volume.fallback
+    found = found_on(view, volume.node_id, volume.name)
+    if volume.hold or not holds(found, volume, MarkerState.OPEN, MarkerState.SEALED):
+        return None
+    return Fallback(volume.node_id, volume.generation, volume.emptied, volume.descends_from, volume.old_copies)
+
+
+def has_whole_data(view: Reader, volume: Volume) -> bool:
+    """Whether the owner has last reported the volume's data as usable."""
+    found = found_on(view, volume.node_id, volume.name)
+    is_whole = found is not None and not found.doubt and found.stamp >= volume.stamp
+    return is_whole and not volume.hold and holds(found, volume, MarkerState.OPEN)
 
 
 def replace_data(

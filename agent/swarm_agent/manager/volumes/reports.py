@@ -52,7 +52,13 @@ def _has_valid_marker(found: Found) -> bool:
 def _found(it: Found) -> Found:
     containers = [name[:MAX_ID] for name in it.containers[:3]]
     return replace(
-        it, size=_number(it.size), changed_at=it.changed_at[:MAX_TIME], containers=containers, error=it.error[:MAX_TEXT]
+        it,
+        size=_number(it.size),
+        changed_at=it.changed_at[:MAX_TIME],
+        containers=containers,
+        error=it.error[:MAX_TEXT],
+        stamp=max(0, _number(it.stamp)),
+        doubt=it.doubt[:MAX_TEXT],
     )
 
 
@@ -65,9 +71,11 @@ def _set_aside(it: SetAside) -> SetAside:
         path=it.path[:MAX_TEXT],
         size=_number(it.size),
         changed_at=it.changed_at[:MAX_TIME],
+        move_id=it.move_id[:MAX_ID],
     )
 
 
 def _progress(it: MoveProgress) -> MoveProgress:
     size, copied = max(0, _number(it.size)), max(0, _number(it.copied))
+    it = replace(it, stop_ms=max(0, _number(it.stop_ms)))
     return replace(it, move_id=it.move_id[:MAX_ID], size=size, copied=copied, error=it.error[:MAX_TEXT])

@@ -1,0 +1,98 @@
+"""Keeps `docker volume prune` from managed volumes that no task uses.
+
+The engine spares a volume while a container refers to it, but `docker system prune` removes stopped containers first.
+So one container runs and mounts these volumes, read-only. It has no network and an empty image, and runs the host's own
+`sleep`. A new holder starts before the old one goes, so that a volume is held without a gap.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import secrets
+import shutil
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import Any
+
+from swarm_agent.engine import EngineHttp, EngineRefusal, refusal
+
+from .engine_volumes import HOLDER_LABEL, VolumeUser
+
+IMAGE = "swarm-volumes-holder"
+EMPTY_TAR = bytes(1024)
+PROGRAMS = ("/usr", "/bin", "/lib", "/lib64")
+"""The host's folders with `sleep` and its libraries."""
+
+
+class Holder:
+    """The methods raise EngineError."""
+
+    def __init__(self, engine: EngineHttp) -> None:
+        self._engine = engine
+        self._changing = asyncio.Lock()
+
+    async def change(self, choose: Callable[[set[str]], Collection[str]]) -> None:
+        """Hold the volumes that `choose` returns, given those that are held now."""
+        async with self._changing:
+            query = {"all": "1", "filters": json.dumps({"label": [HOLDER_LABEL]})}
+            present = await self._engine.get(list[VolumeUser], "/containers/json", query)
+            names = set(choose({name for it in present for name in it.volumes}))
+            fitting = next((it for it in present if it.runs and it.volumes == names), None)
+            if names and fitting is None:
+                await self._start(names)
+            for container in present:
+                if container is not fitting:
+                    await self._remove(container.id)
+            if present and not names:
+                with contextlib.suppress(EngineRefusal):
+                    await self._engine.ask("DELETE", f"/images/{IMAGE}")
+
+    async def _start(self, names: set[str]) -> None:
+        name = f"{IMAGE}-{secrets.token_hex(4)}"
+        try:
+            await self._engine.ask("GET", f"/images/{IMAGE}/json")
+        except EngineRefusal:
+            await self._import_image()
+        await self._engine.ask("POST", "/containers/create", {"name": name}, _container(names))
+        try:
+            await self._engine.ask("POST", f"/containers/{name}/start")
+        except EngineRefusal:
+            await self._remove(name)
+            raise
+
+    async def _import_image(self) -> None:
+        async with self._engine.open("POST", "/images/create", {"fromSrc": "-", "repo": IMAGE}, EMPTY_TAR) as reply:
+            answer = await reply.read()
+        if reply.status >= 400:
+            raise refusal(reply.status, answer)
+
+    async def _remove(self, container: str) -> None:
+        try:
+            await self._engine.ask("DELETE", f"/containers/{container}", {"force": "1"})
+        except EngineRefusal as error:
+            if error.status != 404:
+                raise
+
+
+def _container(names: set[str]) -> dict[str, Any]:
+    programs = [{"Type": "bind", "Source": path, "Target": path} for path in PROGRAMS if Path(path).is_dir()]
+    volumes = [
+        {"Type": "volume", "Source": name, "Target": f"/held/{name}", "VolumeOptions": {"NoCopy": True}}
+        for name in sorted(names)
+    ]
+    return {
+        "Image": IMAGE,
+        "Cmd": [shutil.which("sleep", path="/usr/bin:/bin") or "sleep", "infinity"],
+        "User": "65534:65534",
+        "Labels": {HOLDER_LABEL: "true"},
+        "StopSignal": "SIGKILL",
+        "HostConfig": {
+            "Mounts": [{**mount, "ReadOnly": True} for mount in programs + volumes],
+            "NetworkMode": "none",
+            "CapDrop": ["ALL"],
+            "SecurityOpt": ["no-new-privileges", "label=disable"],  # SELinux would deny it the host's programs
+            "LogConfig": {"Type": "none"},
+        },
+    }

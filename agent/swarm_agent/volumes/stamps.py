@@ -1,0 +1,84 @@
+"""Tells whether a volume's folder is the one that the cluster knew, and as new as it knew it. Blocking.
+
+The owner raises a count every few minutes and with each backup. It writes the count to an extended attribute of the
+data's folder, which containers cannot see, and to a note beside the marker. The leader remembers the highest count.
+So a folder that lies below a missing mount, or on a disk that went back to a snapshot, has another or a lower stamp.
+"""
+
+from __future__ import annotations
+
+import os
+
+import msgspec
+
+from swarm_agent.model.volumes import Marker
+from swarm_agent.pki.files import write_private
+
+from .store import VolumeStore, is_other_mount, read_file, sync_folder
+
+ATTRIBUTE = "trusted.swarm.stamp"
+NOTE = "stamp.json"
+
+
+class Stamp(msgspec.Struct, frozen=True):
+    id: str
+    generation: int
+    count: int
+    is_mount: bool = False  # the folder is a mount point
+    is_on_folder: bool = True  # False on a file system without extended attributes
+
+
+class Stamps(msgspec.Struct, frozen=True):
+    """What the note and the folder say about the marker's generation, and whether the folder is a mount point."""
+
+    noted: Stamp | None = None
+    on_folder: Stamp | None = None
+    is_mount: bool = False
+
+    @property
+    def count(self) -> int:
+        return max((it.count for it in (self.noted, self.on_folder) if it is not None), default=0)
+
+    @property
+    def is_noted(self) -> bool:
+        return self.noted is not None and self.noted.is_mount == self.is_mount
+
+    def doubt(self, name: str, expected: int) -> str:
+        """Why the folder may not hold the volume's latest data; "" if it does. `expected`: the leader's count."""
+        noted, count = self.noted, self.count
+        if noted is not None and noted.is_mount and not self.is_mount:
+            return f"the folder of volume {name} was a disk of its own, which is not mounted now"
+        if noted is not None and noted.is_on_folder:
+            if self.on_folder is None:
+                return f"the folder of volume {name} is another one than before, as after a change of mounts"
+            count, expected = self.on_folder.count, max(expected, noted.count)
+        if count < expected:
+            return f"the data of volume {name} is older than the cluster knew it, as after a return to a disk snapshot"
+        return ""
+
+
+def read(store: VolumeStore, name: str, marker: Marker) -> Stamps:
+    data = store.data(name)
+    try:
+        on_folder = msgspec.json.decode(os.getxattr(data, ATTRIBUTE), type=Stamp)
+    except (OSError, msgspec.DecodeError):
+        on_folder = None
+    noted, on_folder = (
+        it if it is not None and (it.id, it.generation) == (marker.id, marker.generation) else None
+        for it in (read_file(store.folder("markers", name) / NOTE, Stamp), on_folder)
+    )
+    return Stamps(noted, on_folder, is_other_mount(data, data.parent))
+
+
+def advance(store: VolumeStore, name: str, marker: Marker) -> None:
+    """Raise the count. The folder gets it first, so that a crash never makes the folder look older."""
+    data, before = store.data(name), read(store, name, marker)
+    stamp = Stamp(marker.id, marker.generation, before.count + 1, before.is_mount)
+    try:
+        os.setxattr(data, ATTRIBUTE, msgspec.json.encode(stamp))
+        sync_folder(data)
+    except OSError:
+        if before.on_folder is not None:
+            raise
+        stamp = msgspec.structs.replace(stamp, is_on_folder=False)
+    write_private(store.folder("markers", name) / NOTE, msgspec.json.encode(stamp))

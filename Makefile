@@ -243,7 +243,7 @@ bench-router: $(VENV)/.made ## five minutes: the router beside Traefik on the sa
 bench-images: $(VENV)/.made ## half an hour: a new image on 2, 5 and 10 hosts, beside a registry and a plain copy
 	$(BIN)/python -m tests.bench.images
 
-bench-volumes: $(VENV)/.made ## five minutes: the move of a volume of 1 GB beside a bare rsync
+bench-volumes: $(VENV)/.made ## a quarter of an hour and 35 GB of disk: the stop in the move of a volume, beside a bare rsync
 	$(BIN)/python -m tests.bench.volumes
 
 bench-gossip: $(VENV)/.made ## the gossip on real sockets beside Debian's serf, the driver alone, the simulation by size

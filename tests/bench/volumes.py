@@ -1,9 +1,9 @@
-"""The cost of a volume's move: `python -m tests.bench.volumes [--megabytes 1000] [--files 50000]`. Needs root.
+"""The cost of a volume's move: `python -m tests.bench.volumes [--megabytes 1000 10000] [--scale 50]`. Needs root.
 
-Two hosts' volume code runs in this process, with two engines, TLS and rsync on loopback. After the first copy, 1 % of
-the data changes. "Move" is the hosts' part of the downtime: seal, final pass, sync to disk and installation. "Bare" is
-a local `rsync --checksum` of the same change with the same options, and the same sync. The leader's writes and the
-task's restart are in neither.
+Two hosts' volume code runs in this process, with two engines, TLS and rsync on loopback. After the first pass, 100 MB
+of files change. "Stop" is the hosts' part of the downtime: seal, final pass, sync to disk and installation. "Bare" is
+a local `rsync --checksum` of the same change, and the same sync. The leader's writes and the task's restart are in
+neither. In the last row, PostgreSQL runs under pgbench during the first pass, and is shut down before the stop.
 
 The cost for a running task is measured on the moved volume of many files: synced writes in it, with and without the
 hosts' volume code in turn, and the processor time of that code and its programs at rest.
@@ -11,23 +11,29 @@ hosts' volume code in turn, and the processor time of that code and its programs
 
 import argparse
 import asyncio
+import contextlib
 import os
 import random
 import resource
 import shutil
 import statistics
 import subprocess
+import tempfile
 import time
+from functools import partial
+from pathlib import Path
 
 from msgspec.structs import replace
 
 from swarm_agent.model.volumes import DataOrigin, MovePhase
+from swarm_agent.volumes import programs
 from swarm_agent.volumes.rsync import OPTIONS
-from swarm_agent.volumes.store import HOME
 from tests.support.private_engine import PrivateEngine
 from tests.support.volume_hosts import VolumeHost, install_rsync
 
 PAGE = 8192
+CHANGED, FILE = 100 * 10**6, 10**6  # bytes
+MANY = 50_000  # files in the last volume of the first size
 ROUNDS, ROUND, REST = 5, 5, 60  # the last two in seconds
 
 
@@ -41,15 +47,40 @@ def write(folder, size, files):
 
 
 def change(folder, size, files):
-    """Rewrite 1 % of the files, or of the pages of the only one."""
-    rng = random.Random(1)
-    if files > 1:
-        for number in rng.sample(range(files), files // 100):
-            (folder / str(number // 1000) / str(number)).write_bytes(os.urandom(size // files))
-        return
-    with (folder / "0/0").open("r+b") as file:
-        for page in rng.sample(range(size // PAGE), size // PAGE // 100):
-            os.pwrite(file.fileno(), os.urandom(PAGE), page * PAGE)
+    for number in random.Random(1).sample(range(files), CHANGED * files // size):
+        (folder / str(number // 1000) / str(number)).write_bytes(os.urandom(size // files))
+
+
+@contextlib.contextmanager
+def under_pgbench(data, scale):
+    """Yield a function that ends the load and the server. The server cannot enter the engine's folders by itself."""
+    if not (found := sorted(Path("/usr/lib/postgresql").glob("*/bin/pgbench"))):
+        subprocess.run("apt-get update -qq && apt-get install -y -qq postgresql", shell=True, check=True)
+        found = sorted(Path("/usr/lib/postgresql").glob("*/bin/pgbench"))
+    with tempfile.TemporaryDirectory() as top:
+        place, env = Path(top) / "data", {"PGDATA": f"{top}/data", "PGHOST": top, "PGDATABASE": "postgres"}
+        options = {"user": "nobody", "env": env, "cwd": top, "stdout": subprocess.DEVNULL}
+
+        def run(program, *arguments):
+            subprocess.run([found[-1].with_name(program), *arguments], check=True, **options)
+
+        def stop():
+            load.terminate()
+            load.wait()
+            run("pg_ctl", "stop", "--mode=fast")
+
+        place.mkdir()
+        for folder in (top, data):
+            shutil.chown(folder, "nobody")
+        subprocess.run(["mount", "--bind", data, place], check=True)
+        try:
+            run("initdb", "--auth=trust")
+            run("pg_ctl", "start", "-l", f"{top}/log", "-o", f"-c listen_addresses= -k {top}")
+            run("pgbench", "--initialize", "--quiet", f"--scale={scale}")
+            load = subprocess.Popen([found[-1], "--client=4", "--time=1800"], **options)
+            yield stop
+        finally:
+            subprocess.run(["umount", "--lazy", place], check=True)
 
 
 def read(*folders):
@@ -60,7 +91,10 @@ def read(*folders):
 
 def bare(data, mirror, *more):
     began = time.monotonic()
-    subprocess.run(["rsync", *OPTIONS, "--no-whole-file", *more, f"{data}/", mirror], check=True)
+    subprocess.run(
+        ["rsync", *OPTIONS, "--hard-links", "--delete", "--inplace", "--no-whole-file", *more, f"{data}/", mirror],
+        check=True,
+    )
     subprocess.run(["sync", "--file-system", mirror], check=True)
     return time.monotonic() - began
 
@@ -93,40 +127,48 @@ async def running_cost(host, own):
     print(f"at rest: {(sum(os.times()[:4]) - before) / REST:.2%} of a core")
 
 
-async def measure(source, target, size, files):
-    own = await source.create(f"files-{files}")
+@contextlib.contextmanager
+def with_files(data, size, files):
+    write(data, size, files)
+    yield partial(change, data, size, files)
+
+
+async def measure(source, target, title, filled):
+    """`filled(data)` fills the volume, and yields what happens between the first pass and the stop."""
+    own = await source.create(title.replace(" ", "-"))
     data, mirror = source.data(own.name), target.engine.folder / "mirror"
 
     async def phase(which, host):
         source.order(own=[own], send=[target.transfer(own, which, size)])
         target.order(receive=[source.transfer(own, which, size)])
-        await host.reaches(which)
+        return await host.reaches(which)
 
-    await asyncio.to_thread(write, data, size, files)
-    await asyncio.to_thread(bare, data, mirror)
-    began = time.monotonic()
-    await phase(MovePhase.COPY, target)
-    first = time.monotonic() - began
-    change(data, size, files)
-    await asyncio.to_thread(read, data, mirror)
-    peer = await asyncio.to_thread(bare, data, mirror, "--checksum")
-    await asyncio.to_thread(read, data, target.root / HOME)
+    with contextlib.ExitStack() as stack:
+        between = await asyncio.to_thread(stack.enter_context, filled(data))
+        size = (await programs.measure(data)).size
+        await asyncio.to_thread(subprocess.run, ["cp", "-a", data, mirror])
+        began = time.monotonic()
+        expected = (await phase(MovePhase.COPY, target)).stop_ms / 1000
+        first = time.monotonic() - began
+        await asyncio.to_thread(between)
+    await asyncio.to_thread(os.sync)
     began = time.monotonic()
     await phase(MovePhase.STOP, source)
     await phase(MovePhase.FINISH, target)
     await target.owns(replace(own, generation=2, origin=DataOrigin.COPY, copy_id=f"m1-{own.name}"))
-    move = time.monotonic() - began
+    stop = time.monotonic() - began
+    await asyncio.to_thread(read, data, mirror)
+    peer = await asyncio.to_thread(bare, data, mirror, "--checksum")
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
-    print(f"| {size // 10**6} | {files} | {first:.1f} | {move:.1f} | {peer:.1f} | {move / peer:.2f} | {memory:.0f} |")
-    if files > 1:
-        source.order()
-        await running_cost(target, replace(own, generation=2))
+    figures = f"{first:.1f} | {expected:.1f} | {stop:.2f} | {peer:.1f} | {stop / peer:.3f} | {memory:.0f}"
+    print(f"| {title} | {size // 10**6} | {figures} |", flush=True)
     shutil.rmtree(mirror)
-    for host in (source, target):
-        host.engine.docker("volume", "rm", own.name)
+    source.order()
+    await source.lose(own.name)
+    return replace(own, generation=2)
 
 
-async def main(size, files):
+async def main(sizes, scale):
     install_rsync()
     engines = [PrivateEngine(), PrivateEngine()]
     try:
@@ -136,9 +178,12 @@ async def main(size, files):
         target = VolumeHost("target", engines[1], "127.0.0.3", patience=3600)
         await source.start()
         await target.start(source.port)
-        print("| MB | Files | First copy, s | Move, s | Bare, s | Ratio | Peak memory, MiB |")
-        for count in (1, files):
-            await measure(source, target, size, count)
+        print("| Content | MB | First pass, s | Expected, s | Stop, s | Bare, s | Ratio | Peak memory, MiB |")
+        cases = [(f"{size // FILE} files", partial(with_files, size=size, files=size // FILE)) for size in sizes]
+        for title, filled in [*cases, ("pgbench", partial(under_pgbench, scale=scale))]:
+            await target.lose((await measure(source, target, title, filled)).name)
+        many = await measure(source, target, f"{MANY} small files", partial(with_files, size=sizes[0], files=MANY))
+        await running_cost(target, many)
         print(f"load {os.getloadavg()[0]:.1f}")
         await source.stop()
         await target.stop()
@@ -149,7 +194,7 @@ async def main(size, files):
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--megabytes", type=int, default=1000)
-    parser.add_argument("--files", type=int, default=50_000)
+    parser.add_argument("--megabytes", type=int, nargs="+", default=[1000, 10000])
+    parser.add_argument("--scale", type=int, default=50, help="of pgbench")
     options = parser.parse_args()
-    asyncio.run(main(options.megabytes * 10**6, options.files))
+    asyncio.run(main([it * 10**6 for it in options.megabytes], options.scale))

@@ -99,6 +99,25 @@ def test_a_drain_goes_on_to_another_host(fault):
     simulate(scenario)
 
 
+def test_managers_that_were_restored_to_the_middle_of_a_move_do_not_go_back_to_the_old_copy():
+    async def scenario(world):
+        source = await world.start("db", "data")
+        target = world.others(source)[0]
+        target.fails = "install"
+        await world.move("data", target)
+        await world.until(lambda: world.info("data").state == "arriving")
+        snapshot, target.fails = world.snapshot(), ""
+        assert await has_one_owner(world, "data") is target
+        target.power_off()
+        await world.restore(snapshot)
+        await world.wait(200)
+        assert not world.running("db")
+        target.mend()
+        await world.until(lambda: (world.info("data").hostname, world.info("data").state) == (target.name, "ready"))
+
+    simulate(scenario)
+
+
 def test_the_simulation_notices_an_operation_without_an_end(monkeypatch):
     monkeypatch.setattr(arrival, "after_deadline", lambda tx, volume, *_: volume)
     with pytest.raises(AssertionError, match="not so within"):

@@ -13,7 +13,7 @@ from typing import Any
 
 import aiohttp
 
-from swarm_agent.engine import Connect, EngineHttp
+from swarm_agent.engine import ANSWER_SECONDS, Connect, EngineHttp
 from swarm_agent.network.plan.names import NETWORK_LABEL
 from swarm_agent.node.cluster_node import ClusterNode
 
@@ -66,9 +66,10 @@ class EngineClient(EngineHttp):
         query: Mapping[str, str] | None = None,
         body: bytes = b"",
         headers: Mapping[str, str] | None = None,
+        timeout: float | None = ANSWER_SECONDS,
     ) -> Response:
         """Send a request and return the engine's response, whatever its status."""
-        async with self.open(method, path, query, body, headers=headers) as reply:
+        async with self.open(method, path, query, body, headers=headers, timeout=timeout) as reply:
             content = await reply.read()
         return Response(
             status=reply.status,

@@ -14,7 +14,7 @@ async def prune(context: LocalContext) -> Response:
     """POST /volumes/prune. Nothing is pruned if the managed volumes cannot be protected."""
     volumes = context.node.volumes
     async with volumes.sheltered() if volumes is not None else contextlib.nullcontext():
-        return await context.forward()
+        return await _forward(context)
 
 
 async def remove(context: LocalContext) -> Response:
@@ -22,4 +22,10 @@ async def remove(context: LocalContext) -> Response:
     volumes, name = context.node.volumes, context.term
     if volumes is not None and await volumes.is_managed(name):
         raise Conflict(f"volume {name} is managed by the cluster; to delete its data, run: swarmctl volume rm {name}")
-    return await context.forward()
+    return await _forward(context)
+
+
+async def _forward(context: LocalContext) -> Response:
+    """Without a time limit, because the engine answers only when the files are gone."""
+    request = context.request
+    return await context.engine.call(request.method, request.versioned(request.path), request.query, timeout=None)

@@ -45,7 +45,9 @@ async def make(
             for source, copy in volumes.values()
         ]
         try:
-            expected = sum([await rounds.approach(carry, is_empty=True) for rounds, carry in mirrors])
+            for rounds, carry in mirrors:
+                await rounds.approach(carry, is_empty=True)
+            expected = sum(rounds.expected for rounds, _ in mirrors)
             step(f"copying the rest while the containers pause, for {duration_text(expected)}")
             async with pause.paused(engine, volumes.keys(), folder, max_pause):
                 instant = times.now()

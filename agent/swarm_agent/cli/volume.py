@@ -144,6 +144,7 @@ def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
         ("Changed", _time(it.changed_at)),
         ("Used by", ", ".join(it.services) or "no service"),
         ("Last move", outcome),
+        ("Last failure", it.failed_arrival.reason if it.failed_arrival is not None else ""),
         ("Last backup", _time(it.last_backup)),
         ("Backup problem", it.backup_problem),
         ("Backup warning", it.backup_warning),
@@ -179,8 +180,8 @@ def _state(volume: VolumeInfo) -> str:
 
 def _progress(move: MoveInfo) -> str:
     amount = f" {size_text(move.copied)} of {size_text(move.size)}" if move.phase == MovePhase.COPY else ""
-    if move.expected_stop and not move.ended_at:
-        amount = f"; the last copy should take {duration_text(move.expected_stop)}"
+    if move.expected_stop:
+        amount += f"; the last copy should take {duration_text(move.expected_stop)}"
     return _PHASES.get(move.phase, move.phase) + amount
 
 

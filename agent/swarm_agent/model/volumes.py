@@ -161,7 +161,7 @@ class MovePhase(enum.StrEnum):
     PREPARE = "prepare"  # the source measures the volume and checks that it can send it
     COPY = "copy"  # the target fetches the images, checks its free space and copies, while the tasks run
     STOP = "stop"  # the tasks stop; the source seals the volume as soon as no container uses it
-    FINISH = "finish"  # the target copies the rest, verifies all of it and syncs its disk
+    FINISH = "finish"  # the target copies the rest exactly and syncs its disk
 
 
 class MoveProgress(Object, frozen=True):
@@ -175,7 +175,7 @@ class MoveProgress(Object, frozen=True):
     size: int = 0  # the volume's, from the source
     copied: int = 0  # bytes so far, from either side
     error: str = ""  # the leader aborts the move
-    stop_ms: int = 0  # how long FINISH should take, from the target after COPY
+    stop_ms: int = 0  # how long FINISH should take, from the target, once it has a first copy
 
 
 class VolumeReport(SessionMessage, frozen=True, tag="volume-report"):
@@ -422,7 +422,7 @@ class MoveInfo(Object, frozen=True):
     started_at: str = ""
     ended_at: str = ""
     error: str = ""
-    expected_stop: float = 0.0  # seconds for the last copy, without the tasks' restart; known from the phase stop on
+    expected_stop: float = 0.0  # seconds for the last copy, without the tasks' restart; known after the first copy
 
 
 class VolumeInfo(Object, frozen=True):

@@ -83,7 +83,6 @@ class Memory:
 
     token: str = ""
     rounds: Rounds | None = None  # on the source
-    expected: float = 0.0  # on the target
 
     def forget(self) -> None:
         if self.rounds is not None:
@@ -116,10 +115,9 @@ async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, aske
     """Answer an allowed request. Raises OSError."""
 
     async def carry(run: rsync.Run) -> Outcome:
-        await tunnel.send(PassVerdict(more=True, unlink=run.unlink))
+        await tunnel.send(PassVerdict(more=True, unlink=run.unlink, expected=rounds.expected))
         return await rsync.send(tunnel, data, run)
 
-    expected = 0.0
     try:
         data = await sendable(ownership, order, final=asked.final)
         if not (asked.final and asked.token and asked.token == memory.token):
@@ -128,7 +126,7 @@ async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, aske
         if asked.final:
             await rounds.finish(carry)
         elif asked.rounds:
-            expected = await rounds.approach(carry, is_empty=asked.is_empty)
+            await rounds.approach(carry, is_empty=asked.is_empty)
             memory.token = secrets.token_hex(8)
         elif error := rsync.failure(await carry(rsync.TREE), final=False):
             raise VolumeError(error)
@@ -136,7 +134,7 @@ async def serve_pass(tunnel: Tunnel, ownership: Ownership, order: Transfer, aske
     except (VolumeError, EngineError) as error:
         await tunnel.send(PassVerdict(str(error), retry=isinstance(error, VolumeBusy | EngineError)))
     else:
-        await tunnel.send(PassVerdict(token=memory.token, expected=expected))
+        await tunnel.send(PassVerdict(token=memory.token, expected=rounds.expected))
 
 
 def _require_plain(data: Path) -> None:
@@ -165,7 +163,7 @@ class Reception:
         self._error = ""
         self._staged = self.order.size if self.final else 0
         self._tunnel: Tunnel | None = None
-        self._deadline = 0.0
+        self._deadline = self._expected = 0.0
 
     @property
     def copied(self) -> int:
@@ -174,7 +172,7 @@ class Reception:
 
     def progress(self) -> MoveProgress:
         order = self.order
-        stop = round(self.memory.expected * 1000) if self._done else 0
+        stop = round(self._expected * 1000)
         return MoveProgress(order.name, order.move_id, self._done, copied=self.copied, error=self._error, stop_ms=stop)
 
     async def run(self) -> None:
@@ -237,14 +235,14 @@ class Reception:
     async def _pass(self, tunnel: Tunnel, staging: Path, lock: int) -> None:
         order, data = self.order, staging / "data"
         await tunnel.send(PassRequest(order.name, order.move_id, self.final, True, is_empty(data), self.memory.token))
-        verdict = await _verdict(tunnel)
+        verdict = await self._verdict(tunnel)
         self._tunnel, error = tunnel, ""
         try:
             while True:
                 if verdict.unlink:
                     await rsync.unlink_shared(data, lock)
                 error = await rsync.receive(tunnel, staging, lock) or error
-                if not (verdict := await _verdict(tunnel)).more:  # it has the errors of both sides
+                if not (verdict := await self._verdict(tunnel)).more:  # it has the errors of both sides
                     break
         except VolumeBusy:
             raise
@@ -256,8 +254,14 @@ class Reception:
                 self._deadline = time.monotonic() + PATIENCE
         if error and self.final:
             raise VolumeError(error)
-        if not self.final:
-            self.memory.token, self.memory.expected = verdict.token, min(max(0.0, verdict.expected), LONGEST_STOP)
+        self.memory.token = verdict.token
+
+    async def _verdict(self, tunnel: Tunnel) -> PassVerdict:
+        """There is no time limit, because the source scans and syncs first. The leader limits the final pass."""
+        verdict = await tunnel.receive(PassVerdict, None)
+        verdict.check()
+        self._expected = min(max(0.0, verdict.expected), LONGEST_STOP)
+        return verdict
 
     async def _check_name(self) -> None:
         """Fail now if the installation would fail after the commit."""
@@ -278,13 +282,6 @@ class Reception:
                 f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
                 f"but only {format_size(free)} are free"
             )
-
-
-async def _verdict(tunnel: Tunnel) -> PassVerdict:
-    """There is no time limit, because the source scans the volume and syncs its disk first. The leader has one."""
-    verdict = await tunnel.receive(PassVerdict, None)
-    verdict.check()
-    return verdict
 
 
 async def _explain_full_disk(staging: Path) -> None:

@@ -11,6 +11,7 @@ That works on the file systems in `TRACKED`. On the others, `finish` compares th
 from __future__ import annotations
 
 import contextlib
+import itertools
 import logging
 import os
 import sys
@@ -48,9 +49,12 @@ class _Changes:
 
 
 class Rounds:
-    """One folder and one copy, which nothing else changes. The methods raise VolumeError and OSError."""
+    """One folder and one copy, which nothing else changes. The methods raise VolumeError and OSError.
+
+    `expected`: the seconds that `finish` would take, as of the last scan; 0 during the first copy."""
 
     def __init__(self, folder: Path) -> None:
+        self.expected = 0.0
         self._folder = folder
         self._known: BinaryIO | None = None  # None: changes are not tracked
 
@@ -59,23 +63,24 @@ class Rounds:
             self._known.close()
         self._known = None
 
-    async def approach(self, carry: Carry, *, is_empty: bool) -> float:
-        """Copy while the writers run. `is_empty`: the copy is. Returns the seconds that `finish` should take."""
+    async def approach(self, carry: Carry, *, is_empty: bool) -> None:
+        """Copy while the writers run. `is_empty`: the copy is."""
         kind = await programs.run("stat", "--file-system", "--format=%T", f"{self._folder}/.")
         self._known = _scratch() if kind.output.strip() in TRACKED else None
-        before, took = 0, 0.0
-        for number in range(MAX_ROUNDS + 2):
-            began = time.monotonic()
+        with contextlib.ExitStack() as files:
+            changes = await self._changes(files)
+            whole = took = await self._round(carry, [rsync.TREE if is_empty else rsync.EVERYTHING], changes)
+        before = changes.size if changes else 0
+        for number in itertools.count(1):
             with contextlib.ExitStack() as files:
-                changes = await self._changes(files)
-                walking = (time.monotonic() - began) * WALKS
-                if number and changes is None:
-                    break
-                if number and changes and not _is_worth_a_round(number, changes.size, before):
-                    return walking + took * changes.size / max(before, FEW_BYTES)
-                runs = changes.runs if number and changes else [rsync.TREE if is_empty else rsync.EVERYTHING]
-                before, took = changes.size if changes else 0, await self._round(carry, runs, changes)
-        return took
+                began = time.monotonic()
+                if (changes := await self._changes(files)) is None:
+                    self.expected = whole
+                    return
+                self.expected = (time.monotonic() - began) * WALKS + took * changes.size / max(before, FEW_BYTES)
+                if not _is_worth_a_round(number, changes.size, before):
+                    return
+                before, took = changes.size, await self._round(carry, changes.runs, changes)
 
     async def _round(self, carry: Carry, runs: list[Run], changes: _Changes | None) -> float:
         if changes is not None:

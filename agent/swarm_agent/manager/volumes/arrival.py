@@ -15,10 +15,10 @@ from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import SECOND, parse_rfc3339
-from swarm_agent.model.volumes import DataOrigin, FailedArrival, Volume
+from swarm_agent.model.volumes import DataOrigin, FailedArrival, Fallback, MarkerState, Volume
 from swarm_agent.store.tx import Tx
 
-from .records import found_on, with_new_data
+from .records import found_on, marker_of, with_new_data
 
 ARRIVE_WITHIN = 45 * SECOND
 """How long a host may take to install a generation, beyond the time that the volume's tasks have to stop."""
@@ -36,7 +36,7 @@ def after_deadline(tx: Tx, volume: Volume, current: Container[str], grace: int, 
     failure = FailedArrival(volume.generation, f"{volume.hostname} cannot install the data: {cause}")
     former, last = volume.fallback, volume.last_move
     can_return = volume.origin is not DataOrigin.FORMER and levels.current(tx) >= V0_6
-    if former is None or not can_return or former.node_id not in current or node_is_lost(tx.get(Node, former.node_id)):
+    if former is None or not can_return or former.node_id not in current or not _is_intact(tx, volume, former):
         is_told = volume.failed_arrival is not None and volume.failed_arrival.generation == volume.generation
         return volume if is_told or is_lost else replace(volume, failed_arrival=failure)
     is_move = last is not None and not last.error and volume.copy_id.startswith(last.id)
@@ -48,3 +48,12 @@ def after_deadline(tx: Tx, volume: Volume, current: Container[str], grace: int, 
         failed_arrival=failure,
         last_move=replace(last, ended_at=tx.now, error=failure.reason) if last is not None and is_move else last,
     )
+
+
+def _is_intact(tx: Tx, volume: Volume, former: Fallback) -> bool:
+    """Whether the former owner is up and has not moved on. It has if the managers were restored from a backup that was
+    taken during the arrival, and then tasks may have written to the new generation."""
+    marker = marker_of(found_on(tx, former.node_id, volume.name), volume)
+    if marker is None or marker.generation != former.generation or node_is_lost(tx.get(Node, former.node_id)):
+        return False
+    return former.node_id == volume.node_id or marker.state is not MarkerState.RETIRED

@@ -80,8 +80,10 @@ def _condition(view: Reader, volume: Volume) -> tuple[str, str]:
 
 
 def _move(view: Reader, volume: Volume, move: VolumeMove) -> MoveInfo:
-    reports = (it for node_id in (move.source, move.target) for it in report_of(view, node_id).moves)
-    copied = max((it.copied for it in reports if (it.name, it.move_id) == (volume.name, move.id)), default=0)
+    reports = [
+        it for node_id in (move.source, move.target) for it in report_of(view, node_id).moves if it.move_id == move.id
+    ]
+    copied = max((it.copied for it in reports if it.name == volume.name), default=0)
     return MoveInfo(
         id=move.id,
         source=hostname(view, move.source),
@@ -93,7 +95,7 @@ def _move(view: Reader, volume: Volume, move: VolumeMove) -> MoveInfo:
         started_at=move.started_at,
         ended_at=move.ended_at,
         error=move.error,
-        expected_stop=move.stop_ms / 1000,
+        expected_stop=(move.stop_ms or max((it.stop_ms for it in reports), default=0)) / 1000,
     )
 
 

@@ -123,7 +123,9 @@ def test_a_host_that_went_back_is_told_why_and_shown_as_down_until_it_is_upgrade
         assert "too old for this cluster" in (await peer.next()).type  # the old agent logs an unknown type
         assert await peer.closed() and await peer.silent()
         status = world.node("a").status
-        assert status.state == "down" and f"too old for this cluster, which has feature level {CURRENT}" in status.message
+        assert (
+            status.state == "down" and f"too old for this cluster, which has feature level {CURRENT}" in status.message
+        )
         assert [one.level for one in levels.of_nodes(world.store.view())] == [old]
         index = world.store.index
         await connect(world, "a", old)

@@ -12,8 +12,9 @@ import asyncio
 import json
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import Any
+from functools import partial
 
+from tests.support import waiting
 from tests.support.apiclient import Api, ApiError, Unanswered
 from tests.support.labkit import Host, Lab
 from tests.support.waiting import eventually
@@ -209,17 +210,4 @@ def restore(lab: Lab) -> None:
     )
 
 
-async def until(question: Any, timeout: float = 90, every: float = 0.02) -> Any:
-    """Poll an async function until its result is true, and return it. API errors and missing answers are retried."""
-    loop = asyncio.get_running_loop()
-    deadline = loop.time() + timeout
-    last: object = None
-    while loop.time() < deadline:
-        try:
-            last = await question()
-            if last:
-                return last
-        except (ApiError, Unanswered, LookupError) as error:
-            last = error
-        await asyncio.sleep(every)
-    raise TimeoutError(f"not so after {timeout:.0f} s; last answer: {last!r}")
+until = partial(waiting.until, timeout=90, every=0.02, despite=(ApiError, Unanswered, LookupError))

@@ -20,7 +20,8 @@ from swarm_agent.model.session import Welcome
 from swarm_agent.router import config, router
 from swarm_agent.router.statistics import BOUNDS
 from tests.support import programs
-from tests.support.router_rig import Plane, Rig, certificate, free_ports, has_ipv6, route, until, unverified
+from tests.support.router_rig import Plane, Rig, certificate, free_ports, has_ipv6, route, unverified
+from tests.support.waiting import until
 
 SHOP = route("shop.test", "shop")
 

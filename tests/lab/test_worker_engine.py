@@ -29,6 +29,7 @@ from swarm_agent.model.specs import (
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.files import filesystem_of
 from tests.support.private_engine import PrivateEngine, missing
+from tests.support.waiting import eventually
 from tests.support.workerkit import Bench, make_task, wanting
 
 pytestmark = pytest.mark.skipif(bool(missing()), reason=missing() or "-")
@@ -175,7 +176,7 @@ async def test_a_stop_takes_the_task_out_of_traffic_before_the_signal(bench: Ben
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
     # Before its trap is set, the first process of a container ignores the signal.
-    await _eventually(lambda: "listens" in bench.engine.docker("exec", task.name, "ls", "/tmp"), "the trap is set")
+    await asyncio.to_thread(eventually, lambda: "listens" in bench.engine.docker("exec", task.name, "ls", "/tmp"))
     running_at_deactivation = []
 
     async def deactivate(task_id: str) -> None:
@@ -207,7 +208,7 @@ async def test_a_removed_task_leaves_nothing(bench: Bench) -> None:
     await bench.seen.state(task, TaskState.RUNNING)
     bench.change(gone=(task.id,))
     await _gone(bench)
-    await _eventually(lambda: bench.worker.statuses() == [], "the worker forgot it")
+    await asyncio.to_thread(eventually, lambda: bench.worker.statuses() == [])
 
 
 async def test_running_waits_for_health_and_an_unhealthy_task_fails(bench: Bench) -> None:
@@ -264,7 +265,7 @@ async def test_secrets_and_configs_are_files_in_memory_with_owner_and_mode(bench
     bench.assign(task, secrets=[secret], configs=[config])
     await bench.seen.state(task, TaskState.RUNNING)
     expected = f"hiddenI am {task.name} with hidden 1000 50 440"
-    await _eventually(lambda: bench.engine.docker("logs", task.name) == expected, "the container printed its files")
+    await asyncio.to_thread(eventually, lambda: bench.engine.docker("logs", task.name) == expected)
     folder = bench.folder / "run" / "tasks" / task.id
     assert {entry.name for entry in folder.iterdir()} == {"0", "1"}
     assert await asyncio.to_thread(filesystem_of, folder) == "tmpfs"
@@ -278,7 +279,7 @@ async def test_files_that_a_crash_left_are_removed(bench: Bench) -> None:
     left = bench.folder / "run" / "tasks" / "unknown"
     left.mkdir(parents=True)
     bench.assign()
-    await _eventually(lambda: not left.exists(), "the files are gone")
+    await asyncio.to_thread(eventually, lambda: not left.exists())
 
 
 async def test_an_absent_secret_rejects_the_task(bench: Bench) -> None:
@@ -369,7 +370,7 @@ async def test_a_reload_signal_does_not_count_as_a_stop(bench: Bench) -> None:
     task = make_task(command=["sh", "-c", script])
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
-    await _eventually(lambda: "on" in bench.engine.docker("exec", task.name, "ls", "/tmp"), "the trap is set")
+    await asyncio.to_thread(eventually, lambda: "on" in bench.engine.docker("exec", task.name, "ls", "/tmp"))
     bench.engine.docker("kill", "-s", "HUP", task.name)
     await bench.seen.state(task, TaskState.COMPLETE)
 
@@ -413,7 +414,7 @@ async def test_the_spec_reaches_the_container(bench: Bench) -> None:
     )
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
-    await _eventually(lambda: "50" in bench.engine.docker("logs", task.name), "the container printed")
+    await asyncio.to_thread(eventually, lambda: "50" in bench.engine.docker("logs", task.name))
     assert bench.engine.docker("logs", task.name).splitlines()[:2] == ["5", "1000"]
     assert bench.inspect(task, "{{.HostConfig.ExtraHosts}}") == "[far:10.9.8.7 away:10.9.8.7]"
     assert bench.inspect(task, "{{.HostConfig.ReadonlyRootfs}} {{.HostConfig.Init}}") == "true true"
@@ -429,7 +430,7 @@ async def test_containers_survive_a_restart_of_the_agent(bench: Bench) -> None:
     await bench.seen.state(ready, TaskState.READY)
     pid = bench.inspect(task, "{{.State.Pid}}")
     await bench.restart()
-    await _eventually(lambda: task.id in bench.seen.rows, "the adopted task gets traffic again")
+    await asyncio.to_thread(eventually, lambda: task.id in bench.seen.rows)
     assert bench.inspect(task, "{{.State.Pid}}") == pid
     bench.assign(task, wanting(ready, TaskState.RUNNING))
     await bench.seen.state(ready, TaskState.RUNNING)
@@ -494,7 +495,7 @@ async def test_an_engine_crash_fails_tasks_only_after_their_containers_are_inspe
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
     engine.kill()
-    await _eventually(lambda: not bench.worker._host.up.is_set(), "the worker noticed")
+    await asyncio.to_thread(eventually, lambda: not bench.worker._host.up.is_set())
     assert bench.seen.statuses[task.id].state is TaskState.RUNNING
     later = make_task(slot=2)
     bench.change(later)
@@ -508,7 +509,7 @@ async def test_a_clean_engine_restart_does_not_complete_a_job(engine: PrivateEng
     task = make_task(command=OBEDIENT, job_iteration=Version())
     bench.assign(task)
     await bench.seen.state(task, TaskState.RUNNING)
-    await _eventually(lambda: "listens" in engine.docker("exec", task.name, "ls", "/tmp"), "the trap is set")
+    await asyncio.to_thread(eventually, lambda: "listens" in engine.docker("exec", task.name, "ls", "/tmp"))
     engine.stop()
     engine.start()
     status = await bench.seen.state(task, TaskState.FAILED)
@@ -523,9 +524,9 @@ async def test_with_live_restore_tasks_outlive_the_engine(engine: PrivateEngine,
     await bench.seen.state(task, TaskState.RUNNING)
     pid = bench.inspect(task, "{{.State.Pid}}")
     engine.kill()
-    await _eventually(lambda: not bench.worker._host.up.is_set(), "the worker noticed")
+    await asyncio.to_thread(eventually, lambda: not bench.worker._host.up.is_set())
     engine.start("--live-restore")
-    await _eventually(lambda: bench.worker._host.up.is_set(), "the worker is connected again")
+    await asyncio.to_thread(eventually, lambda: bench.worker._host.up.is_set())
     assert bench.inspect(task, "{{.State.Pid}}") == pid
     assert bench.seen.history[task.id][-1] is TaskState.RUNNING
     bench.change(wanting(task, TaskState.SHUTDOWN))
@@ -536,7 +537,7 @@ async def test_with_live_restore_tasks_outlive_the_engine(engine: PrivateEngine,
 
 async def test_a_frozen_engine_delays_but_does_not_fail(engine: PrivateEngine, bench: Bench) -> None:
     task = make_task()
-    await _eventually(lambda: bench.worker._host.up.is_set(), "the worker is connected")
+    await asyncio.to_thread(eventually, lambda: bench.worker._host.up.is_set())
     engine.send(signal.SIGSTOP)
     try:
         bench.assign(task)
@@ -573,15 +574,5 @@ async def test_the_node_is_described_by_its_engine(bench: Bench) -> None:
 # --- helpers ---------------------------------------------------------------------------------------------------------
 
 
-async def _eventually(fact: object, what: str, seconds: float = 20) -> None:
-    assert callable(fact)
-    try:
-        async with asyncio.timeout(seconds):
-            while not await asyncio.to_thread(fact):  # noqa: ASYNC110 - the engine has no event for it
-                await asyncio.sleep(0.05)
-    except TimeoutError:
-        raise AssertionError(f"waited {seconds} s in vain until {what}") from None
-
-
 async def _gone(bench: Bench) -> None:
-    await _eventually(lambda: bench.containers() == [], "all containers are gone")
+    await asyncio.to_thread(eventually, lambda: bench.containers() == [])

@@ -59,6 +59,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 
 from .virtual_time import clock
 
@@ -130,11 +131,7 @@ class World:
 
     async def until(self, condition: Callable[[], Any], seconds: float = 120.0) -> None:
         """Wait until the condition holds; fail after some (virtual) time."""
-        loop = asyncio.get_running_loop()
-        end = loop.time() + seconds
-        while not condition():
-            assert loop.time() < end, f"not so within {seconds} s: {self.describe()}"
-            await asyncio.sleep(0.02)
+        await until(condition, seconds, 0.02, describe=self.describe)
         assert not self.errors, self.errors
 
     # --- user actions ------------------------------------------------------------------------------------------------

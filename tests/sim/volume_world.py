@@ -39,6 +39,7 @@ from swarm_agent.model.specs import (
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.model.volumes import LABEL, MANAGED, SHARED, AdoptRequest, mounts_of
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 
 from .virtual_time import clock, run
 from .volume_host import Host
@@ -169,10 +170,7 @@ class World:
         self.writes[name] += 1
 
     async def until(self, condition, seconds=90.0):
-        end = asyncio.get_running_loop().time() + seconds
-        while not self.errors and not condition():
-            assert asyncio.get_running_loop().time() < end, f"not so within {seconds} s: {self.describe()}"
-            await asyncio.sleep(0.25)
+        await until(lambda: self.errors or condition(), seconds, 0.25, describe=self.describe)
         assert not self.errors, f"{self.errors[0]} {self.describe()}"
 
     async def wait(self, seconds):

@@ -26,17 +26,7 @@ from swarm_agent.network.plan.tables import NetworkTables
 from swarm_agent.router import config
 from swarm_agent.router.router import Router
 from swarm_agent.router.runtime import Runtime
-from tests.support.waiting import PATIENCE
-
-
-async def until(question, timeout=30):
-    """`eventually` for the event loop."""
-    async with asyncio.timeout(timeout * PATIENCE):
-        while True:
-            answer = question()
-            if answer := await answer if asyncio.iscoroutine(answer) else answer:
-                return answer
-            await asyncio.sleep(0.02)
+from tests.support.waiting import PATIENCE, until
 
 
 def certificate(*names, key=None):

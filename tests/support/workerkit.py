@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import random
 from collections.abc import Callable
 from pathlib import Path
@@ -19,6 +18,7 @@ from swarm_agent.model.states import TaskState
 from swarm_agent.worker.engine_calls import Engine
 from swarm_agent.worker.worker import Worker
 from tests.support.private_engine import IMAGE, PrivateEngine
+from tests.support.waiting import until
 from tests.unit.worker.standalone import standalone_worker
 
 NODE_ID = "n" * 25
@@ -34,7 +34,6 @@ class Recorder:
         self.statuses: dict[str, TaskStatus] = {}
         self.history: dict[str, list[TaskState]] = {}
         self.networks: dict[str, str] = {}
-        self.news = asyncio.Event()
 
     async def attach(self, network_id: str) -> str:
         return self.networks[network_id]
@@ -54,17 +53,9 @@ class Recorder:
         for update in updates:
             self.statuses[update.task_id] = update.status
             self.history.setdefault(update.task_id, []).append(update.status.state)
-        self.news.set()
 
     async def until(self, fact: Callable[[], Any], what: str, seconds: float = 30) -> None:
-        """Wait until `fact` is true. It is checked again after each status report."""
-        try:
-            async with asyncio.timeout(seconds):
-                while not fact():
-                    self.news.clear()
-                    await self.news.wait()
-        except TimeoutError:
-            raise AssertionError(f"waited {seconds} s in vain until {what}; statuses: {self.statuses}") from None
+        await until(fact, seconds, describe=lambda: f"waited until {what}; statuses: {self.statuses}")
 
     async def state(self, task: Task, state: TaskState) -> TaskStatus:
         await self.until(

@@ -20,6 +20,7 @@ from swarm_agent.model.objects import Cluster, ManagerStatus, Node, NodeStatus, 
 from swarm_agent.model.specs import NodeSpec, ServiceSpec
 from swarm_agent.store.view import Change
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door, HttpEngine, make_node
 
 WEB = Service(id="s1", spec=ServiceSpec(name="web"))
@@ -42,12 +43,6 @@ async def listening(door: Door, path: str = "/events") -> AsyncIterator[Listener
     async with door.session.get(f"http://door{path}") as reply:
         assert reply.status == 200
         yield Listener(aiter(reply.content))
-
-
-async def until(condition: Any) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0)
 
 
 async def test_engine_and_cluster_events_arrive_live(swarm: Door, engine: HttpEngine) -> None:

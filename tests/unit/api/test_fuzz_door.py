@@ -23,7 +23,6 @@ import logging
 import os
 import random
 import string
-import time
 import tracemalloc
 from typing import Any
 from urllib.parse import quote
@@ -32,6 +31,7 @@ import pytest
 
 from swarm_agent.api import routes
 from swarm_agent.model.objects import Cluster, Config, Network, Node, Secret, Service, Task
+from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door
 from tests.unit.api.swarm_story import EVERYTHING, web
 
@@ -291,7 +291,10 @@ async def test_ten_thousand_mangled_requests(swarm: Door, caplog: pytest.LogCapt
     for status, more in (await run_requests(swarm, REQUESTS - 1500 - REQUESTS // 10 + 500, seed=4)).items():
         seen[status] = seen.get(status, 0) + more
     assert seen[200] > 200 and seen[400] > 500 and seen[404] > 100, f"the requests miss the point: {seen}"
-    await wait_for_at_most(tasks, files)
+    await until(  # connections close shortly after their responses
+        lambda: (now := tasks_and_files())[0] <= tasks and now[1] <= files,
+        describe=lambda: f"tasks and files grew from {(tasks, files)} to {tasks_and_files()}",
+    )
     assert grown < 500_000, f"{grown} bytes more after a thousand requests"
     assert "failed" not in caplog.text, caplog.text
 
@@ -303,11 +306,3 @@ async def purge(door: Door) -> None:
             await door.call("DELETE", f"/{kind}/{item['ID']}")
     await door.call("POST", "/networks/prune")
     door.store.proposer.entries.clear()  # type: ignore[union-attr]
-
-
-async def wait_for_at_most(tasks: int, files: int) -> None:
-    """Fail if more asyncio tasks or files stay open. Connections close shortly after their responses."""
-    deadline = time.monotonic() + 10
-    while (now := tasks_and_files())[0] > tasks or now[1] > files:
-        assert time.monotonic() < deadline, f"tasks and files grew from {(tasks, files)} to {now}"
-        await asyncio.sleep(0.05)

@@ -20,6 +20,7 @@ from swarm_agent.api.log_lines import MAX_LINE, Lines
 from swarm_agent.model.objects import ContainerStatus, Service, Task, TaskStatus
 from swarm_agent.model.specs import ContainerSpec, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
+from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID, Door, make_node
 
 WEB = "web0000000000000000000000"
@@ -267,12 +268,6 @@ async def next_frame(reply: aiohttp.ClientResponse) -> tuple[int, str]:
     async with asyncio.timeout(10):
         head = await reply.content.readexactly(8)
         return head[0], (await reply.content.readexactly(int.from_bytes(head[4:], "big"))).decode()
-
-
-async def until(condition: Any) -> None:
-    async with asyncio.timeout(10):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
 
 
 async def test_follow_adds_later_tasks_and_closes_engine_streams(world):

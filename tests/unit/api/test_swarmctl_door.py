@@ -25,6 +25,7 @@ from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.view import Change
+from tests.support.waiting import until
 
 from .kit import Door, make_node
 
@@ -93,13 +94,13 @@ async def ctl(door: Door, *words: str) -> str:
 
 async def shows(door: Door, text: str, *words: str) -> str:
     """Repeat the command until its output contains `text`."""
-    printed = ""
-    for _ in range(400):
+
+    async def output() -> str:
         printed = await ctl(door, *words)
-        if text in printed:
-            return printed
-        await asyncio.sleep(0.02)
-    raise AssertionError(f"{text!r} is not in {printed}")
+        assert text in printed
+        return printed
+
+    return await until(output, despite=(AssertionError,))
 
 
 async def create(door: Door, name: str, replicas: int, **changes: Any) -> None:

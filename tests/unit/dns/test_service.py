@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import select
 import socket
-from collections.abc import Callable
 
 import pytest
 from dnslib import RCODE
@@ -15,6 +14,7 @@ from swarm_agent.dns.service import CustomResolvers, DnsService
 from swarm_agent.model.objects import Network
 from swarm_agent.model.rows import AddressRow, EndpointRow
 from swarm_agent.model.specs import IPAMConfig, IPAMOptions, NetworkSpec
+from tests.support.waiting import until
 from tests.unit.dns.sockets import Resolver, ask, ask_stream, saying
 from tests.unit.ports import free_port
 
@@ -141,12 +141,6 @@ async def test_the_host_itself_resolves_only_qualified_names(dns):
 
 async def listening(dns: DnsService, wanted: set[str]) -> None:
     await until(lambda: {one.address for one in dns._listeners.values()} == wanted)
-
-
-async def until(question: Callable[[], bool]) -> None:
-    async with asyncio.timeout(10):
-        while not question():  # noqa: ASYNC110 - there is no event to wait for
-            await asyncio.sleep(0.01)
 
 
 async def test_listeners_follow_the_networks(dns):

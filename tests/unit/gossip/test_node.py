@@ -16,16 +16,11 @@ from swarm_agent.gossip.seal import HELLO_SIZE
 from swarm_agent.gossip.streams import MAX_OF_SOURCE, MAX_UNAUTHENTICATED
 from swarm_agent.gossip.timers import ROUNDING
 from tests.sim.gossip_watch import watch_members
+from tests.support.waiting import until
 from tests.unit.ports import free_port
 
 KEY = bytes(32)
 ANY = ("127.0.0.1", 0)
-
-
-async def until(fact: Callable[[], bool], limit: float = 10.0) -> None:
-    async with asyncio.timeout(limit):
-        while not fact():  # noqa: ASYNC110 - these conditions have no common event to wait for
-            await asyncio.sleep(0.01)
 
 
 Maker = Callable[..., "asyncio.Future[GossipNode]"]

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import ipaddress
-from typing import Any
 
 import pytest
 
@@ -13,8 +11,8 @@ from swarm_agent.manager.allocator.ports import PortTable, port_conflict
 from swarm_agent.model.objects import Cluster, Node, Service, Task, TaskStatus
 from swarm_agent.model.specs import EndpointSpec, NetworkAttachmentConfig, PortConfig, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.store.store import Store
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 from tests.unit.manager.allocator_world import INGRESS, World, network, publish, replace, service, task
 
 # --- services and ports ----------------------------------------------------------------------------------------------
@@ -201,17 +199,6 @@ async def test_port_conflicts_have_swarms_messages(mine: PortConfig, theirs: Por
 # --- the loop on the store -------------------------------------------------------------------------------------------
 
 
-async def until(store: Store, condition: Any) -> None:
-    """Wait until the condition holds for the store's view. Check it after each change."""
-    changed = asyncio.Event()
-    unsubscribe = store.subscribe(lambda _: changed.set())
-    async with asyncio.timeout(10):
-        while not condition(store.view()):
-            changed.clear()
-            await changed.wait()
-    unsubscribe()
-
-
 async def test_a_published_service_created_in_the_store_is_ready_for_scheduling() -> None:
     store = memory_store()
     allocator = Allocator(store)
@@ -220,7 +207,7 @@ async def test_a_published_service_created_in_the_store_is_ready_for_scheduling(
     web = service("web", ports=(publish(80),))
     tasks = [task(web) for _ in range(20)]
     await store.update(lambda tx: [tx.create(each) for each in (web, *tasks)])
-    await until(store, lambda view: all(each.status.state is TaskState.PENDING for each in view.all(Task)))
+    await until(lambda: all(each.status.state is TaskState.PENDING for each in store.view().all(Task)))
     view = store.view()
     stored = view.get(Service, web.id)
     assert stored.endpoint.ports[0].published_port == 30000
@@ -240,7 +227,7 @@ async def test_services_on_a_hosts_own_network_are_ready_for_scheduling(name: st
     web = service("web")
     web = replace(web, spec=replace(web.spec, task_template=TaskSpec(networks=[NetworkAttachmentConfig(target=name)])))
     await store.update(lambda tx: [tx.create(each) for each in (Cluster(id="c"), web, task(web, id="t"))])
-    await until(store, lambda view: view.get(Task, "t").status != TaskStatus())
+    await until(lambda: store.view().get(Task, "t").status != TaskStatus())
     found = store.view().get(Task, "t")
     assert (found.status.state, found.status.err) == (TaskState.PENDING, "")
     assert [(each.network.spec.name, each.addresses) for each in found.networks_attachments] == [(name, [])]

@@ -49,6 +49,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.store.store import Store
 from tests.memory_store import memory_store
 from tests.sim.virtual_time import clock, run
+from tests.support.waiting import until
 
 
 class Agent:
@@ -85,14 +86,6 @@ class Agent:
             self._say(Statuses(updates=[TaskStatusUpdate(task.id, status)]))
 
 
-async def wait(store: Store, condition: object, seconds: float) -> None:
-    loop = asyncio.get_running_loop()
-    end = loop.time() + seconds
-    while not condition():  # type: ignore[operator]
-        assert loop.time() < end, [(task.desired_state, task.status) for task in store.view().all(Task)]
-        await asyncio.sleep(0.001)
-
-
 def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
     async def main() -> None:
         store = memory_store(clock=lambda: rfc3339(clock()))
@@ -110,7 +103,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         agents = [Agent(id_, f"192.0.2.{number}") for number, id_ in enumerate(ids, 1)]
         work = [asyncio.create_task(leader.dispatcher.session(agent.node_id, agent)) for agent in agents]
         work += [asyncio.create_task(agent.beat()) for agent in agents]
-        await wait(store, lambda: all(node.status.state == "ready" for node in store.view().all(Node)), 1)
+        await until(lambda: all(node.status.state == "ready" for node in store.view().all(Node)), 1, every=0.001)
 
         spec = ServiceSpec(
             name="web",
@@ -130,7 +123,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
             ]
 
         # The timeout covers the latency of all loops, including every debounce.
-        await wait(store, lambda: len(running("web:1")) == 4, 0.2)
+        await until(lambda: len(running("web:1")) == 4, 0.2, every=0.001)
         assert {task.node_id for task in running("web:1")} == set(ids)
         service = store.view().get(Service, "web")
         assert service is not None and service.endpoint.ports[0].published_port == 30000
@@ -139,7 +132,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         template = replace(spec.task_template, container_spec=ContainerSpec(image="web:2"))
         updated = replace(service, spec=replace(spec, task_template=template), spec_version=Version(index=2))
         await store.update(lambda tx: tx.update(updated))
-        await wait(store, lambda: len(running("web:2")) == 4, 2)
+        await until(lambda: len(running("web:2")) == 4, 2, every=0.001)
 
         # Scaling keeps the running tasks, although the allocator has filled in their ports.
         before = {task.id for task in running("web:2")}
@@ -150,7 +143,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
             tx.update(replace(it, spec=replace(it.spec, mode=mode), spec_version=Version(index=3), update_status=None))
 
         await store.update(scale)
-        await wait(store, lambda: len(running("web:2")) == 5, 0.5)
+        await until(lambda: len(running("web:2")) == 5, 0.5, every=0.001)
         await asyncio.sleep(10)
         assert before < {task.id for task in running("web:2")}
         # The leader keeps the tasks that it encoded. A follower decodes them, and must get the same.
@@ -161,7 +154,7 @@ def test_a_service_is_created_updated_and_removed_through_all_loops() -> None:
         assert store.view().get(Service, "web").update_status is None  # type: ignore[union-attr]
 
         await store.update(lambda tx: tx.delete(Service, "web"))
-        await wait(store, lambda: not store.view().all(Task), 0.5)
+        await until(lambda: not store.view().all(Task), 0.5, every=0.001)
         assert not agents[0].tasks and not agents[1].tasks
         await leader.stop()
         for task in work:
@@ -196,7 +189,7 @@ def test_a_replacement_that_is_placed_and_running_in_one_log_entry_ends_the_old_
         await asyncio.sleep(1)
         assert all(is_live(task) for task in store.view().all(Task))
         await store.update(goes_on)
-        await wait(store, lambda: not is_live(store.view().get(Task, "first")), 1)
+        await until(lambda: not is_live(store.view().get(Task, "first")), 1, every=0.001)
         await orchestrator.stop()
 
     run(main())
@@ -216,7 +209,7 @@ def test_a_plan_too_large_for_one_log_entry_is_split() -> None:
         )
         await store.update(lambda tx: tx.create(Service(id="web", spec=spec)))
         await orchestrator.start()
-        await wait(store, lambda: len(store.view().all(Task)) == 200, 1)
+        await until(lambda: len(store.view().all(Task)) == 200, 1, every=0.001)
         assert sizes == [0, 50, 50, 50, 50]  # 200 and 100 do not fit
         await orchestrator.stop()
 
@@ -238,8 +231,7 @@ def test_large_tasks_are_rejected_in_several_log_entries() -> None:
             task = replace(task, slot=slot, node_id="n", status=replace(task.status, state=S.RUNNING))
             await store.update(lambda tx, task=task: tx.create(task))
         await orchestrator.start()
-        await wait(
-            store,
+        await until(
             lambda: all(store.view().get(Task, f"t{slot}").status.state is S.REJECTED for slot in range(1, 151)),
             30,
         )

@@ -18,6 +18,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.store.store import Store
 from swarm_agent.store.view import Change, creations
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 from tests.unit.manager.scheduler_world import NOW, World, node, placed, replace, reserving, task
 
 
@@ -105,23 +106,12 @@ async def create(store: Store, *objects: Any) -> None:
     await store.update(lambda tx: [tx.create(obj) for obj in objects])
 
 
-async def until(store: Store, condition: Any) -> None:
-    """Wait until the condition holds for the store's view. Check it after each change."""
-    changed = asyncio.Event()
-    unsubscribe = store.subscribe(lambda _: changed.set())
-    async with asyncio.timeout(10):
-        while not condition(store.view()):
-            changed.clear()
-            await changed.wait()
-    unsubscribe()
-
-
 async def test_pending_tasks_in_the_store_become_assigned(store: Store) -> None:
     tasks = [task() for _ in range(500)]
     await create(store, *tasks)
-    await until(store, lambda view: all(each.status.err for each in view.all(Task)))
+    await until(lambda: all(each.status.err for each in store.view().all(Task)))
     await create(store, node("a"), node("b"))
-    await until(store, lambda view: all(each.status.state is TaskState.ASSIGNED for each in view.all(Task)))
+    await until(lambda: all(each.status.state is TaskState.ASSIGNED for each in store.view().all(Task)))
     assert Counter(each.node_id for each in store.view().all(Task)) == {"a": 250, "b": 250}
 
 
@@ -143,7 +133,7 @@ async def test_a_node_drained_while_an_assignment_is_written_gets_no_task(
 
     monkeypatch.setattr(store, "update", drain_first)
     await update(lambda tx: tx.create(wanted))
-    await until(store, lambda view: view.get(Task, wanted.id).status.err)
+    await until(lambda: store.view().get(Task, wanted.id).status.err)
     assert store.view().get(Task, wanted.id).status.state is TaskState.PENDING
 
 
@@ -157,7 +147,7 @@ async def test_the_loop_survives_a_time_without_quorum() -> None:
     await asyncio.sleep(0.05)
     assert [each.status.state for each in store.view().all(Task)] == [TaskState.PENDING]
     proposer.refusal = None  # type: ignore[union-attr]
-    await until(store, lambda view: all(each.status.state is TaskState.ASSIGNED for each in view.all(Task)))
+    await until(lambda: all(each.status.state is TaskState.ASSIGNED for each in store.view().all(Task)))
     await scheduler.stop()
 
 
@@ -166,7 +156,7 @@ async def test_a_malformed_task_is_skipped_and_the_others_are_scheduled(store: S
     await create(store, node("a"), broken)
     wanted = task()
     await create(store, wanted)
-    await until(store, lambda view: view.get(Task, wanted.id).node_id == "a")
+    await until(lambda: store.view().get(Task, wanted.id).node_id == "a")
 
 
 async def test_a_malformed_task_is_also_skipped_when_the_scheduler_starts() -> None:
@@ -177,6 +167,6 @@ async def test_a_malformed_task_is_also_skipped_when_the_scheduler_starts() -> N
     scheduler = Scheduler(store, clock=lambda: NOW)
     await scheduler.start()
     try:
-        await until(store, lambda view: view.get(Task, wanted.id).node_id == "a")
+        await until(lambda: store.view().get(Task, wanted.id).node_id == "a")
     finally:
         await scheduler.stop()

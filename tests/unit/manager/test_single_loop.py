@@ -7,6 +7,7 @@ from swarm_agent.model.errors import NoLeader
 from swarm_agent.model.objects import Config, Secret
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 
 
 class CountingLoop(SingleLoop):
@@ -31,24 +32,18 @@ async def settle():
         await asyncio.sleep(0)
 
 
-async def until(control, rounds):
-    async with asyncio.timeout(5):
-        while control.rounds < rounds:  # noqa: ASYNC110 (polls the test's own counter)
-            await asyncio.sleep(0.001)
-
-
 async def test_it_reconciles_at_the_start_on_changes_of_its_kinds_and_when_woken():
     store = memory_store()
     control = CountingLoop(store)
     await control.start()
-    await until(control, 1)
+    await until(lambda: control.rounds >= 1)
     await store.update(lambda tx: tx.create(Secret(id="s", spec=SecretSpec(name="s"))))
     await settle()
     assert control.rounds == 1
     await store.update(lambda tx: tx.create(Config(id="c", spec=ConfigSpec(name="c"))))
-    await until(control, 2)
+    await until(lambda: control.rounds >= 2)
     control.wake()
-    await until(control, 3)
+    await until(lambda: control.rounds >= 3)
     await control.stop()
     control.wake()
     await settle()
@@ -59,5 +54,5 @@ async def test_it_reconciles_periodically_and_after_any_failure():
     control = CountingLoop(memory_store(), every=0.001, retry=0.001)
     control.failures = [NoLeader(), OSError("disk full"), KeyError("a defect")]
     await control.start()
-    await until(control, 6)
+    await until(lambda: control.rounds >= 6)
     await control.stop()

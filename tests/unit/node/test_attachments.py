@@ -19,6 +19,7 @@ from swarm_agent.model.specs import NetworkAttachmentSpec, NetworkSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.engine_calls import Container, ListedContainer
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 
 replace = msgspec.structs.replace
 NETWORK = Network(id="net1", spec=NetworkSpec(name="open", attachable=True, scope="swarm"))
@@ -206,12 +207,6 @@ async def attachments(plane):
     await made.start()
     yield made
     await made.stop()
-
-
-async def until(condition: Any) -> None:
-    async with asyncio.timeout(5):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.005)
 
 
 def assigned(*tasks: Task, complete: bool = False) -> Assignments:

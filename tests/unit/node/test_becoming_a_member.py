@@ -18,7 +18,7 @@ from swarm_agent.node import cluster_node
 from swarm_agent.pki.authority import Authority
 from swarm_agent.pki.locking import format_unlock_key
 from swarm_agent.pki.tokens import new_token
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port
 

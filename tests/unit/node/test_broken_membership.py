@@ -18,6 +18,7 @@ from swarm_agent.pki import authority
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.engine_calls import Engine
+from tests.support.waiting import until
 
 NOW = datetime.datetime.now(datetime.UTC)
 HOUR = datetime.timedelta(hours=1)
@@ -59,10 +60,7 @@ async def host(tmp_path):
 
 
 async def failure(node: ClusterNode) -> str:
-    async with asyncio.timeout(10):
-        while not node.error:  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.01)
-    return node.error
+    return await until(lambda: node.error)
 
 
 async def test_a_damaged_log_is_reported_with_recovery_steps(host):

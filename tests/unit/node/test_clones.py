@@ -10,7 +10,7 @@ from swarm_agent.identity.state import StateFolder
 from swarm_agent.model.errors import BadRequest, Unavailable
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import JoinRequest
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 
 COPY = "127.0.0.9"  # the data path of copies that have lost their address; on loopback no address is ever lost

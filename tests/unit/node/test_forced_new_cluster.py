@@ -6,7 +6,7 @@ from swarm_agent.model.errors import BadRequest
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import InitRequest
 from swarm_agent.model.specs import OrchestrationConfig, SwarmSpec
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 from tests.unit.ports import free_port
 

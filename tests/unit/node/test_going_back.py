@@ -14,7 +14,8 @@ from swarm_agent.model.levels import CURRENT
 from swarm_agent.model.objects import Node
 from swarm_agent.model.requests import JoinRequest
 from swarm_agent.pki import tls
-from tests.unit.node.two_managers import PATIENCE, until
+from tests.support.waiting import until
+from tests.unit.node.two_managers import PATIENCE
 from tests.unit.node.whole_node import init_request
 
 ROOT = Path(__file__).parents[3]

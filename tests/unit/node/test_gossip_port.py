@@ -2,7 +2,7 @@
 
 from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.model.objects import Node, NodeStatus
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 from tests.unit.node.whole_node import init_request
 
 

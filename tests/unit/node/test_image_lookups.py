@@ -12,7 +12,7 @@ from swarm_agent.model.objects import Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec, Platform
 from swarm_agent.pki.row_signatures import new_key
 from tests.memory_store import memory_store
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 
 IMAGE = "app:1"
 

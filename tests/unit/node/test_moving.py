@@ -17,7 +17,8 @@ from swarm_agent.model.session import ManagerPeer
 from swarm_agent.model.specs import ConfigSpec, RaftConfig
 from swarm_agent.node.manager_role import raft_settings
 from swarm_agent.raft.errors import RaftError
-from tests.unit.node.two_managers import PATIENCE, until
+from tests.support.waiting import until
+from tests.unit.node.two_managers import PATIENCE
 
 
 def members_of(manager):

@@ -13,7 +13,8 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import rfc3339
 from swarm_agent.pki import tls
 from swarm_agent.raft.messages import RaftHeartbeat, encode_message
-from tests.unit.node.two_managers import PATIENCE, until
+from tests.support.waiting import until
+from tests.unit.node.two_managers import PATIENCE
 
 NOON = datetime.datetime(2026, 1, 1, 12, tzinfo=datetime.UTC)
 HOUR = datetime.timedelta(hours=1)

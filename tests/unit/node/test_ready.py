@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent import daemon
 from swarm_agent.identity.settings import Settings
+from tests.support.waiting import until
 
 
 @pytest.fixture
@@ -40,9 +41,7 @@ async def agent(tmp_path, monkeypatch):
 
 
 async def ask(path):
-    async with asyncio.timeout(10):
-        while not path.exists():  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.01)
+    await until(path.exists)
     reader, writer = await asyncio.open_unix_connection(str(path))
     writer.write(b"GET /_ping HTTP/1.1\r\nHost: x\r\n\r\n")
     head = await reader.readuntil(b"\r\n\r\n")

@@ -32,8 +32,8 @@ from swarm_agent.store.store import Store
 from swarm_agent.volumes.store import VolumeStore
 from swarm_agent.worker.statefile import StateFile
 from swarm_agent.worker.worker import STATE_FILE
+from tests.support.waiting import until
 from tests.unit.node.test_backup import Nowhere
-from tests.unit.node.two_managers import until
 from tests.unit.ports import free_port
 
 DATA = Path(__file__).parents[2] / "releases" / "data"

@@ -14,7 +14,7 @@ from swarm_agent.model.session import DataPath, ManagerPeer, TaskStatusUpdate
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.news import NodeNews
 from swarm_agent.node.session import SessionClient
-from tests.unit.node.two_managers import until
+from tests.support.waiting import until
 
 
 class Knowledge:

@@ -21,6 +21,7 @@ from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.pki import authority, tls
 from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
+from tests.support.waiting import until
 from tests.unit.ports import free_port
 
 NOW = datetime.datetime.now(datetime.UTC)
@@ -77,12 +78,6 @@ class Manager:
         await self.role.stop()
         self.state = address_change.moved(self.state, address)
         await self.start()
-
-
-async def until(fact):
-    async with asyncio.timeout(PATIENCE):
-        while not fact():  # noqa: ASYNC110 (the condition is arbitrary, so it is polled)
-            await asyncio.sleep(0.02)
 
 
 @pytest.fixture

@@ -14,6 +14,7 @@ from swarm_agent.raft.errors import ChangeRefused, LeadershipLost, NotLeader
 from swarm_agent.raft.files import OsFiles
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.store.store import Store
+from tests.support.waiting import until
 
 KEY = b"k" * 32
 QUICK = RaftSettings(tick=0.01, segment_size=64 * 1024)
@@ -59,17 +60,8 @@ class Cluster:
         self.cut |= {(member, other) for other in (1, 2, 3, 4)} | {(other, member) for other in (1, 2, 3, 4)}
 
     async def leader(self, *, not_=0):
-        async with asyncio.timeout(10):
-            while True:
-                for member, node in self.nodes.items():
-                    if node.is_leader and member != not_:
-                        return node
-                await asyncio.sleep(0.005)
-
-    async def until(self, fact):
-        async with asyncio.timeout(10):
-            while not fact():  # noqa: ASYNC110 (a test may wait for any condition)
-                await asyncio.sleep(0.005)
+        found = await until(lambda: [node for member, node in self.nodes.items() if node.is_leader and member != not_])
+        return found[0]
 
     async def create(self, member, name):
         return await self.stores[member].update(lambda tx: tx.create(Service(id=name, spec=ServiceSpec(name=name))))
@@ -117,7 +109,7 @@ async def test_members_join_as_learners_and_become_voters(cluster):
     cluster.settings = PATIENT
     first = await three(cluster)
     await cluster.create(1, "web")
-    await cluster.until(lambda: all(cluster.names(member) == ["web"] for member in (1, 2, 3)))
+    await until(lambda: all(cluster.names(member) == ["web"] for member in (1, 2, 3)))
     assert [(m.id, m.address, m.voter) for m in cluster.nodes[3].membership.members] == [
         (1, "host1:2377", True),
         (2, "host2:2377", True),
@@ -146,7 +138,7 @@ async def test_acknowledged_writes_survive_the_leaders_death(cluster):
     await cluster.create(leader.id, "after")
     assert cluster.names(leader.id) == [*acknowledged, "after"]
     await cluster.start(1)
-    await cluster.until(lambda: cluster.names(1) == [*acknowledged, "after"])
+    await until(lambda: cluster.names(1) == [*acknowledged, "after"])
 
 
 async def test_an_isolated_leader_steps_down_and_its_pending_write_fails(cluster):
@@ -159,7 +151,7 @@ async def test_an_isolated_leader_steps_down_and_its_pending_write_fails(cluster
     with pytest.raises(NoLeader, match="too few managers are online"):
         await cluster.nodes[1].barrier(timeout=0.1)
     cluster.cut.clear()
-    await cluster.until(lambda: cluster.names(1) == ["kept"])
+    await until(lambda: cluster.names(1) == ["kept"])
 
 
 async def test_leadership_is_handed_over_on_request_without_an_election_timeout(cluster):
@@ -180,7 +172,7 @@ async def test_leadership_is_handed_over_on_request_without_an_election_timeout(
 async def test_a_removed_member_learns_it_and_disturbs_nobody(cluster):
     first = await three(cluster)
     await first.members.remove(3)
-    await cluster.until(lambda: knows_its_removal(cluster.nodes[3]))
+    await until(lambda: knows_its_removal(cluster.nodes[3]))
     term = first.status().term
     await cluster.create(1, "web")
     await asyncio.sleep(QUICK.tick * QUICK.election_ticks * 3)  # long enough for it to start an election
@@ -194,7 +186,7 @@ async def test_a_leader_can_remove_itself_after_handing_over(cluster):
     await first.members.transfer_leadership(2)
     leader = await cluster.leader()
     await leader.members.remove(1)
-    await cluster.until(lambda: knows_its_removal(first))
+    await until(lambda: knows_its_removal(first))
     await cluster.create(leader.id, "web")
 
 
@@ -218,18 +210,18 @@ async def test_a_member_far_behind_gets_a_snapshot_and_then_the_rest(tmp_path):
     await cluster.leader()
     for n in range(100):
         await cluster.create(1, f"s{n}")
-    await cluster.until(lambda: first.status().first > 60)
+    await until(lambda: first.status().first > 60)
     await cluster.start(2)
     await first.members.add_learner(2, "host2")
     await cluster.create(1, "while it is sent")
     await first.members.promote(2)
-    await cluster.until(lambda: len(cluster.names(2)) == 101)
+    await until(lambda: len(cluster.names(2)) == 101)
     assert cluster.names(2) == cluster.names(1)
     assert cluster.nodes[2].status().first > 60
     await cluster.stop(2)
     await cluster.start(2)
     await cluster.create(1, "again")
-    await cluster.until(lambda: len(cluster.names(2)) == 102)
+    await until(lambda: len(cluster.names(2)) == 102)
     await cluster.close()
 
 
@@ -238,13 +230,13 @@ async def test_an_address_can_be_changed_without_leaving(cluster):
     seen = []
     cluster.nodes[2].on_membership(seen.append)
     await first.members.set_address(3, "elsewhere:2377")
-    await cluster.until(lambda: seen[-1].get(3).address == "elsewhere:2377")
+    await until(lambda: seen[-1].get(3).address == "elsewhere:2377")
 
 
 async def test_one_member_can_force_a_new_cluster_after_quorum_loss(cluster):
     await three(cluster)
     await cluster.create(1, "web")
-    await cluster.until(lambda: cluster.names(2) == ["web"])
+    await until(lambda: cluster.names(2) == ["web"])
     for member in (1, 2, 3):
         await cluster.stop(member)
     node = await cluster.start(2, bootstrap="host2:2377")

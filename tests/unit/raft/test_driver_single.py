@@ -20,6 +20,7 @@ from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.raft.snapshots import SnapshotReader
 from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
+from tests.support.waiting import until
 
 KEY, OTHER_KEY = b"k" * 32, b"o" * 32
 QUICK = RaftSettings(tick=0.01, segment_size=64 * 1024)
@@ -116,12 +117,6 @@ async def test_a_snapshot_is_due_when_the_log_is_larger_than_the_last_one(tmp_pa
 
 def files(path, suffix):
     return sorted(name for name in os.listdir(path) if name.endswith(suffix))
-
-
-async def until(fact):
-    async with asyncio.timeout(5):
-        while not fact():  # noqa: ASYNC110 (changes on disk raise no event)
-            await asyncio.sleep(0.005)
 
 
 async def test_files_on_disk_are_private_and_encrypted(tmp_path):

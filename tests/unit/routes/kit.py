@@ -27,20 +27,11 @@ from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Task, TaskStatus
 from swarm_agent.model.routes import Certificate, RouterNews, RouterReport
 from swarm_agent.model.states import TaskState
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
 from tests.unit.ports import free_port
 
 ROUTER = "127.0.0.1"
-
-
-async def until(question, timeout=120):
-    """Wait until `question()` is true, and return its result."""
-    deadline = time.monotonic() + timeout * PATIENCE
-    while not (answer := question()):
-        assert time.monotonic() < deadline, "the condition did not come true"
-        await asyncio.sleep(0.02)
-    return answer
 
 
 async def serve(handler, address, port, context=None):

@@ -21,8 +21,9 @@ from swarm_agent.model.routes import Issuers
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.sites import renewal_id
 from tests.support.pebble import Pebble
+from tests.support.waiting import until
 from tests.unit.ports import free_port
-from tests.unit.routes.kit import ROUTER, handshake, serve, until
+from tests.unit.routes.kit import ROUTER, handshake, serve
 
 SHOP = "shop.example.com"
 ORDER, CHALLENGE, FINALIZE, DOWNLOAD = "order-plz", "chalZ", "finalize-order", "certZ"  # Pebble's paths

@@ -17,7 +17,8 @@ from swarm_agent.pki.authority import Authority
 from swarm_agent.store import archive
 from swarm_agent.store.store import Store
 from tests.support.pebble import self_signed
-from tests.unit.routes.kit import handshake, until
+from tests.support.waiting import until
+from tests.unit.routes.kit import handshake
 
 SHOP = "shop.example.com"
 

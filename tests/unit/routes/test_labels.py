@@ -12,8 +12,8 @@ from swarm_agent.manager.routes import table
 from swarm_agent.model import limits, routes
 from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
 from swarm_agent.model.session import decode_to_node, encode_message
+from tests.support.waiting import until
 from tests.unit.api.kit import make_node
-from tests.unit.routes.kit import until
 
 
 async def store_labels(cluster, name, labels, **fields):

@@ -12,8 +12,9 @@ from swarm_agent.model.host_use import ADDRESS, HostUse
 from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.routes import RouterNews, RouterReport, RouterState
 from tests.support.pebble import self_signed
+from tests.support.waiting import until
 from tests.unit.api.kit import make_node
-from tests.unit.routes.kit import ROUTER, until
+from tests.unit.routes.kit import ROUTER
 
 
 def node(name, address, router=True, **more):

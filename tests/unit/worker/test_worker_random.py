@@ -25,6 +25,7 @@ from swarm_agent.model.specs import ContainerSpec, FileTarget, SecretReference, 
 from swarm_agent.model.states import TaskState
 from swarm_agent.worker.container_config import TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
+from tests.support.waiting import until
 from tests.unit.worker.model_engine import Box, ModelEngine
 from tests.unit.worker.standalone import standalone_worker
 
@@ -211,12 +212,7 @@ async def test_the_host_converges_to_its_assignments_after_random_faults(seed: i
 
 async def quiet(story: Story) -> None:
     """Wait until the host matches the declared state. On timeout, the error lists the differences."""
-    try:
-        async with asyncio.timeout(10):
-            while story.wrong():  # noqa: ASYNC110 - the condition spans engine, rows and reports
-                await asyncio.sleep(0.01)
-    except TimeoutError:
-        raise AssertionError("\n".join(story.wrong())) from None
+    await until(lambda: not story.wrong(), describe=story.wrong)
 
 
 async def test_an_unknown_container_is_removed_although_its_first_inspection_fails(

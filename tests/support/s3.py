@@ -1,8 +1,10 @@
-"""A real S3 server on a lab host: SeaweedFS from conda-forge, with one user."""
+"""A real S3 server on a lab host or on this machine: SeaweedFS from conda-forge."""
 
 import contextlib
 import json
 import shutil
+import socket
+import subprocess
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -18,6 +20,12 @@ _USER = {
     "name": "backups",
     "credentials": [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}],
     "actions": ["Admin", "Read", "Write", "List"],
+}
+PREFIX_KEYS = "AWS_ACCESS_KEY_ID=limited\nAWS_SECRET_ACCESS_KEY=limited-key\n"
+_PREFIX_USER = {
+    "name": "limited",
+    "credentials": [{"accessKey": "limited", "secretKey": "limited-key"}],
+    "actions": [f"{action}:backups/app/*" for action in ("Read", "Write", "List")],
 }
 
 
@@ -52,3 +60,24 @@ def _refuses_strangers(url):
         error.close()
         return error.code == 403
     return False
+
+
+@contextlib.contextmanager
+def on_loopback(folder):
+    """Yield the URL of a server on this machine. `PREFIX_KEYS` may use only backups/app."""
+    (folder / "users.json").write_text(json.dumps({"identities": [_USER, _PREFIX_USER]}))
+    names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
+    with contextlib.ExitStack() as sockets:
+        ports = {it: sockets.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for it in names}
+    command = [
+        programs.from_conda_forge("weed", "seaweedfs>=4,<5"), "server", f"-dir={folder}", "-ip=127.0.0.1",
+        "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0", "-s3",
+        f"-s3.config={folder}/users.json", "-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items()),
+    ]  # fmt: skip
+    url = f"http://127.0.0.1:{ports['s3.port']}"
+    with (folder / "log").open("wb") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as process:
+        try:
+            eventually(lambda: _refuses_strangers(url), 120)
+            yield url
+        finally:
+            process.kill()

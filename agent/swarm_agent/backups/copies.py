@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shutil
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -16,17 +15,8 @@ from swarm_agent.volumes.errors import VolumeError
 from swarm_agent.volumes.programs import Outcome
 from swarm_agent.volumes.rounds import Rounds
 
-from . import pause
+from . import pause, room
 from .errors import BackupError
-
-RESERVE = 256 << 20
-"""Bytes that a job leaves free. The tasks' own data is on the same disk."""
-
-
-def require_room(folder: Path, size: int) -> None:
-    needed, free = size + RESERVE, shutil.disk_usage(folder).free
-    if free < needed:
-        raise BackupError(f"the host needs {needed / 1e6:,.0f} MB free in {folder}, but has {free / 1e6:,.0f} MB")
 
 
 async def make(
@@ -37,7 +27,7 @@ async def make(
     step: Callable[[str], None],
 ) -> str:
     """Copy each volume from the first path to the second. Returns the instant that all copies show."""
-    require_room(folder, sum([(await programs.measure(source)).size for source, _ in volumes.values()]))
+    room.require(folder, sum([(await programs.measure(source)).size for source, _ in volumes.values()]))
     step("copying while the containers run")
     with contextlib.ExitStack() as stack:
         mirrors = [
@@ -45,14 +35,15 @@ async def make(
             for source, copy in volumes.values()
         ]
         try:
-            for rounds, carry in mirrors:
-                await rounds.approach(carry, is_empty=True)
-            expected = sum(rounds.expected for rounds, _ in mirrors)
-            step(f"copying the rest while the containers pause, for {duration_text(expected)}")
-            async with pause.paused(engine, volumes.keys(), folder, max_pause):
-                instant = times.now()
+            async with room.guarded(folder):
                 for rounds, carry in mirrors:
-                    await rounds.finish(carry)
+                    await rounds.approach(carry, is_empty=True)
+                expected = sum(rounds.expected for rounds, _ in mirrors)
+                step(f"copying the rest while the containers pause, for {duration_text(expected)}")
+                async with pause.paused(engine, volumes.keys(), folder, max_pause):
+                    instant = times.now()
+                    for rounds, carry in mirrors:
+                        await rounds.finish(carry)
         except VolumeError as error:
             raise BackupError(f"cannot copy the volume: {error}") from None
     return instant

@@ -13,7 +13,7 @@ from swarm_agent.model.backups import BackupOrders, BackupReport, JobOrder, JobP
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.volumes import programs
 
-from . import pause
+from . import dump, pause
 from .job import JobRun, Shared, Volumes
 
 log = logging.getLogger(__name__)
@@ -42,7 +42,9 @@ class HostBackups:
     async def stop(self) -> None:
         """End all jobs. Their containers run again when this returns."""
         await end(self._loop)
-        await end(*self._runs.values())
+        for run in self._runs.values():
+            _cancel_once(run)
+        await asyncio.gather(*self._runs.values(), return_exceptions=True)
 
     async def _follow_orders(self) -> None:
         while True:
@@ -56,19 +58,27 @@ class HostBackups:
             await is_set_within(self._wake, retry)
 
     async def _reconcile(self) -> None:
-        for id_ in self._runs.keys() - self._orders.keys():
-            await end(self._runs[id_])
-            del self._runs[id_]
-            self._progress.pop(id_, None)
-            self._publish(BackupReport(jobs=list(self._progress.values())))
+        for id_, run in list(self._runs.items()):
+            if run.cancelled() or (run.done() and id_ not in self._orders):
+                del self._runs[id_]
+                self._progress.pop(id_, None)
+                self._publish(BackupReport(jobs=list(self._progress.values())))
+            elif id_ not in self._orders:
+                _cancel_once(run)  # not awaited: a program on a dead mount may never end
         for order in self._orders.values():
             if order.parts and order.id not in self._runs:
                 self._runs[order.id] = asyncio.create_task(self._run(order), name=f"backup job {order.id}")
+                self._runs[order.id].add_done_callback(lambda _: self._wake.set())
         home = await self._home()
         for folder in list(home.iterdir()) if home.is_dir() else ():
             if folder.name not in self._orders and folder.name not in self._runs:
-                await pause.resume(self._shared.engine, folder)
+                await self._undo(folder)
                 await programs.delete(folder)
+
+    async def _undo(self, folder: Path) -> None:
+        """End what a dead agent's job has left in the containers."""
+        await pause.resume(self._shared.engine, folder)
+        await dump.end_command(folder)
 
     async def _home(self) -> Path:
         return await self._shared.volumes.root() / "backups"
@@ -79,7 +89,7 @@ class HostBackups:
 
         try:
             folder = await self._home() / order.id
-            await pause.resume(self._shared.engine, folder)
+            await self._undo(folder)
             results = await JobRun(self._shared, order, folder, step).run()
         except Exception as error:
             if not isinstance(error, ClusterError | OSError):
@@ -88,5 +98,12 @@ class HostBackups:
         self._report(JobProgress(id=order.id, results=results))
 
     def _report(self, progress: JobProgress) -> None:
-        self._progress[progress.id] = progress
-        self._publish(BackupReport(jobs=list(self._progress.values())))
+        if self._progress.get(progress.id) != progress:
+            self._progress[progress.id] = progress
+            self._publish(BackupReport(jobs=list(self._progress.values())))
+
+
+def _cancel_once(run: asyncio.Task[None]) -> None:
+    """A second cancellation would interrupt its clean-up."""
+    if not run.cancelling():
+        run.cancel()

@@ -3,6 +3,7 @@
 FOLDER/work-…/    copies, dumps and restic's cache; deleted when the job ends
 FOLDER/data       a restored volume, once it is whole and on disk
 FOLDER/paused     the containers that are paused for it
+FOLDER/command    the mark of its running command
 """
 
 from __future__ import annotations
@@ -16,13 +17,17 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from swarm_agent.engine import EngineHttp
 from swarm_agent.model import times
 from swarm_agent.model.backups import MAX_LISTED, JobAction, JobOrder, Part, PartResult, Snapshot
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.volumes import programs
+from swarm_agent.volumes.engine_volumes import EngineVolumes
 
-from . import copies, dump, repository
+from . import copies, dump, pause, repository, room
+from .download import download
 from .errors import BackupError
 from .restic import DATA, DUMP, NoRepository, Restic
 
@@ -30,6 +35,9 @@ log = logging.getLogger(__name__)
 
 BACKUPS_AT_ONCE = 2
 """Each takes the space of its volumes, and restic's memory counts as the agent's."""
+
+COMMAND_TURN = 30.0
+"""Seconds after which a running command lets the next backup begin. So a hung one holds up no other."""
 
 
 class Volumes(Protocol):
@@ -48,6 +56,24 @@ class Shared:
     volumes: Volumes
     turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(BACKUPS_AT_ONCE))
     copying: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+
+class _Turn:
+    """A backup's place among those that work at once. It gives the place up while it waits for a container."""
+
+    def __init__(self, turns: asyncio.Semaphore, step: Callable[[str], None]) -> None:
+        self._turns, self._step, self._is_held = turns, step, False
+
+    async def take(self) -> None:
+        if not self._is_held:
+            if self._turns.locked():
+                self._step("waiting for other backups on this host")
+            self._is_held = await self._turns.acquire()
+
+    def close(self) -> None:
+        if self._is_held:
+            self._is_held = False
+            self._turns.release()
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,36 +110,32 @@ class JobRun:
             if not part.job.may_create:
                 raise
             found = []
-        return PartResult(volume_id=part.volume_id, snapshots=found[:MAX_LISTED])
+        return await _listed(part, found)
 
     # --- backups -----------------------------------------------------------------------------------------------------
 
     async def _back_up(self, parts: list[tuple[Part, Restic]], work: Path) -> list[PartResult]:
-        if self.shared.turns.locked():
-            self.step("waiting for other backups on this host")
-        async with self.shared.turns:
+        with contextlib.closing(_Turn(self.shared.turns, self.step)) as turn:
+            await turn.take()
             self.step("opening the repository")  # first, so that no container pauses in vain
             listed = [await _open(part, restic) for part, restic in parts]
             if all(any(it.job == self.order.id for it in found) for found in listed):
                 return [await self._store(part, restic, None, work) for part, restic in parts]
-            snapshots = await self._capture(work)
+            snapshots = await self._capture(work, turn)
+            await turn.take()
             return [await self._store(part, restic, snapshots[part.name], work) for part, restic in parts]
 
-    async def _capture(self, work: Path) -> dict[str, Snapshot]:
+    async def _capture(self, work: Path, turn: _Turn) -> dict[str, Snapshot]:
         """Put each volume's copy or dump into work/NAME. Returns the snapshots that they will be, by name."""
-        parts, engine = self.order.parts, self.shared.engine
+        parts, sources = self.order.parts, await self._sources()
         plan, job = parts[0].plan, parts[0].job
-        sources = await self._sources()
         for part in parts:
             _place(work, part).mkdir(parents=True)
         if plan.command:
-            self.step("running the backup command")
-            instant = times.now()
-            sizes = [await dump.write(engine, job.container_id, plan.command, _place(work, parts[0]) / DUMP)]
+            instant, sizes = times.now(), [await self._dump(parts[0], work, turn)]
         else:
             pairs = {part.name: (sources[part.name], _place(work, part) / DATA) for part in parts}
-            async with self.shared.copying:
-                instant = await copies.make(engine, pairs, self.folder, plan.max_pause / times.SECOND, self.step)
+            instant = await self._copy(pairs, plan.max_pause / times.SECOND, turn)
             sizes = [(await programs.measure(copy)).size for _, copy in pairs.values()]
         await self._sources()  # they were not pruned or replaced meanwhile
         return {
@@ -123,6 +145,25 @@ class JobRun:
             )
             for part, size in zip(parts, sizes, strict=True)
         }  # fmt: skip
+
+    async def _dump(self, part: Part, work: Path, turn: _Turn) -> int:
+        self.step("running the backup command")
+        engine, path = self.shared.engine, _place(work, part) / DUMP
+        timer = asyncio.get_running_loop().call_later(COMMAND_TURN, turn.close)
+        try:
+            return await dump.write(engine, part.job.container_id, part.plan.command, path, self.folder)
+        finally:
+            timer.cancel()
+
+    async def _copy(self, pairs: dict[str, tuple[Path, Path]], max_pause: float, turn: _Turn) -> str:
+        def waiting(container: str) -> None:
+            turn.close()
+            self.step(f"waiting for container {container} to become healthy")
+
+        await pause.until_started(self.shared.engine, pairs.keys(), waiting)
+        await turn.take()
+        async with self.shared.copying:
+            return await copies.make(self.shared.engine, pairs, self.folder, max_pause, self.step)
 
     async def _sources(self) -> dict[str, Path]:
         return {it.name: await self.shared.volumes.data_of(it.volume_id, it.job.generation) for it in self.order.parts}
@@ -134,11 +175,12 @@ class JobRun:
         try:
             if snapshot is not None:
                 self.step(f"storing {part.name}")
-                await restic.backup(_place(work, part), part.name, snapshot)
+                await _upload(part, restic, snapshot, work)
             if part.plan.keep:
                 self.step(f"removing old backups of {part.name}")
                 try:
-                    await restic.expire(part.series, part.plan.keep)
+                    async with room.guarded(*await _disks(part, work)):
+                        await restic.expire(part.series, part.plan.keep)
                 except BackupError as failure:
                     error = f"the backup was stored, but the old ones were not removed: {failure}"
             found = await restic.snapshots()
@@ -147,7 +189,7 @@ class JobRun:
         written = next((it for it in found if it.job == self.order.id), None)
         if written is None:
             error = "the repository does not list the new backup; if older ones have later times, check the clocks"
-        return PartResult(volume_id=part.volume_id, error=error, snapshot=written, snapshots=found[:MAX_LISTED])
+        return replace(await _listed(part, found), error=error, snapshot=written)
 
     # --- restores ----------------------------------------------------------------------------------------------------
 
@@ -156,21 +198,50 @@ class JobRun:
         if snapshot is None:
             raise BackupError("the leader named no backup to restore")
         if not (self.folder / DATA).exists():
-            copies.require_room(self.folder, snapshot.size)
+            await self._require_only_tasks(part)
             self.step("downloading and verifying the backup")
             target.mkdir()
             target.chmod(0o755)
-            await restic.restore(snapshot.id, target)
-            if not (target / (DUMP if snapshot.dump else DATA)).exists():
-                raise BackupError(f"backup {snapshot.id[:8]} does not hold what its tags say")
-            await programs.sync_disk(target)
+            await download(restic, snapshot, target)
             (target if snapshot.dump else target / DATA).rename(self.folder / DATA)
         await programs.sync_disk(self.folder)
+        await self._require_only_tasks(part)
         return PartResult(volume_id=part.volume_id)
+
+    async def _require_only_tasks(self, part: Part) -> None:
+        """The cluster stops only tasks. With another container on the volume, they would stop in vain."""
+        for user in await EngineVolumes(self.shared.engine).running(part.name) if not part.job.to else ():
+            if not user.task_id:
+                raise BackupError(f"container {user.name} uses volume {part.name}; stop it first, or use --to")
 
 
 def _place(work: Path, part: Part) -> Path:
     return work / "volumes" / part.name
+
+
+async def _listed(part: Part, found: list[Snapshot]) -> PartResult:
+    on_host = bool(found) and await repository.is_on_host(part.access.repository)
+    return PartResult(volume_id=part.volume_id, snapshots=found[:MAX_LISTED], on_host=on_host)
+
+
+async def _disks(part: Part, work: Path) -> list[Path]:
+    """The folders on this host's disks that restic writes to."""
+    return [Path(part.access.repository), work] if await repository.is_on_host(part.access.repository) else [work]
+
+
+async def _upload(part: Part, restic: Restic, snapshot: Snapshot, work: Path) -> None:
+    """Store the part's copy, and delete it."""
+    try:
+        async with room.guarded(*await _disks(part, work)):
+            await restic.backup(_place(work, part), part.name, snapshot)
+    except room.NoRoom:
+        await programs.delete(_place(work, part))
+        try:
+            await restic.drop_unfinished()
+        except BackupError as error:
+            log.warning("cannot delete the unfinished backup of %s: %s", part.name, error)
+        raise
+    await programs.delete(_place(work, part))
 
 
 async def _open(part: Part, restic: Restic) -> list[Snapshot]:
@@ -180,7 +251,7 @@ async def _open(part: Part, restic: Restic) -> list[Snapshot]:
     except NoRepository as error:
         if not part.job.may_create:
             raise BackupError(
-                f"{error}, although it held backups; make it available on this host, "
+                f"{error}, although it held backups; mount it on this host, copy it from a former owner, "
                 f"or start a new one with swarmctl volume backup {part.name} --init"
             ) from None
     log.info("creating the repository %s", part.access.repository)

@@ -1,6 +1,9 @@
 """Pauses the containers that write to some volumes, and proves afterwards that none of them ran meanwhile.
 
 A process of its own ends each pause (thaw.py). If that process dies too, the next agent finds its note.
+
+The engine ends a container's start period when it pauses it: from then on, each failed probe counts. So a container
+that is still starting, such as a database in recovery, is never paused.
 """
 
 from __future__ import annotations
@@ -9,7 +12,8 @@ import asyncio
 import contextlib
 import json
 import sys
-from collections.abc import AsyncIterator, Collection
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -21,11 +25,35 @@ from .errors import BackupError
 
 NOTE = "paused"
 
+START_WITHIN = 15 * 60.0  # seconds that a backup waits for containers to become healthy
+LOOK_EVERY = 0.5
+
 
 class _VolumeWriter(NamedTuple):
     running: bool
     paused: bool
     started_at: str
+    starting: bool
+
+
+async def until_started(engine: EngineHttp, volumes: Collection[str], waiting: Callable[[str], None]) -> None:
+    """Wait while a writer of the volumes is starting, and tell `waiting` which. Raises BackupError."""
+    deadline = time.monotonic() + START_WITHIN
+    while container := _starting(await _writers(engine, volumes)):
+        if time.monotonic() > deadline:
+            raise _still_starting(container)
+        waiting(container)
+        await asyncio.sleep(LOOK_EVERY)
+
+
+def _starting(writers: Mapping[str, _VolumeWriter]) -> str:
+    return next((id_[:12] for id_, writer in writers.items() if writer.running and writer.starting), "")
+
+
+def _still_starting(container: str) -> BackupError:
+    return BackupError(
+        f"container {container} is still starting, and a pause would end its start period; try again when it is healthy"
+    )
 
 
 @contextlib.asynccontextmanager
@@ -34,7 +62,10 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
 
     A container that somebody else has paused stays paused.
     """
-    active = [id_ for id_, writer in (await _writers(engine, volumes)).items() if writer.running and not writer.paused]
+    writers = await _writers(engine, volumes)
+    if container := _starting(writers):
+        raise _still_starting(container)
+    active = [id_ for id_, writer in writers.items() if writer.running and not writer.paused]
     (folder / NOTE).write_text("\n".join(active))
     guard = await _start_guard(engine, folder, seconds + 1)
     pausing = asyncio.create_task(_pause_all(engine, active))
@@ -114,5 +145,6 @@ async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _V
                 if refusal.status == 404:
                     continue
                 raise
-            found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"])
+            starting = (state.get("Health") or {}).get("Status") == "starting"
+            found[listed["Id"]] = _VolumeWriter(state["Running"], state["Paused"], state["StartedAt"], starting)
     return found

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from swarm_agent.model.backup_keys import Keys, read_keys
 from swarm_agent.model.backups import KEYS, SFTP, Access
+from swarm_agent.volumes import programs
 
 from .errors import BackupError
 
@@ -24,6 +25,13 @@ _SSH_OPTIONS = (
     "BatchMode=yes", "IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "GlobalKnownHostsFile=/dev/null",
     "UpdateHostKeys=no", "ConnectTimeout=20", "ServerAliveInterval=30", "ServerAliveCountMax=4",
 )  # fmt: skip
+
+
+_ELSEWHERE = (
+    "nfs", "cifs", "smb", "ceph", "9p", "virtiofs", "lustre", "gfs2", "ocfs2", "gpfs", "beegfs", "fuse.ceph",
+    "fuse.glusterfs", "fuse.sshfs", "fuse.s3fs", "fuse.rclone", "fuse.gcsfuse", "fuse.juicefs", "fuse.seaweedfs",
+)  # fmt: skip
+"""How the types of file systems begin that outlast the host."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -53,6 +61,14 @@ def opened(access: Access, scratch: Path) -> Iterator[Repository]:
         environment |= {**keys.variables, "TZ": "UTC", "TMPDIR": str(scratch), "HOME": str(scratch)}
         hidden = [value for name, value in keys.variables.items() if name != "AWS_DEFAULT_REGION" and value]
         yield Repository(access.repository, ["--repo", access.repository, *options], environment, hidden)
+
+
+async def is_on_host(location: str) -> bool:
+    """Whether an existing repository is a folder on one of this host's own disks. In doubt it is."""
+    if not location.startswith("/"):
+        return False
+    mounts = await programs.run("findmnt", "--noheadings", "--output=FSTYPE", "--target", location)
+    return not any(kind.startswith(_ELSEWHERE) for kind in mounts.output.split()[-1:])  # the last hides the others
 
 
 def _ssh(location: str, keys: Keys, files: contextlib.ExitStack) -> str:

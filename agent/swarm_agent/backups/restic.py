@@ -13,12 +13,14 @@ import json
 import re
 import shutil
 import signal
-from collections.abc import Mapping
+import socket
+import time
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from swarm_agent.model.backups import Snapshot
-from swarm_agent.model.times import parse_rfc3339, rfc3339
+from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 
 from .errors import BackupError
 from .repository import Repository
@@ -32,14 +34,32 @@ STOP_SECONDS = 10.0  # for restic to remove its lock
 INCOMPLETE = 3  # exit code: it wrote a snapshot but could not read some files
 MAX_ERROR = 4096  # bytes of its error output that are kept
 
+STALL_SECONDS, STALL_BYTES = 1800.0, 1 << 20
+"""restic counts as hung if it reads and writes fewer bytes in that time, as on a dead mount."""
+
+STALE_AFTER = 30 * 60 * SECOND  # restic's own rule for a lock; a living process renews its lock
+
 _MISSING = re.compile(
-    r"unable to open config file.*(does not exist|no such file)|repository does not exist", re.IGNORECASE
+    r"The specified (key|bucket) does not exist|repository does not exist"
+    r"|unable to open config file.*(file does not exist|no such file)"
 )
+"""Not just "does not exist": S3 says that of an unknown access key too."""
+_WRONG_KEYS = r"does not exist in our records|signature we calculated does not match"
+_HOPELESS = re.compile(rf"retrying after.*({_WRONG_KEYS}|The specified bucket does not exist)".encode())
+"""Errors that newer versions would retry for 15 minutes."""
 _ADVICE = {
     "read-only file system": "add the folder to swarm_backup_folders in the inventory, and run site.yml",
     "wrong password": "the secret in swarm.backup.password must hold the password that created the repository",
     "Host key verification failed": "the secret in swarm.backup.keys must hold the server's lines from ssh-keyscan",
+    _WRONG_KEYS: "the server does not accept the keys in the secret of swarm.backup.keys",
+    "BucketExists: Access Denied": (
+        "restic 0.14 cannot create a repository with keys that are limited to a prefix; "
+        "run restic init there once, with a newer restic or with keys for the whole bucket"
+    ),
+    "already locked": "another restic uses the repository, or has left a lock that expires after 30 minutes",
 }
+_ALONE = ("unshare", "--pid", "--fork", "--kill-child")
+"""Runs a program where it can signal no other process."""
 
 
 class NoRepository(BackupError):
@@ -63,11 +83,11 @@ class Restic:
 
     async def backup(self, folder: Path, name: str, snapshot: Snapshot) -> None:
         """Store `data` or `dump` of the folder, with the time and tags of `snapshot`. `name` is the volume's."""
-        await self._run("unlock")  # only the locks of processes that are gone
-        time = f"{datetime.datetime.fromisoformat(snapshot.time):%Y-%m-%d %H:%M:%S}"
+        await self._unlock()
+        when = f"{datetime.datetime.fromisoformat(snapshot.time):%Y-%m-%d %H:%M:%S}"
         tags = f"series={snapshot.series},generation={snapshot.generation},job={snapshot.job},size={snapshot.size}"
         entry = DUMP if snapshot.dump else DATA
-        options = ["--quiet", "--force", f"--host={name}", "--time", time, "--tag", f"kind={entry},{tags}"]
+        options = ["--quiet", "--force", f"--host={name}", "--time", when, "--tag", f"kind={entry},{tags}"]
         try:
             await self._run("backup", *options, entry, cwd=folder)
         except _Incomplete:
@@ -80,23 +100,61 @@ class Restic:
         rules = [f"--keep-{period}={count}" for period, count in keep.items()]
         await self._run("forget", "--quiet", "--prune", "--tag", f"series={series}", "--group-by", "", *rules)
 
-    async def restore(self, snapshot_id: str, target: Path) -> None:
-        """Write the snapshot's entry into `target`, and read it again to verify it."""
-        sparse = ["--sparse"] if b"--sparse" in await self._run("restore", "--help") else []
-        # No lock: a lost host may have left an exclusive one, which would hold up its recovery for half an hour.
-        await self._run("restore", "--quiet", "--no-lock", "--verify", *sparse, "--target", str(target), snapshot_id)
+    async def drop_unfinished(self) -> None:
+        """Delete what an interrupted backup has written. That needs no room."""
+        await self._unlock()
+        await self._run("prune", "--quiet", "--max-repack-size=0")
 
-    async def _run(self, verb: str, *arguments: str, cwd: Path | None = None, seconds: float | None = None) -> bytes:
-        process = await self._start([verb, *self._repository.options, *arguments], cwd)
+    async def restores_holes(self) -> bool:
+        return b"--sparse" in await self._run("restore", "--help")
+
+    async def length(self, snapshot_id: str) -> int:
+        """The bytes of a snapshot's files, holes included."""
+        return int(json.loads(await self._run("stats", "--no-lock", "--json", snapshot_id))["total_size"])
+
+    async def restore(self, snapshot_id: str, target: Path, *, sparse: bool = False) -> None:
+        """Write the snapshot's entry into `target`, and read it again to verify it."""
+        # No lock: a lost host may have left an exclusive one, which would hold up its recovery for half an hour.
+        options = ["--quiet", "--no-lock", "--verify", *(["--sparse"] if sparse else [])]
+        await self._run("restore", *options, "--target", str(target), snapshot_id)
+
+    async def _unlock(self) -> None:
+        """Remove the locks of processes that are gone.
+
+        restic tests a lock of this host by sending SIGHUP to its pid, which may be another process by now. So it runs
+        where no process exists, and only if none of those locks is in use."""
+        locks = (await self._run("list", "--no-lock", "--quiet", "locks", seconds=OPEN_SECONDS)).decode().split()
+        for lock in locks:
+            with contextlib.suppress(BackupError, ValueError):  # it has gone meanwhile, or is damaged
+                if _is_held_here(json.loads(await self._run("cat", "--no-lock", "--quiet", "lock", lock))):
+                    return
+        if locks:
+            await self._run("unlock", seconds=OPEN_SECONDS, within=_ALONE)
+
+    async def _run(
+        self,
+        verb: str,
+        *arguments: str,
+        cwd: Path | None = None,
+        seconds: float | None = None,
+        within: Sequence[str] = (),
+    ) -> bytes:
+        process = await self._start([*within, "restic", verb, *self._repository.options, *arguments], cwd)
         assert process.stdout is not None and process.stderr is not None
         errors = bytearray()
         try:
-            async with asyncio.timeout(seconds):
-                output, _, code = await asyncio.gather(
-                    process.stdout.read(), _keep_end(process.stderr, errors), process.wait()
-                )
+            async with asyncio.timeout(seconds) as limit:
+                watch = asyncio.create_task(_end_if_stalled(process.pid, limit))
+                try:
+                    output, _, code = await asyncio.gather(
+                        process.stdout.read(), _keep_end(process.stderr, errors), process.wait()
+                    )
+                finally:
+                    watch.cancel()
         except TimeoutError:
-            errors += f"\nno answer within {seconds:.0f} s".encode()
+            errors += f"\nno answer within {seconds or STALL_SECONDS:.0f} s".encode()
+            raise self._failure(verb, 1, errors) from None
+        except _Hopeless:
             raise self._failure(verb, 1, errors) from None
         finally:
             await _stop(process)
@@ -104,13 +162,13 @@ class Restic:
             raise self._failure(verb, code, errors)
         return output
 
-    async def _start(self, arguments: list[str], cwd: Path | None) -> asyncio.subprocess.Process:
+    async def _start(self, command: list[str], cwd: Path | None) -> asyncio.subprocess.Process:
         for program in ("setpriv", "restic", *(["ssh"] if self._repository.location.startswith("sftp:") else [])):
             if shutil.which(program) is None:
                 raise BackupError(f"{program} is not installed on this host; run site.yml")
         # systemd ends only the agent's own process. With setpriv, the kernel then ends restic.
         return await asyncio.create_subprocess_exec(
-            "setpriv", "--pdeathsig", "INT", "restic", *arguments,
+            "setpriv", "--pdeathsig", "INT", *command,
             cwd=cwd, env=self._repository.environment,
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
@@ -122,12 +180,42 @@ class Restic:
         for secret in self._repository.hidden:
             text = text.replace(secret, "…")
         message = f"restic {verb} failed for {location}: {_summary(text) or f'exit code {code}'}"
-        message += "".join(f"; {advice}" for sign, advice in _ADVICE.items() if sign in text)
+        message += "".join(f"; {advice}" for sign, advice in _ADVICE.items() if re.search(sign, text))
         return _Incomplete(message) if (verb, code) == ("backup", INCOMPLETE) else BackupError(message)
 
 
 class _Incomplete(BackupError):
     """restic wrote a snapshot that lacks some files."""
+
+
+class _Hopeless(Exception):
+    """restic retries an error that will not pass."""
+
+
+def _is_held_here(lock: Mapping[str, Any]) -> bool:
+    """Whether the lock belongs to a restic that runs on this host, as when an administrator checks the repository."""
+    if lock.get("hostname") != socket.gethostname() or time.time_ns() - parse_rfc3339(lock["time"]) > STALE_AFTER:
+        return False
+    try:
+        return b"restic" in Path(f"/proc/{lock.get('pid')}/cmdline").read_bytes()
+    except OSError:
+        return False
+
+
+def _bytes_moved(pid: int) -> int:
+    counts = Path(f"/proc/{pid}/io").read_text().split()  # it begins with "rchar: N wchar: N"
+    return int(counts[1]) + int(counts[3])
+
+
+async def _end_if_stalled(pid: int, limit: asyncio.Timeout) -> None:
+    moved = 0
+    with contextlib.suppress(OSError):  # it has ended
+        while True:
+            await asyncio.sleep(STALL_SECONDS)
+            before, moved = moved, _bytes_moved(pid)
+            if moved - before < STALL_BYTES:
+                limit.reschedule(0)
+                return
 
 
 def _summary(errors: str) -> str:
@@ -159,6 +247,8 @@ async def _keep_end(stream: asyncio.StreamReader, kept: bytearray) -> None:
     while piece := await stream.read(MAX_ERROR):
         kept += piece
         del kept[:-MAX_ERROR]
+        if _HOPELESS.search(kept):
+            raise _Hopeless
 
 
 async def _stop(process: asyncio.subprocess.Process) -> None:

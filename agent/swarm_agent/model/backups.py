@@ -198,6 +198,7 @@ class PartResult(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
     snapshot: Snapshot | None = None
     snapshots: list[Snapshot] | None = None  # None: the repository was not read
+    on_host: bool = False  # it is a folder on one of the host's own disks
 
 
 class JobProgress(msgspec.Struct, frozen=True, kw_only=True):

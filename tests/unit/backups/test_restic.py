@@ -1,15 +1,26 @@
-"""The calls of restic, with the versions of Debian 12 and 13 and a folder as the repository."""
+"""The calls of restic, with the versions of Debian 12 and 13, on a folder and on S3."""
 
+import asyncio
 import os
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
-from swarm_agent.backups import repository
+from swarm_agent.backups import repository, room
+from swarm_agent.backups import restic as restic_module
+from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import NoRepository, Restic
 from swarm_agent.model.backups import Access, Snapshot
-from tests.support import programs
+from swarm_agent.volumes.programs import measure, succeed
+from tests.support import programs, s3
+from tests.support.volume_hosts import fill, inventory
+from tests.support.waiting import eventually
+
+as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture(params=["bookworm", "trixie"], autouse=True)
@@ -19,6 +30,7 @@ def version(request, tmp_path, monkeypatch):
     (tmp_path / "bin/restic").write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/calls\nexec {program} "$@"\n')
     (tmp_path / "bin/restic").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+    return request.param
 
 
 def opened(folder, password=b"hunter2\n"):
@@ -55,3 +67,124 @@ async def test_backups_are_stored_listed_expired_and_restored(tmp_path):
     with opened(tmp_path, b"other") as place, pytest.raises(BackupError, match=r"wrong password.*must hold") as error:
         await Restic(place).snapshots()
     assert not isinstance(error.value, NoRepository)
+
+
+@pytest.fixture
+async def restic(tmp_path):
+    """A new repository. The folder `data` is what it backs up."""
+    (tmp_path / "data").mkdir()
+    with opened(tmp_path) as place:
+        await Restic(place).init()
+        yield Restic(place)
+
+
+@as_root
+async def test_a_restore_is_exact_and_keeps_holes(restic, version, tmp_path):
+    data = tmp_path / "data"
+    fill(data)
+    (data / "empty").touch()
+    (data / "also empty").hardlink_to(data / "empty")
+    (data / os.fsdecode(b"latin-\xe9")).write_text("x")
+    with (data / "ends in a hole").open("wb") as file:
+        file.write(b"beginning")
+        file.truncate(30_000_000)
+    size = (await measure(data)).size
+    await restic.backup(tmp_path, "volume", replace(snapshot(1), size=size))
+    (saved,) = await restic.snapshots()
+    (tmp_path / "restored").mkdir()
+    await download(restic, saved, tmp_path / "restored")
+    assert inventory(tmp_path / "restored/data") == inventory(data)
+    assert (await measure(tmp_path / "restored")).size < size + 3_000_000
+
+    if version == "bookworm":
+        await succeed("mount", "-t", "tmpfs", "-o", f"size={room.RESERVE + 2 * size}", "small", data)
+        try:
+            with pytest.raises(room.NoRoom, match="holes of sparse files"):
+                await download(restic, saved, data)
+        finally:
+            await succeed("umount", data)
+
+
+def locking(tmp_path, *before):
+    """A restic that holds a lock until its input ends."""
+    command = [*before, "restic", "--no-cache", "-r", tmp_path / "repository", "backup", "--quiet", "--stdin"]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, env={**os.environ, "RESTIC_PASSWORD": "hunter2"})
+
+
+def locks(tmp_path):
+    return [it for it in (tmp_path / "repository/locks").iterdir() if len(it.name) == 64]
+
+
+@pytest.fixture
+def bystander():
+    with subprocess.Popen(["sleep", "1000"]) as process:
+        yield process
+        process.kill()
+
+
+@as_root
+async def test_a_stale_lock_goes_without_a_signal_to_the_process_that_has_its_pid_now(restic, bystander, tmp_path):
+    # In a namespace of its own, restic gets the bystander's pid, as it might have had before a reboot.
+    script = f'echo {bystander.pid - 1} > /proc/sys/kernel/ns_last_pid; "$@"; :'
+    with locking(tmp_path, "unshare", "--pid", "--fork", "--kill-child", "sh", "-c", script, "sh") as crashed:
+        eventually(lambda: locks(tmp_path))
+        crashed.kill()
+        crashed.wait()
+    await restic.backup(tmp_path, "volume", snapshot(1))
+    assert (bystander.poll(), locks(tmp_path)) == (None, [])
+
+
+async def test_the_lock_of_a_running_restic_stays(restic, tmp_path):
+    with locking(tmp_path) as other:
+        held = eventually(lambda: locks(tmp_path))
+        await restic.backup(tmp_path, "volume", snapshot(1))
+        assert locks(tmp_path) == held
+        other.send_signal(signal.SIGINT)
+
+
+async def test_a_repository_that_stops_answering_ends_the_job(restic, tmp_path, monkeypatch):
+    monkeypatch.setattr(restic_module, "STALL_SECONDS", 1.0)
+    monkeypatch.setattr(restic_module, "STOP_SECONDS", 0.1)
+    (key,) = (tmp_path / "repository/keys").iterdir()
+    key.unlink()
+    os.mkfifo(key)  # opening it blocks, like a file on a dead mount
+    with pytest.raises(BackupError, match="no answer within"):
+        await restic.expire("ours", {"last": 1})
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with s3.on_loopback(tmp_path_factory.mktemp("s3")) as url:
+        yield url
+
+
+def in_bucket(server, path, keys, folder):
+    return repository.opened(Access(f"s3:{server}/{path}", b"hunter2", keys.encode()), folder)
+
+
+@pytest.mark.parametrize("wrong", [s3.ACCESS_KEY, s3.SECRET_KEY], ids=["id", "secret"])
+async def test_a_wrong_key_is_named_at_once(server, wrong, tmp_path):
+    with in_bucket(server, "backups/db", s3.KEYS.replace(wrong, "mistyped"), tmp_path) as place:
+        async with asyncio.timeout(restic_module.OPEN_SECONDS / 2):
+            with pytest.raises(BackupError, match="does not accept the keys") as error:
+                await Restic(place).snapshots()
+    assert not isinstance(error.value, NoRepository)
+
+
+async def test_keys_for_a_prefix_create_a_repository_or_name_the_way_to_one(server, version, tmp_path):
+    with in_bucket(server, f"{version}/db", s3.KEYS, tmp_path) as place, pytest.raises(NoRepository):
+        async with asyncio.timeout(restic_module.OPEN_SECONDS / 2):
+            await Restic(place).snapshots()  # the bucket is missing too
+    path = f"backups/app/{version}"
+    with in_bucket(server, path, s3.KEYS, tmp_path) as whole, in_bucket(server, path, s3.PREFIX_KEYS, tmp_path) as part:
+        if version == "bookworm":
+            with pytest.raises(BackupError, match="limited to a prefix; run restic init"):
+                await Restic(part).init()
+            await Restic(whole).init()
+        else:
+            with in_bucket(server, "backups/other", s3.KEYS, tmp_path) as other:
+                await Restic(other).init()  # creates the bucket
+            await Restic(part).init()
+        (tmp_path / "data").mkdir()
+        await Restic(part).backup(tmp_path, "volume", snapshot(1))
+        assert len(await Restic(part).snapshots()) == 1

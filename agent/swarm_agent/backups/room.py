@@ -1,0 +1,62 @@
+"""Keeps jobs from filling a disk that tasks use.
+
+A check before a step is not enough: nobody knows ahead how much restic will write, and the tasks write too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+
+from swarm_agent.background import end
+
+from .errors import BackupError
+
+RESERVE = 256 << 20
+"""Bytes that a job leaves free."""
+
+LOOK_EVERY = 0.05  # seconds; a fast disk takes a fifth of the reserve in that time
+
+
+class NoRoom(BackupError):
+    """A disk is too full for the job."""
+
+
+def require(folder: Path, size: int, reason: str = "") -> None:
+    """Raise NoRoom unless `size` bytes fit besides the reserve."""
+    needed, free = size + RESERVE, shutil.disk_usage(folder).free
+    if free < needed:
+        raise NoRoom(f"the host needs {needed / 1e6:,.0f} MB free in {folder}, but has {free / 1e6:,.0f} MB{reason}")
+
+
+@contextlib.asynccontextmanager
+async def guarded(*folders: Path) -> AsyncIterator[None]:
+    """Interrupt the block with NoRoom as soon as the disk of a folder is down to the reserve."""
+    try:
+        async with asyncio.timeout(None) as limit:
+            watch = asyncio.create_task(_until_full(folders, limit))
+            try:
+                yield
+            finally:
+                watch.cancel()
+    except TimeoutError:
+        if not limit.expired():
+            raise
+        (full,) = await end(watch)
+        raise NoRoom(
+            f"it was stopped, because the disk of {full} had less than {RESERVE / 1e6:,.0f} MB free; "
+            "make room there, or use a repository on another disk"
+        ) from None
+
+
+async def _until_full(folders: Sequence[Path], limit: asyncio.Timeout) -> Path:
+    while True:
+        for folder in folders:
+            with contextlib.suppress(OSError):  # the job itself fails on a folder that is gone
+                if shutil.disk_usage(folder).free < RESERVE:
+                    limit.reschedule(0)
+                    return folder
+        await asyncio.sleep(LOOK_EVERY)

@@ -335,7 +335,10 @@ def test_neither_a_vanished_repository_nor_a_pruned_volume_gives_a_backup(lab, f
     ctl(first, "backup bkgone --init")
 
     first.docker("service rm bkgone")
-    eventually(lambda: host2.engine("volume rm bkgone"))
+    eventually(lambda: not task_containers(host2, "bkgone"))
+    host2.exec(f"rm -r {holds('bkgone')}")  # the agent holds a volume only while it has its folder
+    remove = "docker ps -aq --filter volume=bkgone | xargs -r docker rm -f; docker volume rm bkgone"
+    eventually(lambda: host2.exec(remove))
     assert "vanished" in refused(first, "backup bkgone")
     ctl(first, "restore bkgone --yes")
     assert "bkgone" in host2.engine("volume ls -q").lines

@@ -29,7 +29,8 @@ async def inspect(context: Context) -> Response:
 
 def _with_backup(view: View, info: VolumeInfo) -> VolumeInfo:
     found = health(view, info.id, time.time_ns())
-    return replace(info, last_backup=found.last.time if found.last is not None else "", backup_problem=found.problem)
+    last = found.last.time if found.last is not None else ""
+    return replace(info, last_backup=last, backup_problem=found.problem, backup_warning=found.warning)
 
 
 async def move(context: Context) -> Response:

@@ -45,6 +45,8 @@ def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) 
             console.print(f"{volume}: saved {_size(written['Size'])} as backup {written['ID'][: jobs.ID]}")
         if outcome.get("Error"):
             errors.append(f"{volume}: {outcome['Error']}")
+        elif warning := agent.json(jobs.path(volume, "backups"))["Health"].get("Warning"):
+            console.print(f"Warning: {warning}", soft_wrap=True)
     if errors:
         raise CommandError("\n".join(errors))
 
@@ -60,14 +62,16 @@ def backups(agent: Agent, console: Console, name: str) -> None:
         console.print(f"A {job['Action']} runs since {jobs.moment(job['StartedAt'])}. The list is from before it.")
     if next_at := found["Health"].get("NextAt"):
         console.print(f"Next backup: {jobs.moment(next_at)}")
-    if problem := found["Health"].get("Problem"):
-        console.print(f"Warning: {problem}", soft_wrap=True)
+    for text in filter(None, map(found["Health"].get, ("Problem", "Warning"))):
+        console.print(f"Warning: {text}", soft_wrap=True)
 
 
 def _table(found: Json) -> Table:
     table = plain_table("ID", "TIME", "AGE", "CONTENT", "SIZE", "NOTE")
     for one in found["Snapshots"]:
         note = "" if one.get("Series") == found["Series"] else "earlier data of this name"
+        if host := one.get("Hostname"):
+            note = "; ".join(filter(None, (note, f"only on {host}")))
         when = jobs.moment(one["Time"]), jobs.age(one["Time"])
         table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", _size(one["Size"]), note)
     return table

@@ -94,6 +94,8 @@ class Snapshot(Object, frozen=True):
     series: str = ""  # see BackupState.series
     generation: int = 0
     job: str = ""  # equal for volumes that were saved during one pause
+    # The host whose own disk has it; "" if none does. None: not known. From level 4 on, and only for a folder.
+    hostname: str | None = None
 
 
 class JobAction(enum.StrEnum):
@@ -144,7 +146,7 @@ class BackupState(Stored, frozen=True):
     retry_at: str = ""  # when a failed scheduled backup runs again
     failures: int = 0  # failed backups since the last scheduled time
     job: Job | None = None
-    last: Snapshot | None = None  # the last good backup in this repository
+    last: Snapshot | None = None  # the last good backup in this repository, or the one that was restored since
     failure: JobOutcome | None = None  # the last backup's outcome, if it failed
     outcomes: list[JobOutcome] = []  # of the last few jobs, newest first
     snapshots: list[Snapshot] = []  # newest first
@@ -227,6 +229,7 @@ class BackupHealth(Object, frozen=True):
     schedule: str = ""
     next_at: str = ""
     problem: str = ""  # one sentence if it has failed or is overdue
+    warning: str = ""  # one sentence if the last backup depends on one host
 
 
 class Backups(Object, frozen=True):

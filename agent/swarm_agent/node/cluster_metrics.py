@@ -38,6 +38,7 @@ def _volumes(view: Reader, now: int) -> list[str]:
     last = {name: parse_rfc3339(one.last.time) // SECOND for name, one in backups.items() if one.last is not None}
     failed = {name: one.failed for name, one in backups.items()}
     overdue = {name: one.overdue for name, one in backups.items()}
+    at_risk = {name: bool(one.warning) for name, one in backups.items()}
     return [
         family("swarm_volume_info", "gauge", "Owner and state of a managed volume.", owners),
         _by_volume("swarm_volume_size_bytes", "Size on the owner's disk.", sizes),
@@ -46,6 +47,7 @@ def _volumes(view: Reader, now: int) -> list[str]:
         _by_volume("swarm_volume_backup_last_success_timestamp_seconds", "Time of the last good backup.", last),
         _by_volume("swarm_volume_backup_failed", "1 if the latest backup failed.", failed),
         _by_volume("swarm_volume_backup_overdue", "1 if a scheduled backup is missing.", overdue),
+        _by_volume("swarm_volume_backup_at_risk", "1 if the last backup depends on one host.", at_risk),
     ]
 
 

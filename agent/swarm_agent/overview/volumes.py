@@ -75,7 +75,7 @@ def _row(view: Reader, info: VolumeInfo, backups: BackupHealth) -> VolumeRow:
     move, passing = _move(view.get(Volume, info.id), info), "" if info.problem else _PASSING.get(info.state, "")
     severities = sorted(problem.severity for problem in _problems_of(info, backups))  # "bad" comes first
     users = (view.by_name(Service, name) for name in info.services)
-    notes = (info.problem, passing, _failed_move(info), backups.problem, *map(_copy, info.copies))
+    notes = (info.problem, passing, _failed_move(info), backups.problem, backups.warning, *map(_copy, info.copies))
     return VolumeRow(
         id=info.id,
         name=info.name,

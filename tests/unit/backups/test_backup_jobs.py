@@ -21,6 +21,7 @@ from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import (
     DataOrigin,
+    FailedArrival,
     Found,
     HostVolumes,
     Marker,
@@ -94,7 +95,7 @@ class Bench:
         view = self.store.view()
         return orders_for(view, view.get(Node, host)).orders
 
-    async def finish(self, host="host1", error="", sender=None):
+    async def finish(self, host="host1", error="", sender=None, on_host=False):
         (order,) = self.orders(host)
         results = []
         for part in order.parts:
@@ -106,7 +107,9 @@ class Bench:
                 )  # fmt: skip
                 self.snapshots[part.name].insert(0, written)
             listed = list(self.snapshots[part.name])
-            results.append(PartResult(volume_id=part.volume_id, error=error, snapshot=written, snapshots=listed))
+            results.append(
+                PartResult(volume_id=part.volume_id, error=error, snapshot=written, snapshots=listed, on_host=on_host)
+            )
         self.reports.add(sender or host, BackupReport(jobs=[JobProgress(id=order.id, results=results)]))
         await self.loop.reconcile()
 
@@ -370,3 +373,62 @@ async def test_a_recovery_warns_if_the_repository_lacks_the_last_backup(bench):
     await bench.call("POST", f"{V1}/volumes/db/backups/refresh", {"Node": "host2"})
     await bench.finish("host2")
     assert "lacks the last backup" in (await bench.call("GET", f"{V1}/recovery/host1"))[0]["Warnings"][0]
+
+
+async def test_a_restore_that_fell_back_has_failed(bench):
+    await bench.backed_up("db")
+    await bench.restore(ReplaceGeneration=1)
+    await bench.finish()
+    failure = FailedArrival(2, "a container uses it")
+    await bench.change(Volume, "db", generation=3, state=VolumeState.READY, failed_arrival=failure)
+    assert bench.state().outcomes[0].error == "a container uses it; volume db goes back to its former data"
+
+
+async def test_a_restored_backup_of_another_cluster_is_the_default_until_the_next_one(bench):
+    old = Snapshot(id="a" * 64, time="2029-01-01T00:00:00Z", series="former", generation=7, job="old")
+    bench.snapshots["db"].append(old)
+    await bench.backed_up("db")
+    await bench.restore(Snapshot=old.id, ReplaceGeneration=1)
+    await bench.finish()
+    await bench.change(Volume, "db", state=VolumeState.READY, origin=DataOrigin.NONE, copy_id="")
+    assert (await bench.restore(DryRun=True))["Snapshot"]["ID"] == old.id
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish()
+    assert (await bench.restore(DryRun=True))["Snapshot"]["ID"] == bench.snapshots["db"][0].id
+
+
+# --- folders on a host's own disk ------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+async def on_disk(bench):
+    """`db` has a backup on the disk of host1. Other hosts find none."""
+    await bench.store.update(lambda tx: levels.raise_to(tx, 4))
+    await bench.service("db")
+    await bench.call("POST", f"{V1}/volumes/db/backups")
+    await bench.finish(on_host=True)
+    bench.snapshots["db"].clear()
+    return bench
+
+
+async def test_a_backup_that_stayed_behind_is_listed_with_its_host(on_disk):
+    assert "host1, and would be lost" in (await on_disk.call("GET", f"{V1}/volumes/db"))["BackupWarning"]
+    await on_disk.change(Volume, "db", node_id="host2", hostname="host2", generation=2)
+    assert "on the disk of host1" in await on_disk.restore(ReplaceGeneration=2, status=409)
+    assert (await on_disk.restore(To="copy", Node="host1", DryRun=True))["Hostname"] == "host1"
+    await on_disk.call("POST", f"{V1}/volumes/db/backups")
+    assert on_disk.state().job.may_create
+    await on_disk.finish("host2", on_host=True)
+    assert [it.hostname for it in on_disk.state().snapshots] in (["host1", "host2"], ["host2", "host1"])
+    await on_disk.call("POST", f"{V1}/volumes/db/backups")
+    assert not on_disk.state().job.may_create
+
+
+async def test_a_recovery_does_not_count_on_a_backup_on_the_lost_host(on_disk):
+    await on_disk.power("host1", "down")
+    await on_disk.call("POST", f"{V1}/volumes/db/backups/refresh", {"Node": "host2"})
+    assert on_disk.state().job.may_create
+    await on_disk.finish("host2")
+    entry = (await on_disk.call("GET", f"{V1}/recovery/host1"))[0]
+    assert ("Snapshot" in entry, "Problem" in entry) == (False, False)
+    assert "only on the disk of host1" in entry["Warnings"][0]

@@ -89,6 +89,6 @@ def backups(name, age, error=""):
         id=f"{name}-id",
         plan=BackupPlan(repository="/backups", password_secret="password", schedule="@daily"),
         covered_to=then,
-        last=Snapshot(id="b1", time=then, dump=False, size=1),
+        last=Snapshot(id="b1", time=then, dump=False, size=1, hostname=""),
         failure=JobOutcome(job="j2", ended_at=rfc3339(NOW), error=error) if error else None,
     )

@@ -5,7 +5,10 @@ from __future__ import annotations
 from swarm_agent.model.backups import BackupHealth, BackupState, JobAction
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.model.volumes import Volume
 from swarm_agent.store.view import Reader
+
+from . import places
 
 GRACE = 3600 * SECOND
 """How long after its scheduled time a missing backup is overdue."""
@@ -36,6 +39,7 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
         schedule=state.plan.schedule,
         next_at=rfc3339(coming) if coming is not None else "",
         problem=problem,
+        warning=places.warning(state, volume.hostname) if (volume := view.get(Volume, volume_id)) else "",
     )
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
 
 from msgspec.structs import replace
 
@@ -28,6 +27,8 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
+
+from . import places
 
 ATTEMPTS = 3  # of a scheduled backup
 RETRY_AFTER = 5 * 60 * SECOND
@@ -82,7 +83,7 @@ def start_backup(
     )
     for member in group:
         # A repository that has held backups and is gone, as after a failed mount, must not be replaced silently.
-        begin(tx, member, replace(job, may_create=init or state_of(tx, member).last is None))
+        begin(tx, member, replace(job, may_create=init or places.may_be_missing(state_of(tx, member), volume.hostname)))
     return Started(job=job.id, volumes=[member.name for member in group], hostname=volume.hostname)
 
 
@@ -108,8 +109,10 @@ def _container(view: Reader, volume: Volume, use: plans.Coverage | None) -> str:
 def start_listing(tx: Tx, volume: Volume, node: Node, rng: random.Random) -> Started:
     """Let the node read the volume's repository. Raises Conflict."""
     job = Job(id=new_id(rng), action=JobAction.LIST, node_id=node.id, started_at=tx.now)
-    begin(tx, volume, replace(job, may_create=state_of(tx, volume).last is None))
-    return Started(job=job.id, volumes=[volume.name], hostname=records.hostname(tx, node.id))
+    state, host = state_of(tx, volume), records.hostname(tx, node.id)
+    stayed = places.is_unplaced(state) and node.id != volume.node_id  # the folder may be on the owner's own disk
+    begin(tx, volume, replace(job, may_create=stayed or places.may_be_missing(state, host)))
+    return Started(job=job.id, volumes=[volume.name], hostname=host)
 
 
 def cancel(tx: Tx, volume: Volume) -> None:
@@ -146,7 +149,11 @@ def failed(state: BackupState, outcome: JobOutcome) -> BackupState:
     return replace(state, failure=outcome, failures=failures, retry_at=retry_at)
 
 
-def newest(state: BackupState) -> Snapshot | None:
-    """The volume's newest backup. A lost host may have finished one later, but that one has an older generation."""
-    own: Sequence[Snapshot] = [it for it in state.snapshots if it.series == state.series]
+def newest(state: BackupState, hostname: str = "") -> Snapshot | None:
+    """The newest backup of the volume's present data; with `hostname`, of those that this host can read.
+
+    A lost host may have finished one later, but that one has an older generation. A restored backup counts as one of
+    the generation that it became."""
+    listed = [state.last if state.last is not None and it.id == state.last.id else it for it in state.snapshots]
+    own = [it for it in listed if it.series == state.series and not (hostname and places.is_elsewhere(it, hostname))]
     return max(own, key=lambda it: (it.generation, it.time), default=None)

@@ -19,7 +19,7 @@ from swarm_agent.model.volumes import NAME, DataOrigin, HostVolumes, Volume, Vol
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import jobs
+from . import jobs, places
 
 MIN_PREFIX = 4  # characters of a backup's id
 
@@ -35,6 +35,11 @@ def start(tx: Tx, volume: Volume, request: VolumeRestoreRequest, rng: random.Ran
         node = _check_in_place(tx, volume, snapshot, request)
     warnings = [] if request.to else _warnings(tx, volume, state, snapshot)
     host, names = records.hostname(tx, node.id), [request.to or volume.name]
+    if places.is_elsewhere(snapshot, host):
+        raise Conflict(
+            f"backup {snapshot.id[:8]} is in a folder on the disk of {snapshot.hostname}, which {host} cannot read; "
+            f"move the volume there, or restore it with --to NEW_VOLUME --node {snapshot.hostname}"
+        )
     answer = Started(volumes=names, hostname=host, snapshot=snapshot, generation=volume.generation, warnings=warnings)
     if request.dry_run:
         return answer
@@ -177,9 +182,15 @@ def recovery(view: Reader, lost: str, target: str, now: int) -> list[Recovery]:
         except Conflict as error:
             found.append(replace(entry, problem=str(error)))
             continue
-        node_id, warnings = placed[volume.id], _missing(state) + _out_of_step(view, volume, snapshot)
-        warnings += _copies(view, volume)
-        found.append(replace(entry, node_id=node_id, hostname=records.hostname(view, node_id), warnings=warnings))
+        node_id, host = placed[volume.id], records.hostname(view, placed[volume.id])
+        usable = jobs.newest(state, host) if state is not None else None
+        warnings = _missing(state) + _out_of_step(view, volume, usable) + _copies(view, volume)
+        if snapshot is not None and snapshot != usable:
+            warnings.append(
+                f"its newest backup, of {snapshot.time[:19]}Z, is only on the disk of {snapshot.hostname}; "
+                "if that host is up, choose it with --node"
+            )
+        found.append(replace(entry, node_id=node_id, hostname=host, snapshot=usable, warnings=warnings))
     return found
 
 

@@ -8,6 +8,7 @@ import re
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
+from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
 from swarm_agent.model.backups import (
     MAX_LISTED,
@@ -20,13 +21,14 @@ from swarm_agent.model.backups import (
     Snapshot,
 )
 from swarm_agent.model.errors import ClusterError
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node
 from swarm_agent.model.times import parse_rfc3339, rfc3339, seconds_between
 from swarm_agent.model.volumes import Volume, VolumeState
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import jobs, restores
+from . import jobs, places, restores
 from .health import due_after
 
 DOWN_FOR = 60.0
@@ -98,9 +100,10 @@ def _finished(
     error = _text(result.error)
     if result.snapshots is not None:
         listed = [checked for it in result.snapshots[:MAX_LISTED] if (checked := _checked(it))]
-        state = replace(state, snapshots=listed, listed_at=tx.now)
+        state = _with_list(tx, state, listed, records.hostname(tx, job.node_id), on_host=result.on_host)
     if job.action is JobAction.BACKUP:
         written = _checked(result.snapshot) if result.snapshot is not None else None
+        written = _placed(state, written)
         return jobs.ended(state, tx.now, error or ("" if written else "the host reported no backup"), written)
     if job.action is JobAction.RESTORE and not error:
         try:
@@ -110,11 +113,31 @@ def _finished(
     return jobs.ended(state, tx.now, error)
 
 
+def _with_list(tx: Tx, state: BackupState, listed: list[Snapshot], host: str, *, on_host: bool) -> BackupState:
+    is_placed = state.plan.repository.startswith("/") and levels.current(tx) >= V0_6
+    place = (host if on_host else "") if is_placed else None
+    state = replace(state, snapshots=places.merged(state.snapshots, listed, host, place), listed_at=tx.now)
+    return replace(state, last=_placed(state, state.last))
+
+
+def _placed(state: BackupState, snapshot: Snapshot | None) -> Snapshot | None:
+    """The snapshot with the host that the list names."""
+    if snapshot is None:
+        return None
+    return next((replace(snapshot, hostname=it.hostname) for it in state.snapshots if it.id == snapshot.id), snapshot)
+
+
 def _installing(tx: Tx, state: BackupState, job: Job, target: Volume | None) -> BackupState:
+    if target is not None and target.generation == job.generation and target.state is VolumeState.READY:
+        if job.snapshot is not None and not job.to:
+            state = replace(state, last=replace(job.snapshot, series=state.series, generation=job.generation))
+        return jobs.ended(state, tx.now)
+    if target is not None and (failure := target.failed_arrival) is not None and failure.generation == job.generation:
+        back = target.generation > job.generation
+        then = f"volume {target.name} goes back to its former data" if back else "it keeps trying"
+        return jobs.ended(state, tx.now, f"{failure.reason}; {then}")
     if target is None or target.generation != job.generation:
         return jobs.ended(state, tx.now, "the volume was removed or replaced meanwhile")
-    if target.state is VolumeState.READY:
-        return jobs.ended(state, tx.now)
     gone = _gone(tx, job, tx.now)
     return jobs.ended(state, tx.now, f"{gone}; it finishes the restore when it returns") if gone else state
 
@@ -129,7 +152,7 @@ def _checked(snapshot: Snapshot) -> Snapshot | None:
     if not (numbers and _ID.fullmatch(snapshot.id) and all(map(_TAG.fullmatch, (snapshot.series, snapshot.job)))):
         return None
     try:
-        return replace(snapshot, time=rfc3339(parse_rfc3339(snapshot.time)))
+        return replace(snapshot, hostname=None, time=rfc3339(parse_rfc3339(snapshot.time)))
     except (ValueError, OverflowError, OSError):
         return None
 

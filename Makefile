@@ -23,7 +23,6 @@ IN_LABS := $(PYTEST) -n 4 --dist loadfile --no-loadscope-reorder
 # Overloaded hosts can lose requests, so the tests that count them under load run alone.
 LOAD   := tests/lab/test_rolling_load.py
 STORY  := tests/lab/test_story.py
-UPGRADE := tests/operations/test_upgrade_from_release.py
 # Without root, a step that needs it is left out. The summary then lists the tests that were skipped.
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,@echo 'Left out, because it needs root:')
 
@@ -67,10 +66,10 @@ clean: down ## like `down`, and also remove the tests' hosts, the caches and the
 ##@ Tests, from quick to slow (tests/suites.py assigns each test to one)
 
 # The tests use their own lab, so they do not affect the cluster of `make up`.
-test test-deep test-release: export LAB_NAME = test
+test test-share: export LAB_NAME = test
 # The tests start the docker CLI 8,000 times. This setting makes it collect garbage less often.
-test test-deep test-release: export GOGC = 400
-check test test-deep test-release: export PYTHONPATH = $(CURDIR)/tests/startup
+test test-share: export GOGC = 400
+check test test-share: export PYTHONPATH = $(CURDIR)/tests/startup
 
 check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the unit tests that need no engine
 	@$(BIN)/python -m tests.summary --suite check -- $(MAKE) lint-python lane-unit
@@ -78,12 +77,22 @@ check: $(VENV)/.made ## did I break the logic? Style, types, layers, and the uni
 test: $(VENV)/.made ## does the product work? `check`, the simulations, the tutorial under faults, and the main journeys on real hosts
 	@$(BIN)/python -m tests.summary --suite check --suite test -- $(MAKE) lane-journeys
 
-test-deep: $(VENV)/.made ## may this land? Playbook lint, the other lab tests and the operations; CI runs it after `test`
-	@$(BIN)/python -m tests.summary --suite deep -- $(MAKE) -j2 --keep-going lane-lab lane-static
+test-share: $(VENV)/.made ## may this land? One share of the other tests: SHARE=1 to 4, or the one that the commit chooses
+	@$(BIN)/python -m tests.shares $(SHARE)
 
-test-release: $(VENV)/.made ## may this be released? More Pythons and engines, five managers, ansible-test, the lab's tests, VMs
-	@$(BIN)/python -m tests.summary --suite release -- $(MAKE) --keep-going \
-		sanity lane-release test-pythons lane-oldest test-engine-upgrade test-kernel molecule
+test-deep: $(VENV)/.made ## all shares, one after the other
+	@code=0; for share in $$($(BIN)/python -c 'from tests.shares import NUMBERS; print(*NUMBERS)'); do \
+		$(MAKE) test-share SHARE=$$share || code=1; done; exit $$code
+
+test-release: $(VENV)/.made ## may this be released? All tests, more Pythons and VMs; resumes where it stopped (PART=NAME runs one part)
+	@$(BIN)/python -m tests.release_parts $(if $(PART),--part $(PART))
+
+release-status: $(VENV)/.made ## which parts of `test-release` have passed, and at which commit
+	@$(BIN)/python -m tests.release_parts --status
+
+durations: $(VENV)/.made ## update tests/durations.json from the last runs of `test` and the shares, and print the new shares
+	$(BIN)/python -m tests.durations
+	@$(BIN)/python -m tests.shares --list
 
 lane-unit: $(VENV)/.made
 	$(PYTEST) -n auto --dist worksteal --suite check tests/unit
@@ -105,22 +114,6 @@ lane-journeys:
 	$(MAKE) -j2 lane-story lane-logic
 	$(IN_LABS) --suite test --ignore $(STORY) --ignore tests/sim
 	$(AS_ROOT) tests/lab/lab down
-
-lane-lab: hosts
-	$(IN_LABS) --suite deep --ignore $(LOAD) --ignore $(UPGRADE)
-	$(PYTEST) --suite deep $(LOAD) $(UPGRADE)
-	tests/lab/lab down
-
-# Nothing in this lane depends on timing, so it takes the processor time that the labs leave.
-lane-static:
-	nice -n 19 $(MAKE) lint-ansible
-
-lane-release: hosts
-	$(IN_LABS) --suite release --ignore tests/operations/test_engine_upgrade.py --ignore $(UPGRADE)
-	$(PYTEST) $(UPGRADE)
-
-lane-oldest: test-oldest
-	tests/lab/lab down
 
 ##@ Parts of the tests
 

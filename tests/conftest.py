@@ -8,14 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests import durations
 from tests.suites import SUITES, suite_of
-
-FIRST = (
-    "first_hour", "verbs", "lab", "site", "deploy", "beyond", "linearizability", "pki", "tutorial", "community_docker",
-    "real_stack", "repairs", "pip_install", "released_clients", "managers",
-    "netcheck", "hostile_member", "failures", "moving",
-)  # fmt: skip
-"""Modules with hosts that take minutes. They start first, so that parallel labs finish at about the same time."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -31,19 +25,21 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
     wanted = config.getoption("--suite") or SUITES
     config.hook.pytest_deselected(items=[item for item in items if _suite(item) not in wanted])
-    items[:] = sorted((item for item in items if _suite(item) in wanted), key=_place)
+    items[:] = [item for item in items if _suite(item) in wanted]
+    if hasattr(config, "workerinput"):  # long files start first, so that parallel labs finish at about the same time
+        known = [files for suite, files in durations.recorded().items() if suite in wanted]
+        items.sort(key=lambda item: -_seconds(item.nodeid.partition("::")[0], known))
     for item in items:
         if os.geteuid() != 0 and "lab" in item.fixturenames:
             item.add_marker(pytest.mark.skip(reason="the lab's hosts need root"))
 
 
 def _suite(item: pytest.Function) -> str:
-    return suite_of(item.nodeid.partition("::")[0], [mark.name for mark in item.iter_markers()], item.fixturenames)
+    return suite_of(item.nodeid, item.fixturenames)
 
 
-def _place(item: pytest.Function) -> int:
-    name = item.path.stem.removeprefix("test_")
-    return FIRST.index(name) if name in FIRST and not item.nodeid.startswith("tests/unit/") else len(FIRST)
+def _seconds(file: str, known: list[dict[str, int]]) -> int:
+    return sum([files[file] for files in known if file in files] or [durations.DEFAULT])
 
 
 class Recorder:

@@ -12,8 +12,7 @@ from fnmatch import fnmatchcase
 SUITES = {
     "check": "make check",  # Did I break the logic?
     "test": "make test",  # Does the product work?
-    "deep": "make test-deep",  # May this land?
-    "release": "make test-release",  # May this be released?
+    "deep": "make test-deep",  # May this land? shares.py divides it.
 }
 """The suites from quick to slow, each with the command that runs it."""
 
@@ -21,21 +20,6 @@ ENGINE_FIXTURES = frozenset({"real_door", "real_swarm"})
 """Fixtures that give a unit test a real engine."""
 
 ROWS = (
-    # Other engines, and the lab itself.
-    ("tests/beside/*", "release"),
-    ("tests/engines/*", "release"),
-    ("tests/operations/test_engine_upgrade.py", "release"),
-    ("tests/lab/test_lab.py", "release"),
-    # Each takes minutes, and CI has no time for them.
-    ("tests/operations/test_first_hour.py", "release"),
-    ("tests/operations/test_repairs.py", "release"),
-    ("tests/lab/test_deploy.py", "release"),
-    ("tests/lab/test_hostile_member.py", "release"),
-    ("tests/lab/test_netcheck.py", "release"),
-    ("tests/compat/test_community_docker.py", "release"),
-    # These install Node.js and several clients.
-    ("tests/compat/test_released_clients.py", "release"),
-    ("tests/compat/test_page_build.py", "release"),
     # Unit tests that run whole playbooks or build packages.
     ("tests/unit/playbooks/*", "test"),
     ("tests/unit/collection/test_agent_archive.py", "test"),
@@ -50,18 +34,19 @@ ROWS = (
     ("tests/unit/network/test_plan_properties.py", "test"),
     ("tests/unit/*", "check"),
     ("tests/sim/*", "test"),
-    # The main journeys.
-    ("tests/lab/test_story.py", "test"),
-    ("tests/compat/test_tutorial.py", "test"),
-    ("tests/compat/test_stack.py", "test"),
-    ("tests/lab/test_failures.py", "test"),
+    # One journey for each promise of the README.
+    ("tests/lab/test_story.py", "test"),  # `swarm deploy` over ssh, HTTPS, a move, a restore, a lost host or leader
+    ("tests/compat/test_tutorial.py", "test"),  # the docker CLI
+    ("tests/lab/test_acme.py", "test"),
+    ("tests/lab/test_backups.py::test_a_busy_database_is_recovered_from_s3_after_its_host_is_lost", "test"),
+    ("tests/compat/test_beyond.py::test_a_waiting_task_is_explained_node_by_node", "test"),
+    ("tests/lab/test_web_routes_and_volumes.py", "test"),  # the web page says why
     ("*", "deep"),
 )
 
 
-def suite_of(path: str, markers: Collection[str] = (), fixtures: Collection[str] = ()) -> str:
-    """Return the suite of a test, from its file's path in the checkout and the names of its markers and fixtures."""
-    if "release" in markers:
-        return "release"
-    suite = next(suite for pattern, suite in ROWS if fnmatchcase(path, pattern))
+def suite_of(test: str, fixtures: Collection[str] = ()) -> str:
+    """Return the suite of a test, from its id or its file's path in the checkout, and the names of its fixtures."""
+    path = test.partition("::")[0]
+    suite = next(suite for pattern, suite in ROWS if pattern == test or fnmatchcase(path, pattern))
     return "test" if suite == "check" and not ENGINE_FIXTURES.isdisjoint(fixtures) else suite

@@ -15,7 +15,7 @@ import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -48,7 +48,7 @@ def summary(phases: Collection[Phase], suites: Collection[str], code: int, secon
     yield f"Summary after {seconds / 60:.1f} minutes"
     yield from _section("Slowest files", _slowest(phases))
     yield from _section("Skipped", _skipped(tests.values()))
-    yield from _section("Not part of this run", (command for name, command in SUITES.items() if name not in suites))
+    yield from _section("Not part of this run", _left_out(suites))
     yield from _section("Failed", (name for name, phase in tests.items() if phase.outcome == "failed"))
     if code and not counts["failed"]:
         yield f"A step other than a test failed (exit code {code}). Look for `***` in the output above."
@@ -58,6 +58,13 @@ def summary(phases: Collection[Phase], suites: Collection[str], code: int, secon
 def _section(title: str, lines: Iterable[str]) -> list[str]:
     indented = [f"  {line}" for line in lines]
     return [f"{title}:", *indented] if indented else []
+
+
+def _left_out(suites: Collection[str]) -> Iterator[str]:
+    yield from (command for name, command in SUITES.items() if name not in suites)
+    if "deep" in suites:
+        yield "the other shares"
+    yield "make test-release"
 
 
 def _slowest(phases: Iterable[Phase]) -> list[str]:
@@ -77,19 +84,28 @@ def _skipped(tests: Iterable[Phase]) -> Iterator[str]:
         yield from (f"  {count:4} in {file}" for file, count in sorted(counts.items()))
 
 
+def read(file: Path) -> list[Phase]:
+    return [Phase(**json.loads(line)) for line in file.read_text().splitlines()]
+
+
+def run(commands: Iterable[Sequence[str]], suites: Collection[str], name: str) -> int:
+    """Run all commands, keep their results under this name, and print the summary. Return the first failure's code."""
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    file = RESULTS / f"{name}.jsonl"
+    file.write_text("")
+    begun = time.monotonic()
+    codes = [subprocess.call(command, env={**os.environ, "TEST_RESULTS": str(file)}) for command in commands]
+    code = next(filter(None, codes), 0)
+    print("", *summary(read(file), suites, code, time.monotonic() - begun), sep="\n")
+    return code
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description="Run a command, and summarize the tests that it ran.")
     parser.add_argument("--suite", action="append", choices=SUITES, required=True, help="a suite that it runs")
     parser.add_argument("command", nargs="+")
     arguments = parser.parse_args()
-    RESULTS.mkdir(parents=True, exist_ok=True)
-    file = RESULTS / f"{arguments.suite[-1]}.jsonl"
-    file.write_text("")
-    begun = time.monotonic()
-    code = subprocess.run(arguments.command, env={**os.environ, "TEST_RESULTS": str(file)}, check=False).returncode
-    phases = [Phase(**json.loads(line)) for line in file.read_text().splitlines()]
-    print("", *summary(phases, arguments.suite, code, time.monotonic() - begun), sep="\n")
-    return code
+    return run([arguments.command], arguments.suite, arguments.suite[-1])
 
 
 if __name__ == "__main__":

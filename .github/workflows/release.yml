@@ -13,8 +13,12 @@ jobs:
   sweeps:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [test-pythons, test-oldest, test-kernel, molecule]  # test.yml runs the other parts
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the upgrade tests install earlier releases from the history
-      - run: sudo make test-release
+      - run: sudo make test-release PART=${{ matrix.part }}

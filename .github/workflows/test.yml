@@ -1,4 +1,4 @@
-# The same as .ci/run, on GitHub's machines.
+# The tests of .ci/run on GitHub's machines, with all shares side by side.
 name: Tests
 
 on:
@@ -28,4 +28,17 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the upgrade tests install earlier releases from the history
-      - run: sudo .ci/run
+      - run: sudo make test
+
+  share:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        share: [1, 2, 3, 4]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: sudo make test-share SHARE=${{ matrix.share }}

@@ -11,7 +11,7 @@ from tests.support.pebble import Pebble
 from tests.support.routers import Connection, ask, routers
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.lab, pytest.mark.release, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 SHOP, BLOG = "shop.example.com", "blog.example.com"
 

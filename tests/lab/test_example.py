@@ -10,12 +10,11 @@ from tests.support import programs, stand_ins
 from tests.support.clusterkit import outside, with_agents
 from tests.support.labkit import ROOT, run
 from tests.support.reader import Reader, Step
-from tests.support.tutorial import AFTER_DEPLOY, PAGE, start_over
+from tests.support.tutorial import PAGE, start_over
 
 pytestmark = pytest.mark.lab
 
 
-@pytest.mark.release
 @pytest.mark.timeout(1800)
 def test_the_example_also_runs_with_docker_compose(lab, tmp_path):
     first, project = lab.host("host1"), shutil.copytree(ROOT / "examples" / "notes", tmp_path / "notes")
@@ -33,7 +32,6 @@ def test_the_example_also_runs_with_docker_compose(lab, tmp_path):
         first.engine("rmi", "--force", *stand_ins.RECIPES)
 
 
-@pytest.mark.release
 @pytest.mark.timeout(3600)
 def test_the_tutorial_works_on_your_own_servers(lab, tmp_path):
     """The lab's hosts play the servers. The reader enters their addresses, and the stand-ins replace Docker Hub."""
@@ -55,6 +53,6 @@ def test_the_tutorial_works_on_your_own_servers(lab, tmp_path):
         try:
             reader.follow([Step(entered), *install])
             stand_ins.load(lab.home, "host1")
-            reader.follow([Step(f"HOME={tmp_path}"), *PAGE["Deploy"], *AFTER_DEPLOY])
+            reader.follow([Step(f"HOME={tmp_path}"), *PAGE["Deploy"]])
         finally:
             start_over(lab)

@@ -84,7 +84,6 @@ def test_an_update_rolls_out_this_build_and_no_other_of_the_same_tag(first: Host
     first.docker("service", "rm", "app")
 
 
-@pytest.mark.release
 def test_twenty_services_with_new_images_at_once(first: Host) -> None:
     for number in range(20):
         build(first, f"many:{number}", str(number), megabytes=1)

@@ -229,7 +229,7 @@ async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) ->
 # --- the test ---------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(params=[3, pytest.param(5, marks=pytest.mark.release)], ids=["three", "five"])
+@pytest.fixture(params=[3, 5], ids=["three", "five"])
 def managers(lab: Lab, request: pytest.FixtureRequest) -> Iterator[Lab]:
     """A cluster of three or five managers, with the configs. Teardown shrinks the lab back to three hosts."""
     if request.param > len(lab.hosts):

@@ -106,7 +106,6 @@ def test_no_post_fails_through_an_update_a_scale_down_and_a_renewal(lab, site):
     assert clients.failures == []
 
 
-@pytest.mark.release  # on a busy machine, an agent may need more than the 30 s that gossip grants a restart
 def test_the_only_task_stays_reachable_while_the_agents_restart(lab, site):
     update(site, "--replicas 1")
     with Clients(lab, SHOP, site.trust) as clients:
@@ -116,7 +115,6 @@ def test_the_only_task_stays_reachable_while_the_agents_restart(lab, site):
     assert clients.failures == []
 
 
-@pytest.mark.release
 def test_a_router_restarts_and_boots_without_a_manager(lab, site):
     second, third = lab.host("host2"), lab.host("host3")
     options = f"--label swarm.http.host=fixed.test --constraint node.hostname==host2 {QUICKLY}"
@@ -137,7 +135,6 @@ def test_a_router_restarts_and_boots_without_a_manager(lab, site):
     site.everywhere(SHOP)
 
 
-@pytest.mark.release
 def test_a_websocket_stays_open_through_100_changes_of_other_services(lab, site):
     first, key = site.first, base64.b64encode(os.urandom(16)).decode()
     labels = ["--label", "swarm.http.host=chat.test", "--label", "swarm.http.port=9000"]
@@ -162,7 +159,6 @@ def test_a_websocket_stays_open_through_100_changes_of_other_services(lab, site)
     first.docker("service rm chat")
 
 
-@pytest.mark.release
 def test_safe_requests_survive_the_death_of_a_host(lab, site):
     update(site, "--replicas 0")
     update(site, "--replicas 3")
@@ -176,7 +172,6 @@ def test_safe_requests_survive_the_death_of_a_host(lab, site):
     site.everywhere(SHOP)
 
 
-@pytest.mark.release
 def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab, site, tmp_path):
     archive = next_version(tmp_path, site.first)
 

@@ -65,7 +65,6 @@ def test_the_router_comes_and_goes_beside_the_operators_haproxy(lab, first):
         first.exec("systemctl stop haproxy")
 
 
-@pytest.mark.release
 def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first):
     second, url = lab.host("host2"), f"://{lab.host('host2').address}/"
     for rule in ("22", "7946", "from 192.0.2.9 to any port 443"):
@@ -83,7 +82,6 @@ def test_ufw_admits_the_router_but_the_operators_rule_stays_in_force(lab, first)
         second.exec("ufw --force reset && systemctl reset-failed docker && systemctl restart docker", timeout=300)
 
 
-@pytest.mark.release
 def test_preflight_names_what_holds_the_routers_ports(lab, first):
     create(first, "old", "--detach", "--publish", "443:443")
     eventually(lambda: "443/tcp" in first.exec("swarmctl mesh").out)
@@ -98,7 +96,6 @@ def test_preflight_names_what_holds_the_routers_ports(lab, first):
         first.exec("systemctl stop squatter")
 
 
-@pytest.mark.release
 def test_the_demo_is_served_through_an_upgrade_and_reset_removes_the_router(lab, first):
     play("site.yml", *ON)
     assert "--resolve demo.test:443:" in said(play("playbooks/demo.yml"))
@@ -114,7 +111,6 @@ def note(host, volume):
     return host.exec(f"cat /var/lib/docker/volumes/{volume}/_data/note").out
 
 
-@pytest.mark.release
 def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab, first, tmp_path):
     command = ("sh", "-c", "test -e /d/note || hostname > /d/note; exec sleep 1d")
     create(first, "db", "--label", "swarm.volumes=managed", "--mount", "source=kept,target=/d", command=command)
@@ -140,7 +136,6 @@ def test_volumes_move_with_the_playbooks_and_keep_their_node_in_the_cluster(lab,
     assert "host3" not in first.docker("node ls").out and note(lab.host("host3"), "kept") == written
 
 
-@pytest.mark.release
 def test_a_project_with_a_fixed_host_keeps_its_data_and_gets_a_url(lab, first, tmp_path):
     play("site.yml", *ON)
     second, third = lab.host("host2"), lab.host("host3")

@@ -27,10 +27,10 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
 STARTS = [
-    pytest.param(("57f1fcbc", 3), id="0.5", marks=pytest.mark.release),
+    pytest.param(("57f1fcbc", 3), id="0.5"),
     pytest.param(("9ae54e9f", 3), id="0.4"),
-    pytest.param(("9ae54e9f", 1), id="0.4-one-manager", marks=pytest.mark.release),
-    pytest.param(("c8b5bad", 3), id="0.3", marks=pytest.mark.release),
+    pytest.param(("9ae54e9f", 1), id="0.4-one-manager"),
+    pytest.param(("c8b5bad", 3), id="0.3"),
 ]
 """The commit of a release, and how many of the three hosts are managers."""
 if commit := os.environ.get("UPGRADE_FROM"):
@@ -167,7 +167,6 @@ def clean_up(site: Site) -> None:
     outside(site.lab)
 
 
-@pytest.mark.release
 def test_an_upgraded_host_can_go_back_while_others_are_old(site):
     before = containers(site.lab)
     site.new("site.yml", "--limit", "host3", "--tags", "agent")
@@ -215,7 +214,6 @@ def test_the_release_is_now_too_old_to_install(site):
     assert set(refused.changed.values()) == {0} and (versions(site.lab), processes(site.lab)) == before
 
 
-@pytest.mark.release
 def test_locked_managers_need_the_key(site):
     key = get(site.first, "/swarm/unlockkey")["UnlockKey"]
     managers = [site.lab.host(node["Hostname"]) for node in nodes(site.first) if node["ManagerStatus"]]

@@ -132,7 +132,6 @@ docker service create --detach --name guarded --secret legacy_key --no-resolve-i
 """
 
 
-@pytest.mark.release
 def test_removing_a_host_adopting_its_swarm_and_adding_it_again(first: Host, lab: Lab, tmp_path: Path) -> None:
     third, archive = lab.host("host3"), pinned(lab)
     first.docker("node promote host3")

@@ -21,20 +21,24 @@ ROOT = Path(__file__).parents[3]
         ("tests/lab/test_new.py", "deep"),
         ("tests/operations/test_new.py", "deep"),
         ("tests/new/test_new.py", "deep"),
-        ("tests/engines/test_new.py", "release"),
+        ("tests/engines/test_new.py", "deep"),
     ],
 )
 def test_a_new_file_is_in_a_suite(path, suite):
     assert suite_of(path) == suite
 
 
-def test_an_engine_or_the_marker_moves_a_test_to_a_slower_suite():
+def test_an_engine_moves_a_test_to_a_slower_suite():
     assert suite_of("tests/unit/api/test_new.py", fixtures=["tmp_path", "real_door"]) == "test"
-    assert suite_of("tests/unit/api/test_new.py", markers=["release"]) == "release"
 
 
-def test_every_row_matches_a_file():
-    assert [pattern for pattern, _ in ROWS if not any(ROOT.glob(pattern))] == []
+def test_every_row_matches_a_file_or_a_test():
+    for pattern, suite in ROWS:
+        path, _, name = pattern.partition("::")
+        assert any(ROOT.glob(path)), pattern
+        if name:
+            assert f"def {name}(" in (ROOT / path).read_text(), pattern
+            assert (suite_of(pattern), suite_of(path)) == (suite, "deep")
 
 
 def test_the_summary_counts_a_test_once_with_its_worst_phase():

@@ -177,7 +177,6 @@ async def test_a_certificate_is_renewed_when_the_ca_advises_it(cluster, ca, tmp_
     assert ca.requests[ORDER] == 2
 
 
-@pytest.mark.release  # downloads a second Pebble
 async def test_without_advice_a_certificate_is_renewed_after_two_thirds(cluster, other_ca, tmp_path):
     ca = await other_ca("bookworm")
     first = await issue(cluster)

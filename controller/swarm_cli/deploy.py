@@ -23,7 +23,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation 
 from .connection import Connection, connect
 from .endpoint import Endpoint, find_endpoint
 from .output import Output
-from .plan_text import address_lines, plan_lines
+from .plan_text import address_lines, folder_lines, plan_lines, unread_lines
 
 
 def deploy(options: argparse.Namespace, output: Output) -> None:
@@ -36,15 +36,22 @@ def deploy(options: argparse.Namespace, output: Output) -> None:
             output.warn(deployment.warnings)
             output.heading(f"Stack {name} on {client.path}")
             output.diff(plan_lines(deployment.actions, deployment.before, deployment.after))
+            told = list(deployment.kept_folders)
+            output.diff(folder_lines(told))
             if options.dry_run:
+                output.diff(unread_lines(deployment.unread_images))
                 return
+
+            def replanned() -> None:
+                output.diff(folder_lines([entry for entry in deployment.kept_folders if entry not in told]))
+                output.warn(deployment.warnings)
 
             def build(digest: str, arguments: list[str]) -> None:
                 image = project.desired["builds"][digest]["tags"][0]
                 output.heading(f"Building {image}")
                 _build(image, project.builds[digest], arguments, client.endpoint)
 
-            deployment.apply(build, output.progress, options.pull)
+            deployment.apply(build, output.progress, options.pull, replanned)
         finally:
             output.warn(deployment.warnings)
     output.heading(f"Stack {name} is running")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 Json = dict[str, Any]
@@ -36,6 +36,24 @@ def plan_lines(actions: list[str], before: Json, after: Json) -> list[str]:
             for key, value in after[subject].items():
                 lines += _changes(key, before[subject].get(key), value)
     return lines or ["  no changes"]
+
+
+def folder_lines(kept: list[Json]) -> list[str]:
+    """Say which folders begin to last, and how to undo that."""
+    lines = [f"+ volume {it['volume']} keeps {it['folder']} of service {it['service']}" for it in kept if it["new"]]
+    advice = (
+        "  Such a service stays with its data, and stops during an update. If the data need not last, label the "
+        "service swarm.volumes.scratch=all."
+    )
+    return [*lines, advice] if lines else []
+
+
+def unread_lines(services: Iterable[str]) -> list[str]:
+    """Say what a dry run cannot know."""
+    names = ", ".join(services)
+    return [f"  No host has the image of {names} yet. A folder that it declares as a VOLUME will be kept."] * bool(
+        names
+    )
 
 
 def _changes(key: str, old: Any, new: Any) -> Iterator[str]:

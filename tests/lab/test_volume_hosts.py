@@ -167,6 +167,34 @@ async def test_a_task_waits_for_the_container_of_a_forgotten_task(source, bench,
     await bench.seen.state(task, TaskState.RUNNING)
 
 
+def taking_over(name, container):
+    return Own(name, f"id-{name}", 1, DataOrigin.ANONYMOUS, container, labels={"swarm.volumes.folder": "/db"})
+
+
+async def test_an_anonymous_volume_is_taken_over_when_its_container_has_stopped_also_after_a_crash(source, name):
+    order = taking_over(name, container := source.engine.docker("run", "-d", "-v", "/db/", IMAGE))
+    source.order(own=[order])
+    assert not (await source.found(name, lambda it: "still has the data of /db" in it.error)).marker
+    source.engine.docker("exec", container, "sh", "-c", "echo late > /db/file")
+    source.engine.docker("kill", container)
+    await source.owns(order)
+    await source.stop(leave=False)
+    shutil.rmtree(source.root / "swarm-volumes/markers" / name)  # as after a crash that followed the rename
+    source.engine.docker("rm", "--volumes", container)
+    await source.start()
+    await source.owns(order)
+    assert (source.data(name) / "file").read_text() == "late\n"
+
+
+async def test_a_takeover_makes_an_empty_volume_only_if_the_container_had_none(source, name):
+    container = source.engine.docker("create", IMAGE)
+    await source.owns(taking_over(name, container))
+    assert not list(source.data(name).iterdir())
+    source.engine.docker("rm", container)
+    source.order(own=[taking_over(f"{name}2", container)])
+    assert not (await source.found(f"{name}2", lambda it: "the data of /db was removed" in it.error)).exists
+
+
 async def test_a_pause_is_no_failed_healthcheck(source, bench):
     check = HealthConfig(test=["CMD", "test", "!", "-e", "/tmp/sick"], interval=200_000_000, retries=2)
     bench.assign(task := make_task(healthcheck=check))

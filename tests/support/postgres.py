@@ -42,12 +42,17 @@ exec postgres -c listen_addresses='*' -c fsync="${FSYNC:-off}" -c jit=off
 """
 
 
-def build(host, folder):
-    """Build IMAGE on a host. `folder` becomes the build context."""
+def context(folder, more=""):
+    """Make `folder` a build context. `more` are further lines of the Dockerfile."""
     folder.mkdir()
-    (folder / "Dockerfile").write_text(DOCKERFILE)
+    (folder / "Dockerfile").write_text(DOCKERFILE + more)
     (folder / "start").write_text(START)
     (folder / "postgres.tar").write_bytes(_files().read_bytes())
+
+
+def build(host, folder):
+    """Build IMAGE on a host. `folder` becomes the build context."""
+    context(folder)
     host.docker("build", "--force-rm", "--tag", IMAGE, str(folder), timeout=600)
 
 

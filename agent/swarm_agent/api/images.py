@@ -50,6 +50,7 @@ class HostImage(Object, frozen=True):
     id: str = ""
     size: int = always(int)
     error: str = ""
+    volumes: list[str] | None = None  # the folders that it declares with VOLUME; only in an answer about one image
 
 
 class PushRequest(Object, frozen=True):
@@ -203,7 +204,8 @@ async def _one(reference: str, engine: EngineHttp) -> list[HostImage]:
     info = await find(engine, reference)
     if info is None:
         return [HostImage(error="the host does not have it")]
-    return [HostImage(tags=info.repo_tags or [], id=info.id, size=info.size)]
+    volumes = sorted(info.config.volumes or ()) if info.config is not None else []
+    return [HostImage(tags=info.repo_tags or [], id=info.id, size=info.size, volumes=volumes)]
 
 
 async def _all(engine: EngineHttp) -> list[HostImage]:

@@ -22,6 +22,10 @@ class ImageIdentity(msgspec.Struct, frozen=True, rename="pascal"):
     pull: list[PulledFrom] | None = None
 
 
+class ImageConfig(msgspec.Struct, frozen=True, rename="pascal"):
+    volumes: dict[str, object] | None = None
+
+
 class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     """GET /images/NAME/json. `size` is bytes."""
 
@@ -33,6 +37,7 @@ class ImageInfo(msgspec.Struct, frozen=True, rename="pascal"):
     architecture: str = ""
     os: str = ""
     identity: ImageIdentity | None = None
+    config: ImageConfig | None = None
 
 
 def image_reference(image: str) -> str:

@@ -140,6 +140,7 @@ class Found(Object, frozen=True):
     error: str = ""  # why the host cannot carry out its order; it keeps trying
     stamp: int = 0  # a count that rises over time within one generation (volumes/stamps.py)
     doubt: str = ""  # why the folder may not hold the latest data, although its marker fits
+    beside: list[str] = []  # folders of running tasks, inside or around its own, that are anonymous volumes
 
 
 class SetAside(Object, frozen=True):
@@ -201,6 +202,7 @@ class DataOrigin(enum.StrEnum):
     COPY = "copy"  # the staging folder or set-aside copy `copy_id`; an existing volume is set aside
     RESTORE = "restore"  # like COPY, but `copy_id` is the folder of a restore job (backups.py)
     FORMER = "former"  # the data of the generation `former`, in the engine or set aside; from level 4 on
+    ANONYMOUS = "anonymous"  # what the container `copy_id` has in a kept folder (kept_folders.py); from level 4 on
 
 
 class Own(Object, frozen=True):
@@ -464,7 +466,7 @@ class AdoptRequest(Object, frozen=True):
 
 
 class DataWarning(Object, frozen=True):
-    """A task with a volume that is not managed would leave its data on a node, or has `left` it there."""
+    """A task would leave data that is in no managed volume on a node, or has `left` it there."""
 
     service_id: str = always(str)
     service: str = always(str)

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Mapping
+import re
+from collections.abc import AsyncIterator, Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 from swarm_agent.engine import EngineHttp, EngineRefusal, lines
+from swarm_agent.model.kept_folders import cleaned, is_inside
 
+ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 TASK_ID_LABEL = "com.docker.swarm.task.id"
 HOLDER_LABEL = "swarm.volumes.holder"
 """On the container of holder.py."""
@@ -30,6 +33,8 @@ class EngineVolume(msgspec.Struct, frozen=True, rename="pascal"):
 
 class _MountPoint(msgspec.Struct, frozen=True, rename="pascal"):
     name: str = ""
+    destination: str = ""
+    driver: str = ""
 
 
 class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
@@ -52,6 +57,17 @@ class VolumeUser(msgspec.Struct, frozen=True, rename="pascal"):
     @property
     def volumes(self) -> set[str]:
         return {mount.name for mount in self.mounts or []} - {""}
+
+    @property
+    def anonymous(self) -> dict[str, str]:
+        """The names of its anonymous volumes, by folder."""
+        local = (it for it in self.mounts or [] if it.driver == "local" and ANONYMOUS.fullmatch(it.name))
+        return {cleaned(it.destination): it.name for it in local}
+
+    def beside(self, name: str) -> set[str]:
+        """Its folders inside or around its mounts of this volume that are anonymous volumes."""
+        own = [it.destination for it in self.mounts or [] if it.name == name]
+        return {it for it in self.anonymous if any(is_inside(it, at) or is_inside(at, it) for at in own)}
 
     @property
     def is_holder(self) -> bool:
@@ -103,6 +119,17 @@ class EngineVolumes:
         query = {"all": "1", "filters": json.dumps({"volume": [name]})}
         listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
         return [user for user in listed if name in user.volumes and not user.is_holder]
+
+    async def container(self, container_id: str) -> VolumeUser | None:
+        query = {"all": "1", "filters": json.dumps({"id": [container_id]})}
+        listed = await self._engine.get(list[VolumeUser], "/containers/json", query)
+        return next((it for it in listed if it.id == container_id), None)
+
+    async def running_on(self, names: Collection[str]) -> list[VolumeUser]:
+        """The running containers that mount one of these volumes, except the holder."""
+        query = {"filters": json.dumps({"volume": sorted(names)})}
+        listed = await self._engine.get(list[VolumeUser], "/containers/json", query) if names else []
+        return [user for user in listed if not user.is_holder]
 
     async def in_use(self) -> set[str]:
         """The volumes of running containers, except the holder."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import re
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ from swarm_agent.engine import EngineError, EngineGone, EngineHttp, EngineRefusa
 from swarm_agent.model.objects import Task
 from swarm_agent.model.volumes import (
     NAME,
+    DataOrigin,
     Dispose,
     MarkerState,
     Own,
@@ -38,7 +38,7 @@ from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.transfers.tunnel import Tunnel
 
 from . import moves, reports
-from .engine_volumes import EngineVolumes
+from .engine_volumes import ANONYMOUS, EngineVolumes
 from .errors import VolumeBusy, VolumeError
 from .holder import Holder
 from .jobs import PROGRESS_INTERVAL, Jobs
@@ -50,7 +50,6 @@ from .store import VolumeStore
 
 log = logging.getLogger(__name__)
 
-ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 FIRST_RETRY, LONGEST_RETRY = 0.02, 5.0  # seconds between the attempts of a step that failed
 RESCAN_INTERVAL = 30.0  # seconds; this finds what the engine has no event for
 RECONNECT = 1.0  # seconds between attempts to reach the engine's events
@@ -244,6 +243,8 @@ class VolumeKeeper:
                     if not action or name in _names(self._orders.own):
                         self._use_changed.set()
                     is_awaited = name in _names(self._orders.send, self._orders.dispose)
+                    is_awaited |= any(own.origin is DataOrigin.ANONYMOUS for own in self._orders.own)
+                    is_awaited |= action == "mount" and name in _names(self._orders.own)
                     if is_awaited or (action not in ("mount", "unmount") and not ANONYMOUS.fullmatch(name)):
                         self._wake.set()
             await asyncio.sleep(RECONNECT)
@@ -329,10 +330,12 @@ class VolumeKeeper:
         self._sizes.watch(dict.fromkeys(live.values(), True) | dict.fromkeys(kept.values(), False))
         usages = {survey.name: usage for survey, usage in surveyed.items()}
         usages |= {name: usage for name, subject in live.items() if (usage := self._sizes.of(subject))}
-        users = {it.name: await self._engine.running(it.name) for it in orders.send}
+        running = await self._engine.running_on(_names(orders.own))
+        users = {name: [it for it in running if name in it.volumes] for name in _names(orders.own)}
+        moving = _names(orders.send)
         owns = {it.name: it for it in orders.own}
         found = [
-            reports.found(it, usages.get(name), users.get(name, []), errors.get(name), owns.get(name))
+            reports.found(it, usages.get(name), users.get(name, []), errors.get(name), owns.get(name), name in moving)
             for name, it in held.items()
         ]
         sending = [

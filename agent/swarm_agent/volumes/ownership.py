@@ -16,6 +16,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from swarm_agent.model.kept_folders import FOLDER, cleaned
 from swarm_agent.model.volumes import (
     NAME,
     DataOrigin,
@@ -179,16 +180,40 @@ class Ownership:
             await self._install(order, held)
         elif order.origin is DataOrigin.FORMER:
             await self._go_back(order, held)
+        elif order.origin is DataOrigin.ANONYMOUS:
+            await self._take_over(order, held)
         else:
             if order.origin is DataOrigin.ADOPT and not held.has_data:
                 raise VolumeError(f"volume {name} cannot be adopted, because this host does not have it")
             if order.origin is DataOrigin.EMPTY:
                 await self._vacate(held)
-            if order.origin is DataOrigin.EMPTY or not held.has_data:
-                await self.engine.create(name, order.labels)
-                await to_thread(self.store.data(name).mkdir, mode=0o755, exist_ok=True)
-            await to_thread(self.store.write_tag, name, Tag(order.id, order.generation))
+            await self._use(order, create=order.origin is DataOrigin.EMPTY or not held.has_data)
         await self._open(order)
+
+    async def _use(self, order: Own, *, create: bool) -> None:
+        if create:
+            await self.engine.create(order.name, order.labels)
+            await to_thread(self.store.data(order.name).mkdir, mode=0o755, exist_ok=True)
+        await to_thread(self.store.write_tag, order.name, Tag(order.id, order.generation))
+
+    async def _take_over(self, order: Own, held: Holding) -> None:
+        """The earlier container is left without that folder, so it cannot start again on an empty one."""
+        if held.has_data and await to_thread(self._was_installed, order):
+            return
+        folder, container = cleaned(order.labels.get(FOLDER, "")), await self.engine.container(order.copy_id)
+        if container is not None and container.runs:
+            raise VolumeBusy(f"container {container.name} still has the data of {folder}")
+        anonymous = container.anonymous.get(folder) if container is not None else None
+        source = self.store.data(anonymous) if anonymous else None
+        if container is not None and source is None:
+            await self._use(order, create=not held.has_data)
+        elif source is not None and await to_thread(source.is_dir):
+            await self._put(order, held, source)
+        else:
+            raise VolumeError(
+                f"the data of {folder} was removed with container {order.copy_id[:12]}; to start without it, run: "
+                f"swarmctl volume adopt {order.name} NODE --empty --force"
+            )
 
     async def _go_back(self, order: Own, held: Holding) -> None:
         """The former data is still in the engine, or the failed installation has set it aside."""
@@ -204,16 +229,19 @@ class Ownership:
             raise VolumeError(f"the former data of volume {name} is not on this host")
 
     async def _install(self, order: Own, held: Holding) -> None:
-        name, data = order.name, self.store.data(order.name)
         source = await to_thread(self._source, order)
         if source is None:
             if held.has_data and await to_thread(self._was_installed, order):
                 return
-            raise VolumeError(f"the copy {order.copy_id} of volume {name} is not on this host")
+            raise VolumeError(f"the copy {order.copy_id} of volume {order.name} is not on this host")
+        await self._put(order, held, source)
+
+    async def _put(self, order: Own, held: Holding, source: Path) -> None:
         await self._vacate(held)
-        await self.engine.create(name, order.labels)
-        await to_thread(self.store.write_tag, name, Tag(order.id, order.generation, source.stat().st_ino))
-        await to_thread(rename, source, data)
+        await self.engine.create(order.name, order.labels)
+        inode = (await to_thread(source.stat)).st_ino
+        await to_thread(self.store.write_tag, order.name, Tag(order.id, order.generation, inode))
+        await to_thread(rename, source, self.store.data(order.name))
 
     def _source(self, order: Own) -> Path | None:
         if order.origin is DataOrigin.RESTORE:

@@ -40,7 +40,12 @@ def measured(entry: T, usage: FolderUsage | None) -> T:
 
 
 def found(
-    held: Holding, usage: FolderUsage | None, users: Sequence[VolumeUser], error: Exception | None, own: Own | None
+    held: Holding,
+    usage: FolderUsage | None,
+    users: Sequence[VolumeUser],
+    error: Exception | None,
+    own: Own | None,
+    moves: bool,
 ) -> Found:
     is_current = held.marker is not None and held.marker.state is not MarkerState.RETIRED
     # Beside a retired marker, a volume that somebody created later is an ordinary one.
@@ -51,7 +56,8 @@ def found(
         replaced=is_current and not exists and (held.has_data or held.is_external),
         external=held.is_external,
         marker=held.marker,
-        containers=sorted(user.name for user in users if not user.task_id)[:MAX_CONTAINERS],
+        containers=sorted(user.name for user in users if moves and not user.task_id)[:MAX_CONTAINERS],
+        beside=sorted({folder for user in users if user.task_id for folder in user.beside(held.name)}),
         error=str(error or ""),
         stamp=held.stamps.count,
         doubt=held.doubt(own.stamp if own is not None and own.generation == held.generation else 0),

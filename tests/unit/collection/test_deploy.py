@@ -206,3 +206,14 @@ def test_an_empty_plan_says_so():
 def test_the_page_of_keys_is_current():
     script = runpy.run_path(str(ROOT / "docs" / "compose_keys.py"))
     assert script["PAGE"].read_text() == script["page"](), "run make reference"
+
+
+@pytest.mark.parametrize("mode", ["stack", "compose"])
+async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_or_volume(swarm, stack, project, mode):
+    await stack(mode)
+    (project / "compose.yaml").write_text(PROJECT.replace("  web:", "  site:").replace("  db:", "  base:"))
+    result = await stack(mode, prune=True)
+    assert not result.get("failed"), result
+    for old, new in (("web", "site"), ("db", "base")):
+        removed = result["actions"].index(f"removed service shop_{old}")
+        assert result["actions"][removed + 1] == f"created service shop_{new}"

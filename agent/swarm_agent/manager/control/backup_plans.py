@@ -13,6 +13,7 @@ from swarm_agent.model.backup_keys import read_keys
 from swarm_agent.model.backups import Access, BackupPlan
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.kept_folders import is_inside, is_kept
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.specs import Mount, ServiceSpec
 from swarm_agent.store.view import Reader
@@ -52,7 +53,13 @@ def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
 
 
 def _mounts(spec: ServiceSpec, plan: BackupPlan) -> list[Mount]:
-    return [it for it in volumes.local_mounts(spec.task_template) if not plan.targets or it.target in plan.targets]
+    mounts = volumes.local_mounts(spec.task_template)
+    chosen = [it for it in mounts if not plan.targets or it.target in plan.targets]
+    if plan.command:
+        return chosen if plan.targets else [it for it in chosen if not is_kept(it)] or chosen
+    return [
+        it for it in mounts if it in chosen or (is_kept(it) and any(is_inside(it.target, at) for at in plan.targets))
+    ]
 
 
 def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:

@@ -103,7 +103,7 @@ def update_service(
             service,
             spec=spec,
             spec_version=service.version,
-            previous_spec=service.spec,
+            previous_spec=volume_rules.for_rollback(service.spec, spec),
             previous_spec_version=service.spec_version,
             update_status=None,
         )

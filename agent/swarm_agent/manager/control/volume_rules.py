@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
 from swarm_agent.model.extensions import read_duration
+from swarm_agent.model.kept_folders import SCRATCH, cleaned, covers, kept_mounts
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node
 from swarm_agent.model.specs import ServiceSpec
@@ -43,6 +44,21 @@ def with_default(view: Reader, spec: ServiceSpec, old: ServiceSpec | None = None
     return replace(spec, labels={**spec.labels, LABEL: MANAGED}) if applies else spec
 
 
+def for_rollback(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
+    """The old spec with the folders that the new one begins to keep. Their data leaves the anonymous volumes, so a
+    rollback without these mounts would start on empty folders."""
+    template, container = old.task_template, old.task_template.container_spec
+    added = [mount for mount in kept_mounts(new.task_template) if not covers(template, mount.target)]
+    if not added or container is None or not is_managed(new.labels):
+        return old
+    folders = {cleaned(mount.target) for mount in added}
+    mounts = [*(mount for mount in container.mounts if cleaned(mount.target) not in folders), *added]
+    template = replace(template, container_spec=replace(container, mounts=mounts))
+    is_alone = _at_once(old) <= 1 or all(it.read_only or is_per_slot(it) for it in local_mounts(template))
+    labels = old.labels if is_managed(old.labels) else {**old.labels, LABEL: MANAGED if is_alone else SHARED}
+    return replace(old, task_template=template, labels=labels)
+
+
 def check_service(view: Reader, spec: ServiceSpec) -> None:
     """Raise InvalidArgument if the service's volumes cannot have one owner and one writer, and FailedPrecondition
     below the feature level."""
@@ -51,6 +67,9 @@ def check_service(view: Reader, spec: ServiceSpec) -> None:
         raise InvalidArgument(f"label {LABEL}: {value!r} is not one of {MANAGED}, {SHARED}, {LOCAL}")
     if KEEP_OLD in spec.labels:
         raise InvalidArgument(f"label {KEEP_OLD} is a setting of the cluster; see: swarmctl volume settings")
+    for word in (word.strip() for word in spec.labels.get(SCRATCH, "all").split(",")):
+        if word != "all" and not word.startswith("/"):
+            raise InvalidArgument(f"label {SCRATCH}: {word!r} is neither all nor an absolute path in the container")
     if is_managed(spec.labels):
         levels.require(view, V0_5, "a managed volume")
         _check_names(spec)

@@ -3,13 +3,15 @@
 * Tasks with desired state REMOVE (scaled down, service removed, old job runs) are deleted as soon as no node can still
   be running them.
 * Each slot keeps a limited number of tasks (5 by default), including the live one. Beyond that, the oldest ended tasks
-  are deleted. Three kinds are kept: the newest task of a slot without a live task (it shows that the slot must
-  stay empty), the tasks of an update in progress, and attempts that no task has counted yet (attempts.py).
+  are deleted. These are kept: the newest task of a slot without a live task (it shows that the slot must
+  stay empty), the tasks of an update in progress, attempts that no task has counted yet (attempts.py), and a task
+  whose anonymous volume its successor has yet to take over.
 """
 
 from __future__ import annotations
 
 from swarm_agent.manager.predicates import has_ended, is_live, was_assigned
+from swarm_agent.model.kept_folders import covers, kept_mounts
 from swarm_agent.model.objects import Task
 from swarm_agent.model.states import TaskState
 
@@ -38,9 +40,17 @@ def reap_history(plan: ServicePlan) -> None:
             continue
         others = tasks if any(is_live(task) for task in tasks) else tasks[:-1]
         old = [task for task in others if _may_go(task) and not (updating and task.update == updating)]
+        old = [task for task in old if not _has_awaited_data(task, tasks)]
         plan.delete(old[: len(tasks) - limit])
         if plan.more:
             return
+
+
+def _has_awaited_data(task: Task, slot: list[Task]) -> bool:
+    """A task's anonymous volumes are deleted with it. Its successor is assigned only after the takeover."""
+    waiting = (it for it in slot if is_live(it) and not was_assigned(it))
+    folders = [mount.target for it in waiting for mount in kept_mounts(it.spec)] if task.container_id else []
+    return any(not covers(task.spec, folder) for folder in folders)
 
 
 def _may_go(task: Task) -> bool:

@@ -55,7 +55,7 @@ from .dependencies import Wait
 from .service_plan import ServicePlan
 from .stop_first import finds_room_soon, is_unplaceable, obstacle
 from .tasks import Cause, SlotKey, changed_ns, created_ns, ended_by_itself, is_waiting, slot_of
-from .volumes import is_bound, update_obstacle
+from .volumes import replaces_in_place, update_obstacle
 
 ROLLING_BACK = (UpdatePhase.ROLLBACK_STARTED, UpdatePhase.ROLLBACK_COMPLETED)
 STOP_FIRST = "; replacing tasks stop-first, because "
@@ -289,7 +289,7 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
     """Start updating one slot: bring up a task with the current spec, in the given update order."""
     outdated = [task for task in tasks if plan.is_outdated(task)]
     ready = [task for task in tasks if is_live(task) and task not in outdated]
-    stop_first = order != "start-first" or any(is_bound(plan, task) for task in outdated)
+    stop_first = order != "start-first" or any(replaces_in_place(plan, task) for task in outdated)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
         plan.change(ready[-1], update=update_id)

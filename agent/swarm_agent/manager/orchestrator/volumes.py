@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from swarm_agent.manager.predicates import WAITING, is_live, is_running, node_is_lost, occupies_node
 from swarm_agent.manager.scheduler import pins
+from swarm_agent.model.kept_folders import kept_mounts
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.volumes import Volume, is_managed, mounts_of
 from swarm_agent.store.view import Change, Reader
@@ -20,6 +21,11 @@ def is_bound(plan: ServicePlan, task: Task) -> bool:
         return False
     ledger = pins.StoreLedger(plan.tx)
     return bool(pins.owned(ledger, task) or (is_managed(plan.service.spec.labels) and pins.undecided(ledger, task)))
+
+
+def replaces_in_place(plan: ServicePlan, task: Task) -> bool:
+    """Whether the task must stop before its successor starts, because one needs the other's data."""
+    return is_bound(plan, task) or bool(kept_mounts(plan.service.spec.task_template))
 
 
 def loses_volume(plan: ServicePlan, task: Task) -> bool:

@@ -31,7 +31,7 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.store.tx import Tx
 
-from . import adoption, arrival, commands, records
+from . import adoption, arrival, commands, records, takeover
 from .move import AbortMove, CommitMove, EnterPhase, MoveFacts, Side, next_step
 from .orders import copy_id_of, is_old_copy
 from .records import found_anywhere, found_on, holds, hostname, marker_of, report_of, with_new_data
@@ -140,7 +140,8 @@ class VolumePlan:
             self.events.append(f"volume {volume.name}: {outcome}")
 
     def _place(self, volume: Volume) -> None:
-        """Choose the node for a new volume: that of the volumes that it is used with, or the best for its tasks."""
+        """Choose the node for a new volume: that of the data it takes over, that of the volumes that it is used with,
+        or the best for its tasks."""
         tx = self._tx
         group = group_of(tx, self._usage, volume)
         tasks = tasks_of(tx, self._usage, [it.name for it in group])
@@ -150,6 +151,12 @@ class VolumePlan:
             return  # the allocator has yet to give the task its ports, or the group's node is not settled
         if any(not it.node_id and adoption.silent_nodes(tx, it, self._current) for it in group):
             return
+        earlier = takeover.predecessors(tx, pending)
+        if volume.name in earlier:
+            self._take_over(volume, earlier[volume.name])
+            return
+        if any(it.name in earlier and not it.node_id for it in group):
+            return  # a takeover settles the group's node
         node_id = others[0].node_id if others else self._room.choose(tasks) or self._room.choose(pending[:1])
         if not node_id:
             self._change(volume, hold=self._room.no_node(pending[0]))
@@ -159,6 +166,18 @@ class VolumePlan:
             self.events.append(f"volume {volume.name}: created on {hostname(tx, node_id)}")
         else:
             self._change(volume, hold=f"volume {others[0].name} is on {others[0].hostname}, which is not available")
+
+    def _take_over(self, volume: Volume, task: Task) -> None:
+        tx, host = self._tx, hostname(self._tx, task.node_id)
+        if node_is_lost(tx.get(Node, task.node_id)):
+            self._change(
+                volume,
+                hold=f"the data for volume {volume.name} is in task {task.name} on {host}, which is down; to start "
+                f"without it, run: swarmctl volume adopt {volume.name} NODE --empty --force",
+            )
+        else:
+            tx.update(with_new_data(tx, volume, task.node_id, DataOrigin.ANONYMOUS, task.container_id))
+            self.events.append(f"volume {volume.name}: takes over from task {task.name} on {host}")
 
     # --- volumes with an owner ---------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from swarm_agent.model.volumes import MAX_REPORTED, NAME, Found, MoveProgress, S
 T = TypeVar("T")
 
 MAX_TEXT, MAX_ID, MAX_TIME = 1000, 320, 40  # characters
+MAX_BESIDE = 10  # folders
 MAX_NUMBER = 2**53  # what JSON holds exactly
 
 MAX_VOLUME_BYTES, MAX_LIST_BYTES = 600_000, 150_000
@@ -59,6 +60,7 @@ def _found(it: Found) -> Found:
         error=it.error[:MAX_TEXT],
         stamp=max(0, _number(it.stamp)),
         doubt=it.doubt[:MAX_TEXT],
+        beside=[folder[:MAX_ID] for folder in it.beside[:MAX_BESIDE]],
     )
 
 

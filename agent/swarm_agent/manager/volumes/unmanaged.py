@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from swarm_agent.manager.orchestrator.tasks import may_run_on
 from swarm_agent.manager.predicates import is_live, mode_of, occupies_node
+from swarm_agent.model.kept_folders import SCRATCH, covers, is_scratch
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volumes import (
     LABEL,
@@ -42,8 +43,10 @@ def _has_owner(volume: Volume | None) -> bool:
 
 def warnings_of(view: Reader, service: Service) -> list[DataWarning]:
     """Where the service's tasks have left data, and then where they would leave some."""
-    if not _is_unprotected(service) or not local_mounts(service.spec.task_template):
+    if not local_mounts(service.spec.task_template):
         return []
+    if not _is_unprotected(service):
+        return list(_anonymous(view, service)) if is_managed(service.spec.labels) else []
     places: dict[str, set[str]] = {}
     for task in view.find(Task, service_id=service.id):
         for name, mount in mounts_of(task).items() if is_live(task) and occupies_node(task) else ():
@@ -56,6 +59,25 @@ def warnings_of(view: Reader, service: Service) -> list[DataWarning]:
         for name, nodes in sorted(places.items())
         for node_id in sorted(nodes)
     ]
+
+
+def _anonymous(view: Reader, service: Service) -> Iterator[DataWarning]:
+    """The folders that a user would take for part of a managed volume, but that are anonymous volumes."""
+    for volume in filter(None, (by_name(view, name) for name in sorted(names_of(view, service)))):
+        for folder in folders_outside(view, service, volume):
+            text = (
+                f"has {folder} in an anonymous volume on {{}}, not in volume {volume.name}, so each restart loses that "
+                f"data, and no move or backup includes it; mount the volume at that path, or label the service "
+                f"{SCRATCH}={folder}"
+            )
+            yield _warning(view, service, volume.name, volume.node_id, text)
+
+
+def folders_outside(view: Reader, service: Service, volume: Volume) -> list[str]:
+    """The anonymous volumes that the service's tasks have inside or around their mount of this volume."""
+    found, spec = found_on(view, volume.node_id, volume.name), service.spec
+    folders = found.beside if found is not None else []
+    return [it for it in folders if not is_scratch(spec.labels, it) and not covers(spec.task_template, it)]
 
 
 def _left(view: Reader, service: Service, name: str, nodes: set[str]) -> Iterator[DataWarning]:

@@ -5,6 +5,7 @@
 
 Networks, secrets and configs come first, because services refer to them by id. Finally, `prune` removes objects that
 have the stack's label but are no longer in the file, services first. Other objects are not touched.
+A pruned service ends earlier if it is in the way of another one.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.info_module import l
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, force, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import inherited_data, is_in_the_way
 
 NAMESPACE = "com.docker.stack.namespace"
 IMAGE_LABEL = "com.docker.stack.image"
@@ -62,11 +64,15 @@ class Stack(Declaration):
         self.services = Services(self.client, self.check, self.params, self.warnings)
         self.changed_services = []
         self.rolled_out = []
+        self._orphans = []  # the stack's services that are not in the file
+        self._removed = set()
 
     def present(self):
         """Create or update everything that the file declares, and wait until the services run."""
         desired = self.params["desired"]
         names = self._objects()
+        wanted = {f"{self.name}_{short}" for short in desired["services"]}
+        self._orphans = [service for service in self._mine("/services") if service["Spec"]["Name"] not in wanted]
         for short, given in desired["services"].items():
             self.retry(lambda short=short, given=given: self._service(f"{self.name}_{short}", given, names))
         if self.params["prune"]:
@@ -138,6 +144,7 @@ class Stack(Declaration):
                 f"`restic key add`. Keep the old password."
             )
         self._pin(name, change, current, params)
+        self._make_way(name, change.wanted, is_new=service is None)
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})
         elif change.changed:
@@ -154,6 +161,19 @@ class Stack(Declaration):
         self.changed_services.append(name)
         if not self.check:
             self.services.send(service, change.wanted)
+
+    def _make_way(self, name, spec, is_new):
+        for orphan in self._orphans:
+            if self.params["prune"] and is_in_the_way(orphan["Spec"], spec):
+                self._remove_service(orphan, wait=True)
+            elif is_new and (source := inherited_data(orphan["Spec"], spec)):
+                self._second_writer(
+                    f"service {name} would write to {source} while {orphan['Spec']['Name']}, which is not in the "
+                    f"files, still does. If you renamed the service, deploy with prune, which ends the old one first."
+                )
+
+    def _second_writer(self, text):
+        self.warnings.append(text)
 
     def _pin(self, name, change, current, params):
         platforms = read(params, "placement.platforms")
@@ -179,11 +199,13 @@ class Stack(Declaration):
     def _name(self, item):
         return (item.get("Spec") or item)["Name"]
 
-    def _remove_service(self, service):
+    def _remove_service(self, service, wait=False):
         name = service["Spec"]["Name"]
-        self.note(f"removed service {name}", {f"service {name}": "present"}, {f"service {name}": None})
-        if not self.check:
-            self.services.remove(service, self.params["wait"], self.params["wait_timeout"])
+        if f"service {name}" not in self.after:
+            self.note(f"removed service {name}", {f"service {name}": "present"}, {f"service {name}": None})
+        if not self.check and service["ID"] not in self._removed:
+            self._removed.add(service["ID"])
+            self.services.remove(service, wait or self.params["wait"], self.params["wait_timeout"])
 
     def _remove_rest(self, condition, tolerant=False):
         """Remove secrets, configs and networks. With `tolerant`, keep those in use and warn about them."""

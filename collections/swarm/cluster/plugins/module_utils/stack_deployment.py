@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils import networks, stack_volumes, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import networks, stack_folders, stack_volumes, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils import stack_progress as progress
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import users_of
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError
@@ -24,7 +24,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_L
 from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, PLATFORMS, platforms_of
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name, mode_of
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, Stack
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import Builder, BuiltImages
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import Folders
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import (
+    Builder,
+    BuiltImages,
+    declared_folders,
+    pull_image,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import Status, Watch
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_reports import addresses_of, failure_of, urls_of
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import ON_HOST
@@ -46,7 +52,12 @@ class Deployment(Stack):
         self.images = BuiltImages(self.client, self.name, self.desired["builds"])
         self.addresses: list[Json] = []
         self.urls: list[Json] = []
+        self.kept_folders: list[Json] = []
+        self.unread_images: dict[str, str] = {}  # by service: an image that no host has; "" for one yet to be built
         self.versioned = True
+        self._existing: Json = {}
+        self._given: Json = self.desired["services"]
+        self._declared: dict[str, list[str]] = {}
         self._order = list(graphlib.TopologicalSorter(self._steps("after")).static_order())
         self._hosts: dict[str, str] = {}
         self._volume_labels: dict[str, str] = {}
@@ -55,18 +66,20 @@ class Deployment(Stack):
         self._due: set[str] = set()
 
     def result(self) -> Json:
-        """Return the task counts, the addresses and the URLs."""
-        return {**super().result(), "addresses": self.addresses, "urls": self.urls}
+        """Return the task counts, the addresses, the URLs and the kept folders."""
+        return {**super().result(), "addresses": self.addresses, "urls": self.urls, "kept_folders": self.kept_folders}
 
     def plan(self, externals_exist: bool = True) -> None:
         """Record what `apply` would change, and change nothing. Raises ClientError if it cannot work."""
         self._start(check=True)
-        existing = {service["Spec"]["Name"]: service for service in self._mine("/services")}
+        existing = self._existing = {service["Spec"]["Name"]: service for service in self._mine("/services")}
+        known = {self._full(short) for short in (*self.desired["services"], *self.desired["inactive"])}
+        self._orphans = [service for name, service in existing.items() if name not in known]
         self._check_modes(existing)
         if externals_exist:
             self._check_externals()
-        self._choose_hosts(existing, self._choose_volumes(existing))
         self.images.look_up(_image_ids(list(existing.values()), "Spec"))
+        self._choose_hosts(existing, self._choose_volumes(existing))
         self._note_builds()
         names = self._objects()
         for short in self._order:
@@ -74,13 +87,24 @@ class Deployment(Stack):
         self._due = set(self.changed_services)
         self._tidy(names)
 
-    def apply(self, builder: Builder, observer: Observer = lambda statuses: None, pull: bool = False) -> None:
-        """Carry out the plan. Raises ClientError, with the failing task's log if there is one."""
+    def apply(
+        self,
+        builder: Builder,
+        observer: Observer = lambda statuses: None,
+        pull: bool = False,
+        replanned: Callable[[], None] = lambda: None,
+    ) -> None:
+        """Carry out the plan. `replanned` is called when new images have been read, before any service changes.
+        Raises ClientError, with the failing task's log if there is one."""
         planned = bool(self.actions)
         self._start(check=False)
         self._note_builds()
         has_built = bool(self.images.missing())
         self.images.build(builder, pull)
+        if self._due.intersection(map(self._full, self.unread_images)):
+            self._fetch_unread()
+            self._choose_hosts(self._existing, self._choose_volumes(self._existing))
+            replanned()
         names = self._objects() if planned else {}
         if planned:
             self._adopt()
@@ -131,11 +155,25 @@ class Deployment(Stack):
             stack_volumes.User.of(short, self._full(short), self.desired["services"][short], step)
             for short, step in self.desired["steps"].items()
         ]
-        owners = self._owners() if any(user.volumes for user in users) else {}
+        in_cluster = self.ask("/swarm") is not None
+        level = volumes.level_of(self.client) if in_cluster else stack_folders.LEVEL
+        listed = volumes.managed_volumes(self.client) if in_cluster and level >= volumes.LEVEL else []
+        owners = {volume["Name"]: volume["Hostname"] for volume in listed} if level >= volumes.LEVEL else None
+        if owners is None and any(user.volumes for user in users):
+            self.warnings.append(
+                "volumes are not managed until all hosts are upgraded, so their services stay on one host"
+            )
+        folders = self._read_folders(existing, in_cluster and level >= stack_folders.LEVEL)
+        users, keeping, warnings = stack_volumes.with_folders(users, folders, owners, level)
+        self._given = {**self.desired["services"], **{short: it.mounted(self.name) for short, it in keeping.items()}}
+        self.kept_folders = [entry for it in keeping.values() for entry in it.described()]
+        staying = {self._full(short) for short in (*self.desired["inactive"], *self.unread_images)}
+        staying.update(() if self.params["prune"] else (service["Spec"]["Name"] for service in self._orphans))
+        warnings += stack_folders.left_over(self.name, listed, keeping.values(), staying)
         decision = stack_volumes.decide(users, owners)
-        self.warnings += decision.warnings
+        self.warnings += [text for text in (*warnings, *decision.warnings) if text not in self.warnings]
         self._volume_labels = decision.labels
-        managed = [it for it in users if it.name in decision.labels or it.label in (volumes.MANAGED, volumes.SHARED)]
+        managed = [it for it in users if decision.manages(it)]
         specs = {it.name: existing[self._full(it.name)]["Spec"] for it in users if self._full(it.name) in existing}
         self._adoptions = stack_volumes.adoptions(managed, specs, owners or {})
         self._volumes = {name for user in managed for name in user.names}
@@ -153,14 +191,43 @@ class Deployment(Stack):
             home = self._own_host()
         self._hosts = {short: known.get(short) or home for short in staying}
 
-    def _owners(self) -> dict[str, str] | None:
-        """The host of each managed volume; None if the cluster's feature level has none."""
-        if self.ask("/swarm") is None:
-            return {}
-        if volumes.is_available(self.client):
-            return {volume["Name"]: volume["Hostname"] for volume in volumes.managed_volumes(self.client)}
-        self.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
-        return None
+    def _read_folders(self, existing: Json, can_ask: bool) -> dict[str, Folders]:
+        """Each service's folders without a named volume. `can_ask`: whether the agents tell what an image declares."""
+        found, self.unread_images = {}, {}
+        for short, given in self.desired["services"].items():
+            current = (existing.get(self._full(short)) or {}).get("Spec")
+            image = self._image_of(short, current) if can_ask and stack_folders.may_have_data(given) else None
+            if image and image not in self._declared and (folders := declared_folders(self.client, image)) is not None:
+                self._declared[image] = folders
+            if image is not None and image not in self._declared:
+                self.unread_images[short] = image
+            found[short] = Folders.of(self._full(short), given, current, self._declared.get(image or ""))
+        return found
+
+    def _image_of(self, short: str, current: Json | None) -> str:
+        """The image as the service will be pinned to it; "" before its build."""
+        step, declared = self.desired["steps"][short], self.desired["services"][short]["image"]
+        if step["build"]:
+            built = self.images.found.get(step["build"])
+            return f"{image_name(declared)}@{built['Id']}" if built else ""
+        old = read(current, IMAGE) or ""
+        is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
+        change = Plan({}, after={} if is_same else {"image": declared})
+        write(change.wanted, IMAGE, old if is_same else declared)
+        self.services.pin(change, current, declared, self._resolve(step), platforms=[])
+        return str(read(change.wanted, IMAGE))
+
+    def _fetch_unread(self) -> None:
+        """Only an engine can tell which folders an image declares. A name that no registry knows has no digest."""
+        due = {image for short, image in self.unread_images.items() if self._full(short) in self._due}
+        for image in sorted(it for it in due if "@" in it or (it and self.params["resolve_image"] == "never")):
+            try:
+                pull_image(self.services.client_for(image), image if "@" in image else image_name(image))
+            except ClientError as error:
+                self.warnings.append(
+                    f"cannot pull {image} to the manager: {error}. If the image declares a VOLUME, that data may not "
+                    f"last; list the folder under volumes."
+                )
 
     def _host_of(self, service: Json) -> str:
         if host := stack_volumes.former_host(service["Spec"]):
@@ -186,7 +253,7 @@ class Deployment(Stack):
             self.note(f"built image {', '.join(self.desired['builds'][digest]['tags'])}")
 
     def _declare(self, short: str, names: Json) -> None:
-        given = self.desired["services"][short]
+        given = self._given[short]
         if short in self._volume_labels:
             given = {**given, "labels": {**given["labels"], volumes.LABEL: self._volume_labels[short]}}
         if self._hosts.get(short):
@@ -198,11 +265,18 @@ class Deployment(Stack):
         if step["build"]:
             self._pin_build(change, current, params, self.images.found.get(step["build"]))
         else:
-            resolve = "always" if step["pull"] else self.params["resolve_image"]
-            self.services.pin(change, current, params["image"], resolve, read(params, "placement.platforms"))
+            self.services.pin(
+                change, current, params["image"], self._resolve(step), read(params, "placement.platforms")
+            )
         # Any update runs a job again, so new credentials alone are no reason for one.
         if not step["build"] and (change.changed or not params["mode"].endswith("-job")):
             self.services.log_in(change)
+
+    def _resolve(self, step: Json) -> str:
+        return "always" if step["pull"] else str(self.params["resolve_image"])
+
+    def _second_writer(self, text: str) -> None:
+        raise ClientError(text)
 
     def _pin_build(self, change: Plan, current: Json | None, params: Json, image: Json | None) -> None:
         name, old = image_name(params["image"]), read(current, IMAGE)
@@ -224,11 +298,10 @@ class Deployment(Stack):
 
     def _tidy(self, names: Json) -> None:
         """Remove the old versions of secrets and configs, and with `prune` all that the files no longer have."""
-        known = {self._full(short) for short in (*self.desired["services"], *self.desired["inactive"])}
-        for service in self._mine("/services"):
-            if service["Spec"]["Name"] not in known and self.params["prune"]:
+        for service in self._orphans:
+            if self.params["prune"]:
                 self._remove_service(service)
-            elif service["Spec"]["Name"] not in known:
+            else:
                 self.warnings.append(f"service {service['Spec']['Name']} is not in the files; prune removes it")
         if not self.params["wait"]:  # a rollback would need the old versions
             return

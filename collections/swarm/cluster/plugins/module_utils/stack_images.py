@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Finds, builds and removes the images that a deployment builds on a manager.
+"""Finds, builds and removes the images that a deployment builds on a manager, and reads images' folders.
 
 A build is tagged with the hash of its inputs, so the next run finds it without building. Services are pinned to the
 image's id, and other hosts get that image from the cluster.
@@ -10,10 +10,11 @@ image's id, and other hosts get that image from the cluster.
 from __future__ import annotations
 
 import contextlib
+import json
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
 
 Json = dict[str, Any]
@@ -75,3 +76,17 @@ class BuiltImages:
                 if tag.startswith(f"{self._repository}:"):
                     with contextlib.suppress(ApiError):  # a stopped task still has it; a later run removes it
                         self._client.delete(f"/images/{tag}")
+
+
+def declared_folders(client: Client, image: str) -> list[str] | None:
+    """The folders that an image declares with VOLUME; None if no host has the image."""
+    hosts = client.get("/swarm-agent/v1/images", name=image)
+    found = [host["Volumes"] for host in hosts if "Volumes" in host]
+    return sorted({folder for folders in found for folder in folders}) if found else None
+
+
+def pull_image(client: Client, image: str) -> None:
+    """Pull an image to the manager. Raises ClientError."""
+    for line in client.call("POST", "/images/create", {"fromImage": image}, raw=True).splitlines():
+        if line.strip() and (error := json.loads(line).get("error")):
+            raise ClientError(error)

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import Folders
 from ansible_collections.swarm.cluster.plugins.module_utils.volumes import LABEL, LOCAL, MANAGED, SHARED
 
 Json = dict[str, Any]
@@ -83,6 +84,10 @@ class Decision:
     pinned: dict[str, str] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
 
+    def manages(self, user: User) -> bool:
+        """Whether the service's volumes will be managed."""
+        return user.name in self.labels or user.label in (MANAGED, SHARED)
+
 
 def decide(users: list[User], owners: dict[str, str] | None) -> Decision:
     """`owners` has the hostname, or "", of each managed volume. It is None if the cluster cannot manage volumes."""
@@ -99,6 +104,26 @@ def decide(users: list[User], owners: dict[str, str] | None) -> Decision:
             owner = next(filter(None, known), "")
             decision.pinned.update({user.name: owner for user in group if user.stays})
     return decision
+
+
+def with_folders(
+    users: list[User], folders: dict[str, Folders], owners: dict[str, str] | None, level: int
+) -> tuple[list[User], dict[str, Folders], list[str]]:
+    """Choose the services whose folders get volumes. Returns all users with those volumes, the folders of the chosen
+    ones, and a warning for each other one. Only a managed volume can take over the data of a running task."""
+    plain = decide(users, owners)
+    candidates = [user for user in users if folders[user.name].paths]
+    obstacles = {user.name: folders[user.name].obstacle(level, plain.manages(user)) for user in candidates}
+
+    def extended() -> list[User]:
+        names = {name: folders[name].names for name, obstacle in obstacles.items() if not obstacle}
+        return [replace(user, volumes=(*user.volumes, *names.get(user.name, ()))) for user in users]
+
+    trial = decide(extended(), owners)
+    for user in (user for user in candidates if not obstacles[user.name] and not trial.manages(user)):
+        obstacles[user.name] = "its volumes are not managed; mount a named volume there"
+    keeping = {name: folders[name] for name, obstacle in obstacles.items() if not obstacle}
+    return extended(), keeping, [folders[name].warning(obstacle) for name, obstacle in obstacles.items() if obstacle]
 
 
 def former_host(spec: Json) -> str:

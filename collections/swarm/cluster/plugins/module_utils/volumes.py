@@ -26,14 +26,19 @@ def _listed(client: Client, path: str, **query: str) -> list[Json]:
         return []
 
 
-def is_available(client: Client) -> bool:
-    """Whether the cluster's feature level has managed volumes."""
+def level_of(client: Client) -> int:
+    """The cluster's feature level; 0 if its agents know of none."""
     try:
-        return bool(client.get("/swarm-agent/v1/level")["Cluster"] >= LEVEL)
+        return int(client.get("/swarm-agent/v1/level")["Cluster"])
     except ApiError as error:
         if error.status != 404:
             raise
-        return False
+        return 0
+
+
+def is_available(client: Client) -> bool:
+    """Whether the cluster's feature level has managed volumes."""
+    return level_of(client) >= LEVEL
 
 
 def managed_volumes(client: Client) -> list[Json]:

@@ -183,6 +183,16 @@ urls:
   version_added: 0.5.0
   sample:
     - {service: shop_web, url: "https://shop.example.com/", state: ready, problems: []}
+kept_folders:
+  description:
+    - The folders without a named volume that have a managed volume of their own, such as an image's C(VOLUME).
+    - C(new) is true if this run adds the volume. Check mode does not see the folders of an image that no host has.
+  type: list
+  elements: dict
+  returned: with O(mode=compose)
+  version_added: 0.6.0
+  sample:
+    - {service: shop_db, folder: /data, volume: shop_db.1.data, new: true}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list

@@ -1,0 +1,45 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Tells when a service that has left the file must end before another one starts, as after a rename. No I/O."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
+
+Json = dict[str, Any]
+
+
+def _written(spec: Json) -> set[tuple[str, str]]:
+    """The source and target of each mount that may hold the service's data. Its own name makes a source unique."""
+    return {
+        (mount["Source"], mount["Target"].rstrip("/"))
+        for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
+        if mount.get("Source") and not mount.get("ReadOnly") and ".Service." not in mount["Source"]
+        if not mount["Source"].endswith(".sock")
+    }
+
+
+def _exclusive(spec: Json) -> set[tuple[Any, ...]]:
+    ports = [port for port in read(spec, "EndpointSpec.Ports") or [] if port.get("PublishedPort")]
+    labels = spec.get("Labels") or {}
+    names = [name.strip().lower() for name in labels.get(HOST_LABEL, "").split(",") if name.strip()]
+    return {
+        *(("data", source) for source, _target in _written(spec)),
+        *(("port", port["PublishedPort"], port.get("Protocol") or "tcp") for port in ports),
+        *(("name", name, labels.get("swarm.http.path", "").rstrip("/")) for name in names),
+    }
+
+
+def is_in_the_way(old: Json, new: Json) -> bool:
+    """Whether two specs write to the same data, publish the same port or ask for the same route."""
+    return not _exclusive(old).isdisjoint(_exclusive(new))
+
+
+def inherited_data(old: Json, new: Json) -> str:
+    """A source that both specs write to at the same path, as one program under two names does; "" if there is none."""
+    is_stopped = read(old, "Mode.Replicated.Replicas") == 0 or "ReplicatedJob" in (old.get("Mode") or {})
+    return "" if is_stopped else min((source for source, _target in _written(old) & _written(new)), default="")

@@ -84,7 +84,12 @@ def summary(client: Client, volume: Json) -> Json:
             {"node": it["Hostname"], "id": it.get("ID", ""), "size": it["Size"], "changed_at": it.get("ChangedAt", "")}
             for it in volume["Copies"]
         ],
-        "backup": {"state": health["State"], "time": last.get("Time", ""), "problem": health.get("Problem", "")},
+        "backup": {
+            "state": health["State"],
+            "time": last.get("Time", ""),
+            "problem": health.get("Problem", ""),
+            "warning": health.get("Warning", ""),
+        },
     }
 
 

@@ -50,6 +50,7 @@ volumes:
       should act.
     - C(move) is empty unless the volume moves now. C(copies) lists other data of that name on the hosts.
     - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
+    - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk.
   type: list
   elements: dict
   returned: always
@@ -64,7 +65,7 @@ volumes:
       services: [shop_db]
       move: {}
       copies: []
-      backup: {state: ok, time: "2026-03-01T03:00:04Z", problem: ""}
+      backup: {state: ok, time: "2026-03-01T03:00:04Z", problem: "", warning: ""}
 """
 
 from ansible.module_utils.basic import AnsibleModule

@@ -367,3 +367,36 @@ def test_a_volume_with_only_a_dump_starts_empty_only_on_request(lab, first, buck
     finally:
         first.docker("node update --label-rm data host3")
         host2.start()
+
+
+@pytest.mark.release
+def test_backups_in_a_folder_outlast_a_crash_and_a_move_and_do_not_block_a_recovery(lab, first):
+    host2, host3 = lab.host("host2"), lab.host("host3")
+    for name in [volume["Name"] for volume in ctl(first, "ls --json").json]:
+        ctl(first, f"release {name}")
+    eventually(lambda: first.docker("node inspect -f {{.Status.State}} host2").out == "ready")
+    create(first, "bkhere", repository=FOLDER)
+    at_risk = "on the disk of host2, and would be lost with that host"
+    assert at_risk in ctl(first, "backup bkhere").out and at_risk in ctl(first, "ls").out
+
+    # A restic that is killed leaves its lock. The agent removes it from inside its sandbox.
+    repository = f"{FOLDER}/bkhere"
+    host2.exec(f"sleep 6 | RESTIC_PASSWORD={PASSWORD} timeout -s KILL 5 restic -r {repository} backup --stdin; true")
+    assert host2.exec(f"ls {repository}/locks").out
+    ctl(first, "backup bkhere")
+    assert not host2.exec(f"ls {repository}/locks").out
+
+    first.docker("service update --quiet --constraint-rm node.labels.data==yes bkhere")
+    ctl(first, "move bkhere host3")
+    assert ctl(first, "backups bkhere").out.count("only on host2") == 2
+    assert "on the disk of host2, which host3 cannot read" in refused(first, "restore bkhere --yes")
+    ctl(first, "backup bkhere")
+    host3.kill()
+    try:
+        eventually(lambda: first.docker("node inspect -f {{.Status.State}} host3").out == "down")
+        assert "not recovered: bkhere" in refused(first, "recover host3 --node host1 --yes")
+        assert "bkhere: starts empty on host1" in ctl(first, "recover host3 --node host1 --empty --yes").out
+        assert ctl(first, "inspect bkhere --json").json["State"] == "ready"
+        first.docker("service rm bkhere")
+    finally:
+        host3.start()

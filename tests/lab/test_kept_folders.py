@@ -47,7 +47,7 @@ def up(manager, tmp_path):
 
 def host_of(lab, service):
     [task] = eventually(lambda: running(lab.host("host1"), service))
-    return lab.host(task["Node"])
+    return lab.host(task["node"])
 
 
 def inside(lab, service, script):

@@ -11,6 +11,7 @@ from swarm_agent.model.words import counted
 from . import backup_jobs as jobs
 from .backup_jobs import Json
 from .client import Agent, CommandError, Commands, add_command
+from .volume_watch import settled
 
 
 def add_commands(actions: Commands) -> None:
@@ -112,6 +113,7 @@ def _carry_out(agent: Agent, console: Console, lost: str, entry: Json) -> None:
         if _dump_volume(entry) not in [volume["Name"] for volume in agent.json("/swarm-agent/v1/volumes")]:
             jobs.run(agent, console, name, "restore", {**request, "To": _dump_volume(entry)})
             _check_still_lost(agent, lost, entry)
-    agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
+    adopted = agent.json(jobs.path(name, "adopt"), {"Node": entry["NodeID"], "Empty": True, "Force": True})
+    settled(agent, name, adopted["Generation"])
     advice = f"; load the file `dump` of volume {_dump_volume(entry)} into it" if snapshot else ""
     console.print(f"{name}: starts empty on {host}{advice}", soft_wrap=True)

@@ -12,8 +12,6 @@ The label swarm.volumes=managed makes the named volumes of a service managed.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from urllib.parse import quote
 
 import msgspec
 from rich.console import Console
@@ -35,10 +33,8 @@ from swarm_agent.model.volumes import (
 
 from . import backup
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
+from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
 
-PATH = "/swarm-agent/v1/volumes"
-POLL = 0.3  # seconds
-PATIENCE = 60.0  # seconds for which a command that waits outlasts errors, as during a leader change
 PROGRESS_EVERY = 2.0  # seconds between lines of progress
 
 _PHASES: dict[str, str] = {
@@ -79,31 +75,6 @@ def add_commands(commands: Commands) -> None:
     backup.add_commands(actions)
 
 
-def _path(name: str) -> str:
-    if not name or "/" in name:
-        raise CommandError(f"{name!r} is not a volume name")
-    return f"{PATH}/{quote(name, safe='')}"
-
-
-def _read(answer: bytes) -> VolumeInfo:
-    return msgspec.json.decode(answer, type=VolumeInfo)
-
-
-def _follow(agent: Agent, name: str) -> Iterator[VolumeInfo | None]:
-    """The volume's state, again and again; None once it has gone."""
-    heard = time.monotonic()
-    while True:
-        try:
-            yield _read(agent.call("GET", _path(name)))
-            heard = time.monotonic()
-        except CommandError as error:
-            if str(error) == f"managed volume {name} not found":
-                yield None
-            elif time.monotonic() - heard > PATIENCE:
-                raise CommandError(f"{error}; the cluster goes on, see: swarmctl volume inspect {name}") from None
-        time.sleep(POLL)
-
-
 # --- showing ---------------------------------------------------------------------------------------------------------
 
 
@@ -122,16 +93,16 @@ def ls(agent: Agent, console: Console, as_json: bool) -> None:
     texts = [it.problem for it in volumes if it.problem]
     texts += [f"volume {it.name}: {it.backup_problem}" for it in volumes if it.backup_problem]
     texts += [f"volume {it.name}: {it.backup_warning}" for it in volumes if it.backup_warning]
-    for text in texts + [it.text for it in warnings if it.left]:
+    for text in texts + [it.text for it in warnings if it.left or it.folder]:
         console.print(f"warning: {text}", soft_wrap=True)
 
 
 def inspect(agent: Agent, console: Console, name: str, as_json: bool) -> None:
-    answer = agent.call("GET", _path(name))
+    answer = agent.call("GET", path_of(name))
     if as_json:
         console.print(msgspec.json.format(answer).decode(), soft_wrap=True)
         return
-    it, table = _read(answer), plain_table()
+    it, table = read_info(answer), plain_table()
     last = it.last_move
     outcome = f"{last.source} to {last.target}, {_time(last.ended_at)}: {last.error or 'done'}" if last else ""
     for title, text in (
@@ -192,23 +163,23 @@ def move(agent: Agent, console: Console, name: str, node: str, cancel: bool, det
     """Move a volume while both hosts are up. Its tasks run during the first copy, and stop for the last one.
     Volumes that share a task with it move too. The move goes on if you interrupt this command."""
     if cancel:
-        kept = _read(agent.call("DELETE", f"{_path(name)}/move"))
+        kept = read_info(agent.call("DELETE", f"{path_of(name)}/move"))
         console.print(f"the move is cancelled; volume {name} stays on {kept.hostname}")
         return
-    volume = _read(agent.call("POST", f"{_path(name)}/move", {"Node": node}))
+    volume = read_info(agent.call("POST", f"{path_of(name)}/move", {"Node": node}))
     if volume.move is None:
         console.print(f"volume {name} is already on {volume.hostname}")
         return
     console.print(f"moving volume {name} from {volume.move.source} to {volume.move.target}")
     if not detach:
         _watch_move(agent, console, name, volume.move)
-        console.print(f"volume {name} is on {_settled(agent, name, volume.generation + 1).hostname}")
+        console.print(f"volume {name} is on {settled(agent, name, volume.generation + 1).hostname}")
 
 
 def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) -> None:
     """Print the progress until the commit. Raises CommandError if the move fails."""
     shown, shown_at = started, time.monotonic()
-    for volume in _follow(agent, name):
+    for volume in follow(agent, name):
         if volume is None or volume.move is None or volume.move.id != started.id:
             last = volume.last_move if volume is not None else None
             if last is None or last.id != started.id:
@@ -222,31 +193,13 @@ def _watch_move(agent: Agent, console: Console, name: str, started: MoveInfo) ->
             console.print(_progress(shown))
 
 
-def _settled(agent: Agent, name: str, generation: int) -> VolumeInfo:
-    """Wait until the owner has installed this generation. Raises CommandError if it cannot.
-
-    A problem may pass: the owner reports one until the old container has stopped."""
-    deadline = time.monotonic() + 2 * PATIENCE
-    for volume in _follow(agent, name):
-        if volume is None or (volume.state == VolumeState.READY and volume.generation == generation):
-            break
-        if (failure := volume.failed_arrival) is not None and failure.generation >= generation:
-            back = f"; volume {name} goes back to its former data on {volume.hostname}"
-            raise CommandError(failure.reason + (back if volume.generation > failure.generation else ""))
-        if volume.state != VolumeState.ARRIVING or (volume.problem and time.monotonic() > deadline):
-            break
-    if volume is None or volume.state not in (VolumeState.READY, "moving"):
-        raise CommandError(volume.problem if volume is not None and volume.problem else f"volume {name} was removed")
-    return volume
-
-
 def adopt(agent: Agent, console: Console, name: str, node: str, copy: str, empty: bool, force: bool) -> None:
     """Make a node's data the volume's current data. Use it when several hosts have a volume of this name, when the
     owner has left and joined again, to accept a changed disk, or to go back to an old copy.
     No data is deleted."""
     request = {"Node": node, "Copy": copy, "Empty": empty, "Force": force}
-    adopted = _read(agent.call("POST", f"{_path(name)}/adopt", request))
-    console.print(f"volume {name} is on {_settled(agent, name, adopted.generation).hostname}")
+    adopted = read_info(agent.call("POST", f"{path_of(name)}/adopt", request))
+    console.print(f"volume {name} is on {settled(agent, name, adopted.generation).hostname}")
 
 
 def rm(agent: Agent, console: Console, names: list[str]) -> None:
@@ -264,9 +217,9 @@ def release(agent: Agent, console: Console, names: list[str]) -> None:
 
 
 def _remove(agent: Agent, name: str, query: str) -> None:
-    agent.call("DELETE", _path(name) + query)
+    agent.call("DELETE", path_of(name) + query)
     deadline = time.monotonic() + PATIENCE
-    for volume in _follow(agent, name):
+    for volume in follow(agent, name):
         if volume is None or volume.state not in (VolumeState.REMOVING, VolumeState.RELEASING):
             return
         if time.monotonic() > deadline:

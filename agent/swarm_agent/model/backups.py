@@ -229,7 +229,7 @@ class BackupHealth(Object, frozen=True):
     schedule: str = ""
     next_at: str = ""
     problem: str = ""  # one sentence if it has failed or is overdue
-    warning: str = ""  # one sentence if the last backup depends on one host
+    warning: str = ""  # one sentence if the last backup depends on one host, or lacks a folder
 
 
 class Backups(Object, frozen=True):

@@ -448,7 +448,7 @@ class VolumeInfo(Object, frozen=True):
     failed_arrival: FailedArrival | None = None
     last_backup: str = ""  # the time of its data; only in answers to GET, like the next field
     backup_problem: str = ""  # why backups have failed or are overdue
-    backup_warning: str = ""  # why the last backup would be lost together with the volume's host
+    backup_warning: str = ""  # why the last backup may not bring the data back
 
 
 class MoveRequest(Object, frozen=True):
@@ -475,6 +475,7 @@ class DataWarning(Object, frozen=True):
     hostname: str = always(str)
     left: bool = always(bool)
     text: str = always(str)
+    folder: str = ""  # an anonymous volume beside the managed `volume`
 
 
 def duration_text(seconds: float) -> str:

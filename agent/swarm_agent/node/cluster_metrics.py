@@ -47,7 +47,9 @@ def _volumes(view: Reader, now: int) -> list[str]:
         _by_volume("swarm_volume_backup_last_success_timestamp_seconds", "Time of the last good backup.", last),
         _by_volume("swarm_volume_backup_failed", "1 if the latest backup failed.", failed),
         _by_volume("swarm_volume_backup_overdue", "1 if a scheduled backup is missing.", overdue),
-        _by_volume("swarm_volume_backup_at_risk", "1 if the last backup depends on one host.", at_risk),
+        _by_volume(
+            "swarm_volume_backup_at_risk", "1 if the last backup depends on one host or lacks a folder.", at_risk
+        ),
     ]
 
 

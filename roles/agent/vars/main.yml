@@ -65,7 +65,8 @@ agent_unit: |
   LockPersonality=yes
   MemoryDenyWriteExecute=yes
   RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
-  RestrictNamespaces=net
+  # `restic unlock` runs in a pid namespace, where it can signal no other process.
+  RestrictNamespaces=net pid
   RestrictRealtime=yes
   SystemCallArchitectures=native
   SystemCallFilter=@system-service setns chroot

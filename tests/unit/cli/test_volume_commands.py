@@ -7,7 +7,7 @@ import io
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.cli import volume
+from swarm_agent.cli import volume, volume_watch
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.model.base import encode
@@ -31,7 +31,7 @@ class Script:
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch):
-    monkeypatch.setattr(volume, "POLL", 0)
+    monkeypatch.setattr(volume_watch, "POLL", 0)
 
 
 def run(line, *answers):
@@ -68,6 +68,6 @@ def test_ls_and_inspect_show_problems_and_copies():
 def test_adopt_outlasts_a_passing_problem_but_not_a_lasting_one(monkeypatch):
     busy = replace(READY, state="arriving", problem="container db.1 still uses volume db")
     assert run("adopt db host1 --empty --force", busy, busy, READY) == "volume db is on host1"
-    monkeypatch.setattr(volume, "PATIENCE", -1)
+    monkeypatch.setattr(volume_watch, "PATIENCE", -1)
     with pytest.raises(CommandError, match="still uses"):
         run("adopt db host1 --empty --force", busy, busy)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from swarm_agent.manager.volumes.records import found_on, services_of
+from swarm_agent.manager.volumes.unmanaged import folders_outside
 from swarm_agent.model.backups import BackupHealth, BackupState, JobAction
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -39,8 +41,17 @@ def health(view: Reader, volume_id: str, now: int) -> BackupHealth:
         schedule=state.plan.schedule,
         next_at=rfc3339(coming) if coming is not None else "",
         problem=problem,
-        warning=places.warning(state, volume.hostname) if (volume := view.get(Volume, volume_id)) else "",
+        warning=_warning(view, state, volume) if (volume := view.get(Volume, volume_id)) else "",
     )
+
+
+def _warning(view: Reader, state: BackupState, volume: Volume) -> str:
+    """Why a backup that succeeded may not bring the data back."""
+    found = found_on(view, volume.node_id, volume.name)
+    users = services_of(view, volume.name) if found is not None and found.beside and not state.plan.command else []
+    folders = sorted({folder for service in users for folder in folders_outside(view, service, volume)})
+    lacks = f"the backups lack {', '.join(folders)}, which is in an anonymous volume" if folders else ""
+    return "; ".join(filter(None, (lacks, places.warning(state, volume.hostname))))
 
 
 def due_after(state: BackupState, time: str) -> int | None:

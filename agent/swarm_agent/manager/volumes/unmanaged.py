@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from swarm_agent.manager.orchestrator.tasks import may_run_on
 from swarm_agent.manager.predicates import is_live, mode_of, occupies_node
 from swarm_agent.model.kept_folders import SCRATCH, covers, is_scratch
@@ -70,7 +72,7 @@ def _anonymous(view: Reader, service: Service) -> Iterator[DataWarning]:
                 f"data, and no move or backup includes it; mount the volume at that path, or label the service "
                 f"{SCRATCH}={folder}"
             )
-            yield _warning(view, service, volume.name, volume.node_id, text)
+            yield replace(_warning(view, service, volume.name, volume.node_id, text), folder=folder)
 
 
 def folders_outside(view: Reader, service: Service, volume: Volume) -> list[str]:

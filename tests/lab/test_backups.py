@@ -174,7 +174,6 @@ def test_a_busy_database_is_recovered_from_s3_after_its_host_is_lost(lab, first,
     assert re.search(r"Bad checksums: +0", checked.out)
 
 
-@pytest.mark.release
 def test_a_dump_of_a_busy_database_restores_as_a_file_that_loads(lab, first, bucket, tmp_path):
     host2 = lab.host("host2")
     busy_database(lab, first, "bkdump", tmp_path, repository=bucket, keys="s3", command="pg_dump -Fc postgres")
@@ -223,7 +222,6 @@ def test_a_restore_from_a_folder_replaces_the_data_and_sets_the_former_aside(lab
     first.docker("service rm bkfiles")
 
 
-@pytest.mark.release
 def test_sftp_works_with_both_versions_and_checks_the_server(lab, first):
     host2, host3 = lab.host("host2"), lab.host("host3")
     first.exec("useradd -m -p '*' keeper; su keeper -c \"ssh-keygen -qN '' -t ed25519 -f ~/.ssh/key\"")
@@ -249,7 +247,6 @@ def test_sftp_works_with_both_versions_and_checks_the_server(lab, first):
         first.exec("loginctl terminate-user keeper; userdel -rf keeper", check=False)
 
 
-@pytest.mark.release
 def test_a_schedule_saves_the_volumes_of_a_task_together_and_keeps_the_last_ones(lab, first, bucket):
     host3 = lab.host("host3")
     options = labels(repository=bucket, keys="s3", schedule="* * * * *", keep=1)
@@ -273,7 +270,6 @@ def test_a_schedule_saves_the_volumes_of_a_task_together_and_keeps_the_last_ones
         assert not host.exec(found, check=False).out
 
 
-@pytest.mark.release
 @pytest.mark.parametrize(
     ("command", "error"),
     [
@@ -293,7 +289,6 @@ def test_a_failing_command_is_no_backup(lab, first, command, error):
         first.docker("service rm bkfail")
 
 
-@pytest.mark.release
 def test_a_pause_ends_when_the_agent_dies_or_its_time_is_up(lab, first):
     host2 = lab.host("host2")
     create(first, "bkpause", repository=FOLDER)
@@ -325,7 +320,6 @@ def test_a_pause_ends_when_the_agent_dies_or_its_time_is_up(lab, first):
     first.docker("service rm bkpause")
 
 
-@pytest.mark.release
 def test_neither_a_vanished_repository_nor_a_pruned_volume_gives_a_backup(lab, first):
     host2 = lab.host("host2")
     create(first, "bkgone", repository=FOLDER)
@@ -344,7 +338,6 @@ def test_neither_a_vanished_repository_nor_a_pruned_volume_gives_a_backup(lab, f
     assert "bkgone" in host2.engine("volume ls -q").lines
 
 
-@pytest.mark.release
 def test_a_volume_with_only_a_dump_starts_empty_only_on_request(lab, first, bucket):
     host2, host3 = lab.host("host2"), lab.host("host3")
     create(first, "bktext", repository=bucket, keys="s3", command="echo content", keep=1)
@@ -369,7 +362,6 @@ def test_a_volume_with_only_a_dump_starts_empty_only_on_request(lab, first, buck
         host2.start()
 
 
-@pytest.mark.release
 def test_backups_in_a_folder_outlast_a_crash_and_a_move_and_do_not_block_a_recovery(lab, first):
     host2, host3 = lab.host("host2"), lab.host("host3")
     for name in [volume["Name"] for volume in ctl(first, "ls --json").json]:

@@ -116,7 +116,6 @@ def test_commits_survive_a_move_an_update_and_a_drain_and_a_prune_is_noticed(hos
     assert NAME not in owner.engine("volume ls -q").lines
 
 
-@pytest.mark.release
 @pytest.mark.timeout(900)
 def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(hosts, commits):
     first, second, third = hosts
@@ -151,7 +150,6 @@ def test_commits_survive_a_cut_link_a_power_loss_and_a_leader_change(hosts, comm
     assert_one_at_a_time(hosts, at_least=3)
 
 
-@pytest.mark.release
 def test_a_move_to_a_full_disk_fails_and_the_database_keeps_running(hosts, commits):
     first, second, third = hosts
     agent = "nsenter --mount --target $(systemctl show --value -p MainPID swarm-agent)"

@@ -111,6 +111,18 @@ async def test_a_failed_backup_is_on_the_first_screen_until_one_succeeds(world):
     assert world.look().summary.state == "ok"
 
 
+@pytest.mark.parametrize(
+    ("hostname", "beside", "warning"),
+    [("", [], ""), ("host2", [], "would be lost with that host"), ("", ["/data/in"], "the backups lack /data/in")],
+)
+async def test_a_backup_that_may_not_bring_the_data_back_is_marked(world, hostname, beside, warning):
+    state, found = kit.backups("rows", 0), replace(kit.marked("rows", 5000), beside=beside)
+    await world.put(replace(state, last=replace(state.last, hostname=hostname)), kit.report("n2", found))
+    notes = world.look().volumes["rows-id"].notes if warning else []
+    assert warning in " ".join(notes)
+    assert world.metrics()['swarm_volume_backup_at_risk{volume="rows"}'] == bool(warning)
+
+
 async def test_time_alone_makes_a_backup_overdue_and_a_certificate_expire(world):
     assert problems(world.look(NOW + 2 * DAY)) == [("backup", "rows", "bad")]
     delta = world.look(NOW + 31 * DAY)

@@ -7,7 +7,7 @@ import io
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.cli import volume, volume_watch
+from swarm_agent.cli import volume_watch
 from swarm_agent.cli.client import CommandError
 from swarm_agent.cli.main import build_parser, console_for, execute
 from swarm_agent.model.base import encode

@@ -294,7 +294,7 @@ def test_a_pause_ends_when_the_agent_dies_or_its_time_is_up(lab, first):
     create(first, "bkpause", repository=FOLDER)
     (container,) = task_containers(host2, "bkpause")
     slow = s3.path_on(host2, "/usr/local/bin/rsync")
-    slow.write_text('#!/bin/sh\ncase "$*" in *--checksum*) exec sleep 1000;; esac\nexec /usr/bin/rsync "$@"\n')
+    slow.write_text(f'#!/bin/sh\n[ -e {HOME}/backups/*/paused ] && exec sleep 1000\nexec /usr/bin/rsync "$@"\n')
     slow.chmod(0o755)
 
     def is_paused():

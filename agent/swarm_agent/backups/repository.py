@@ -36,12 +36,15 @@ _ELSEWHERE = (
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Repository:
-    """How restic reaches one repository. `hidden`: texts that no message may show."""
+    """How restic reaches one repository. `hidden`: texts that no message may show.
+
+    `ssh_log`: where ssh writes its errors. restic would pass them on, but may end before it has done so."""
 
     location: str
     options: list[str]
     environment: dict[str, str]
     hidden: list[str]
+    ssh_log: Path | None = None
 
 
 @contextlib.contextmanager
@@ -55,12 +58,13 @@ def opened(access: Access, scratch: Path) -> Iterator[Repository]:
         options = ["--password-file", _in_memory(files, access.password), "--cache-dir", str(scratch / "cache")]
         if keys.certificates:
             options += ["--cacert", _in_memory(files, keys.certificates.encode())]
-        if keys.private_key:
-            options += ["--option", f"sftp.command={_ssh(access.repository, keys, files)}"]
+        ssh_log = Path(_in_memory(files, b"")) if keys.private_key else None
+        if ssh_log is not None:
+            options += ["--option", f"sftp.command={_ssh(access.repository, keys, ssh_log, files)}"]
         environment = {name: os.environ[name] for name in _INHERITED if name in os.environ}
         environment |= {**keys.variables, "TZ": "UTC", "TMPDIR": str(scratch), "HOME": str(scratch)}
         hidden = [value for name, value in keys.variables.items() if name != "AWS_DEFAULT_REGION" and value]
-        yield Repository(access.repository, ["--repo", access.repository, *options], environment, hidden)
+        yield Repository(access.repository, ["--repo", access.repository, *options], environment, hidden, ssh_log)
 
 
 async def is_on_host(location: str) -> bool:
@@ -71,14 +75,14 @@ async def is_on_host(location: str) -> bool:
     return not any(kind.startswith(_ELSEWHERE) for kind in mounts.output.split()[-1:])  # the last hides the others
 
 
-def _ssh(location: str, keys: Keys, files: contextlib.ExitStack) -> str:
+def _ssh(location: str, keys: Keys, log: Path, files: contextlib.ExitStack) -> str:
     server = SFTP.match(location)
     if server is None:
         raise BackupError(f"{location} is not a repository")
     known_hosts = f"UserKnownHostsFile={_in_memory(files, keys.known_hosts.encode())}"
     options = " ".join(f"-o {option}" for option in (*_SSH_OPTIONS, known_hosts))
     login = f"-i {_in_memory(files, keys.private_key.encode())} -l {server['user']} -p {server['port'] or 22}"
-    return f"ssh -F /dev/null {options} {login} {server['host'].strip('[]')} -s sftp"
+    return f"ssh -F /dev/null -E {log} {options} {login} {server['host'].strip('[]')} -s sftp"
 
 
 def _in_memory(files: contextlib.ExitStack, content: bytes) -> str:

@@ -166,6 +166,7 @@ class Restic:
         for program in ("setpriv", "restic", *(["ssh"] if self._repository.location.startswith("sftp:") else [])):
             if shutil.which(program) is None:
                 raise BackupError(f"{program} is not installed on this host; run site.yml")
+        self._ssh_errors()
         # systemd ends only the agent's own process. With setpriv, the kernel then ends restic.
         return await asyncio.create_subprocess_exec(
             "setpriv", "--pdeathsig", "INT", *command,
@@ -173,8 +174,16 @@ class Restic:
             stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE,
         )  # fmt: skip
 
+    def _ssh_errors(self) -> bytes:
+        """What ssh has said since the last call."""
+        if (log := self._repository.ssh_log) is None:
+            return b""
+        said = log.read_bytes()[-MAX_ERROR:]
+        log.write_bytes(b"")
+        return said
+
     def _failure(self, verb: str, code: int, errors: bytearray) -> BackupError:
-        text, location = errors.decode(errors="replace"), self._repository.location
+        text, location = (self._ssh_errors() + errors).decode(errors="replace"), self._repository.location
         if _MISSING.search(text):
             return NoRepository(f"there is no repository at {location}")
         for secret in self._repository.hidden:

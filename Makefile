@@ -227,6 +227,10 @@ bench-profile: $(VENV)/.made ## where the agent's processor time goes, into docs
 bench-playbooks: $(VENV)/.made ## how long site.yml, adding a host and an upgrade under load take, as in docs/benchmarks/components.md
 	$(BIN)/python -m tests.bench.playbooks
 
+bench-outage: export LAB_NAME = outage
+bench-outage: hosts ## for each kind of fault, the longest gap between two good answers and the failed requests (ROUNDS=3)
+	$(BIN)/python -m tests.bench.outage --rounds $(ROUNDS)
+
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
 

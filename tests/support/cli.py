@@ -11,6 +11,7 @@ import dataclasses
 import json
 import os
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -156,14 +157,15 @@ def example_images(home: Home, _: argparse.Namespace) -> None:
 
 
 def shell_settings(home: Home, _: argparse.Namespace) -> None:
-    """Print shell commands that point docker, swarm, swarmctl and Ansible at the first host's cluster."""
+    """Print shell commands that point docker, swarm, swarmctl and Ansible at the first host's cluster, over ssh."""
     known = home.load().hosts
     _check("host1", known)
     variables = {
         "ADDRESS": known["host1"],
         "ANSIBLE_INVENTORY": str(home.inventory),
-        "DOCKER_HOST": f"unix://{home.directory}/host1/docker.sock",
+        "DOCKER_HOST": f"ssh://root@{known['host1']}/run/swarm-agent/docker.sock",
     }
+    print(f'export PATH={shlex.quote(str(_ssh_folder(home)))}:"$PATH"')
     print("export", *(f"{name}={shlex.quote(value)}" for name, value in variables.items()))
     print(f'swarmctl() {{ {shlex.quote(str(home.root / "tests/lab/lab"))} exec host1 -- swarmctl "$@"; }}')
 
@@ -196,6 +198,21 @@ def _row(home: Home, state: State, present: dict[str, hosts.Machine], name: str)
     )
     silent = tuple(sorted(other for other, to in state.cuts if to == name))
     return Row(name, word, state.hosts[name], engine_up, agent_up, silent)
+
+
+def _ssh_folder(home: Home) -> Path:
+    """Return a folder with an `ssh` that knows the lab's keys. Other hosts keep the user's settings."""
+    folder, config = home.directory / "bin", home.directory / "ssh_config"
+    config.write_text(
+        f"Host {' '.join(home.load().hosts.values())}\n"
+        f'  IdentityFile "{home.key}"\n  IdentitiesOnly yes\n  UserKnownHostsFile "{home.known_hosts}"\n'
+        "Host *\n  Include ~/.ssh/config /etc/ssh/ssh_config\n"
+    )
+    folder.mkdir(exist_ok=True)
+    ssh = shutil.which("ssh", path=os.defpath)
+    (folder / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F {shlex.quote(str(config))} "$@"\n')
+    (folder / "ssh").chmod(0o755)
+    return folder
 
 
 def _tell(text: str) -> None:

@@ -9,11 +9,11 @@ from contextlib import closing
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 
-from tests.support.records import NO_ANSWER, NO_DATABASE, SITE, Excuse, Site
+from tests.support import excuses
+from tests.support.records import SITE, Site
 from tests.support.waiting import eventually
 
 WAIT = 300  # seconds for the cluster to react
-GOSSIP = 2  # seconds after the leader in which the other routers learn that a host is lost
 LINK_DOWN = 8  # seconds
 
 
@@ -53,14 +53,16 @@ class Faults:
         self.lab, self.reader, self.writers, self.root, self.rng = lab, reader, writers, root, rng
         self.first = lab.host("host1")
         self.versions = itertools.count(1)
-        self.main = [self.deploy, self.drain_database, self.kill_leader, self.cut_host, self.restart_agents, self.renew]
+        self.single = [self.deploy, self.renew, self.restart_agents, self.drain_database, self.drain_any]
+        self.single += [self.kill_leader, self.cut_host, self.cut_link]
+        self.double = [self.kill_leader_during_drain]
 
     def sequence(self):
-        """Each main fault once, then all faults again and again, each round in a new order."""
-        faults = self.main
+        """Each single fault once. The later rounds also overlap two faults. Each round has a new order."""
+        faults = self.single
         while True:
             yield from self.rng.sample(faults, len(faults))
-            faults = [*self.main, self.drain_any, self.cut_link]
+            faults = [*self.single, *self.double]
 
     def settle(self):
         """Wait until the cluster is whole and every client has written again. Return the time."""
@@ -92,12 +94,27 @@ class Faults:
         return self._drain(self.rng.choice(list(self.lab.hosts)))
 
     def kill_leader(self):
-        [name] = [name for name, node in nodes(self.first).items() if node["ManagerStatus"].get("Leader")]
-        return self._lose(name, self.lab.host(name).kill, self.lab.host(name).start)
+        leader = self._leader()
+        return self._lose("kill", leader.name, leader.kill, leader.start)
+
+    def kill_leader_during_drain(self):
+        """The leader loses its power just after the order to move the database."""
+        leader, drained, begun = self._leader(), self._database(), time.time()
+        witness = next(host for host in self.lab if host is not leader)
+        print(f"  {leader.name}; the database leaves {drained}")
+        self.first.docker(f"node update --availability drain {drained}")
+        leader.kill()
+        eventually(lambda: nodes(witness)[leader.name]["Status"]["State"] == "down", WAIT)
+        noticed = time.time()
+        leader.start()
+        eventually(lambda: is_whole(self.first) and serving(self.first, "db") != [drained], WAIT)
+        self.first.docker(f"node update --availability active {drained}")
+        hosts = list(self.lab.hosts)  # the tasks were on the move
+        return excuses.for_lost_host("kill_during_drain", leader.name, hosts, hosts, begun, noticed, self.settle())
 
     def cut_host(self):
         name = self.rng.choice(list(self.lab.hosts))
-        return self._lose(name, lambda: self.lab.cut(name), self.lab.heal)
+        return self._lose("cut_host", name, lambda: self.lab.cut(name), self.lab.heal)
 
     def cut_link(self):
         """Two hosts lose each other, but both reach the third."""
@@ -106,12 +123,9 @@ class Faults:
         self.lab.cut(*pair)
         time.sleep(LINK_DOWN)
         self.lab.heal()
-        ended = self.settle()
-        excuses = [Excuse(begun, ended, NO_ANSWER, name) for name in pair]
-        return [*excuses, Excuse(begun, ended, NO_DATABASE)] if database in pair else excuses
+        return excuses.for_cut_link(pair, database, begun, self.settle())
 
     def _drain(self, name):
-        """Requests may lack the database from the order to stop it until it runs again."""
         moves, stopped = self._database() == name, time.time()
         print(f"  {name}{', with the database' if moves else ''}")
         self.first.docker(f"node update --availability drain {name}")
@@ -126,10 +140,9 @@ class Faults:
         started = time.time()
         eventually(lambda: len(web := serving(self.first, "web")) == 2 and name not in web, WAIT)
         self.first.docker(f"node update --availability active {name}")
-        return [Excuse(stopped, started, NO_DATABASE)] if moves else []
+        return excuses.for_move(stopped, started) if moves else []
 
-    def _lose(self, name, break_it, repair_it):
-        """The host's own clients may fail. The others may until its tasks are given up, or if it has the database."""
+    def _lose(self, kind, name, break_it, repair_it):
         witness = next(host for host in self.lab if host.name != name)
         database, web, begun = self._database(), serving(witness, "web"), time.time()
         print(f"  {name}; the database is on {database}, the web tasks are on {web}")
@@ -139,10 +152,11 @@ class Faults:
         if database != name:  # the others must serve without this host
             eventually(lambda: len(now := serving(witness, "web")) == 2 and name not in now, WAIT)
         repair_it()
-        ended = self.settle()
-        excuses = [Excuse(begun, ended, host=name)]
-        excuses += [Excuse(begun, noticed + GOSSIP, NO_ANSWER)] if name in web else []
-        return [*excuses, Excuse(begun, ended, NO_DATABASE)] if database == name else excuses
+        return excuses.for_lost_host(kind, name, [database], web, begun, noticed, self.settle())
+
+    def _leader(self):
+        [name] = [name for name, node in nodes(self.first).items() if node["ManagerStatus"].get("Leader")]
+        return self.lab.host(name)
 
     def _database(self):
         [name] = serving(self.first, "db")

@@ -10,8 +10,9 @@ from collections import Counter
 from dataclasses import dataclass
 
 SITE = "notes.test"
-SAVED, NO_DATABASE, NO_ANSWER = "saved", "no database", "no answer"
-"""Outcomes. With NO_DATABASE a task has answered. NO_ANSWER is a router's error page or a broken connection."""
+SAVED, NO_DATABASE, NO_ANSWER, WRONG = "saved", "no database", "no answer", "wrong"
+"""Outcomes. With NO_DATABASE a task has answered. NO_ANSWER is a broken connection or a router that reaches no task.
+WRONG is anything else, such as a 404 or a bad certificate. No fault excuses it."""
 
 PAUSE = 0.1  # seconds between the requests of one client
 REQUESTS_PER_CONNECTION = 50
@@ -27,18 +28,13 @@ class Request:
     detail: str = ""
 
 
-@dataclass(frozen=True)
-class Excuse:
-    """A period in which requests may fail: with this outcome and at this host, where "" means any."""
-
-    begun: float
-    ended: float
-    outcome: str = ""
-    host: str = ""
-
-    def covers(self, request):
-        overlaps = request.begun <= self.ended and self.begun <= request.ended
-        return overlaps and self.outcome in ("", request.outcome) and self.host in ("", request.host)
+def longest_gap(requests, begun, ended):
+    """The longest time between two good answers to one client, among the gaps that overlap this period."""
+    gaps = []
+    for host in {request.host for request in requests}:
+        good = sorted(it.ended for it in requests if it.host == host and it.outcome == SAVED and it.ended <= ended)
+        gaps += [later - earlier for earlier, later in itertools.pairwise([*(good or [begun]), ended]) if later > begun]
+    return max(gaps)
 
 
 def violations(requests, excuses, stored):
@@ -98,20 +94,24 @@ class Writers:
         site = Site(host, root)
         for number in itertools.count(1):
             record, begun = f"record {number} of {host.name}", time.time()
-            outcome, detail = _post(site, record)
+            outcome, detail = post(site, record)
             self.requests.append(Request(record, host.name, begun, time.time(), outcome, detail))
             over = self._over.wait(PAUSE)
-            if over or outcome == NO_ANSWER or number % REQUESTS_PER_CONNECTION == 0:
+            if over or outcome in (NO_ANSWER, WRONG) or number % REQUESTS_PER_CONNECTION == 0:
                 site.close()
             if over:
                 return
 
 
-def _post(site, record):
+def post(site, record):
     try:
         status, text = site.ask("POST", record.encode())
     except (OSError, http.client.HTTPException) as error:
-        return NO_ANSWER, repr(error)
+        broken = isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError | ssl.SSLSyscallError)
+        return WRONG if isinstance(error, ssl.SSLError) and not broken else NO_ANSWER, repr(error)
     if (status, text) == (201, "saved\n"):
         return SAVED, ""
-    return NO_DATABASE if text == "the database is not available\n" else NO_ANSWER, f"{status} {text[:60]!r}"
+    detail = f"{status} {text[:60]!r}"
+    if (status, text) == (503, "the database is not available\n"):
+        return NO_DATABASE, detail
+    return NO_ANSWER if status in (502, 503, 504) else WRONG, detail

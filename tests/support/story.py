@@ -1,0 +1,45 @@
+"""The tutorial's application under faults, for the fault test and the outage benchmark."""
+
+import os
+from contextlib import closing, contextmanager
+
+from tests.support.checked_out import commit_number
+from tests.support.faults import WAIT, Faults, is_whole
+from tests.support.reader import Reader
+from tests.support.records import Writers
+from tests.support.tutorial import PAGE, start_over
+from tests.support.waiting import eventually
+
+
+def seed():
+    return int(os.environ.get("SEED") or commit_number())
+
+
+@contextmanager
+def deployed(lab, home):
+    """Yield somebody who has followed the tutorial up to the first deployment."""
+    start_over(lab)
+    inventory = lab.home.inventory.read_text()
+    with closing(Reader(no_proxy="notes.test")) as reader:
+        try:
+            reader.follow(PAGE["On this machine"])
+            assert reader.type("echo $DOCKER_HOST").startswith("ssh://")
+            reader.type(f"HOME={home}")
+            reader.follow(PAGE["Deploy"])
+            yield reader
+        finally:
+            lab.home.inventory.write_text(inventory)  # `make up` has turned the routers on
+            start_over(lab)
+
+
+@contextmanager
+def under_load(lab, reader, rng):
+    """Make all hosts managers, start a client at each, and yield the faults."""
+    first = lab.host("host1")
+    first.docker("node promote host2 host3")
+    eventually(lambda: is_whole(first), WAIT)
+    root = first.exec("swarmctl route ca").out
+    with Writers(lab, root) as writers:
+        faults = Faults(lab, reader, writers, root, rng)
+        faults.settle()
+        yield faults

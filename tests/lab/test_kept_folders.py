@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from tests.support import deploying, postgres
+from tests.support import deploying, postgres, registry
 from tests.support.clusterkit import cluster, outside, running, with_agents
 from tests.support.commits import PORT, Commits, session
 from tests.support.deploying import deploy
@@ -140,3 +140,15 @@ def test_folders_last_and_a_renamed_service_ends_before_its_successor_starts(lab
     eventually(lambda: warning in str(manager.exec("swarmctl volume ls")))
     manager.docker("service update --detach --label-add swarm.volumes.scratch=/d/in kept_plain")
     assert "anonymous" not in str(manager.exec("swarmctl volume ls"))
+
+
+def test_an_image_that_only_a_private_registry_has_is_read_before_its_first_task(lab, manager, up, tmp_path):
+    with registry.private(lab.home) as address:
+        image, login = f"{address}/kept:1", registry.docker_config(tmp_path / "docker")
+        manager.docker("build", "--force-rm", "--tag", image, "-", stdin="FROM alpine\nVOLUME /db\n")
+        manager.docker(f"--config {login} push {image}")
+        manager.docker("rmi", image)
+        services = {"db": {"image": image, "command": "sleep 1d", "init": True, "deploy": QUICKLY}}
+        assert "No host has the image of db" in up(services, "--dry-run")
+        assert "+ volume kept_db.1.db keeps /db" in up(services)
+        assert "no changes" in up(services)

@@ -110,6 +110,7 @@ def spec(mount=None, port=None, **labels):
         (spec(("data", "/d")), spec(("data", "/e")), True, ""),
         (spec(("data", "/d")), spec(("data", "/d", True)), False, ""),
         (spec(("/run/docker.sock", "/s")), spec(("/run/docker.sock", "/s")), False, ""),
+        (spec(("/etc/localtime", "/t")), spec(("/etc/localtime", "/t")), False, ""),
         (spec(port=80), spec(port=80), True, ""),
         (spec(host="a.example,b.example"), spec(host="B.example"), True, ""),
         (spec(host="a.example"), spec(host="a.example", path="/api"), False, ""),

@@ -11,6 +11,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
 
 Json = dict[str, Any]
+_OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
 
 
 def _written(spec: Json) -> set[tuple[str, str]]:
@@ -19,7 +20,7 @@ def _written(spec: Json) -> set[tuple[str, str]]:
         (mount["Source"], mount["Target"].rstrip("/"))
         for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
         if mount.get("Source") and not mount.get("ReadOnly") and ".Service." not in mount["Source"]
-        if not mount["Source"].endswith(".sock")
+        if not f"{mount['Source']}/".startswith(_OF_THE_SYSTEM)
     }
 
 

@@ -120,7 +120,7 @@ def test_managers_that_were_restored_to_the_middle_of_a_move_do_not_go_back_to_t
 
 def test_the_simulation_notices_an_operation_without_an_end(monkeypatch):
     monkeypatch.setattr(arrival, "after_deadline", lambda tx, volume, *_: volume)
-    with pytest.raises(AssertionError, match="not so within"):
+    with pytest.raises(AssertionError, match="not so after"):
         failing(restore, "container", in_place=True)
 
 

@@ -23,7 +23,7 @@ _ROUNDS = ((signal.SIGTERM, False), (signal.SIGTERM, False), (signal.SIGKILL, Fa
 """Each signal, and whether processes with children get it too."""
 
 
-class _Process(NamedTuple):
+class _LivingProcess(NamedTuple):
     pid: int
     parent: int
     session: int
@@ -44,16 +44,16 @@ async def end_marked(variable: str) -> None:
             found = await asyncio.to_thread(_marked, variable)
 
 
-def _marked(variable: str) -> list[_Process]:
+def _marked(variable: str) -> list[_LivingProcess]:
     processes = list(_living(variable.encode()))
     leaders = {it.pid for it in processes if it.is_marked}
     return [it for it in processes if it.is_marked or it.session in leaders]
 
 
-def _living(variable: bytes) -> Iterator[_Process]:
+def _living(variable: bytes) -> Iterator[_LivingProcess]:
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended meanwhile
             state, parent, _, session = (folder / "stat").read_bytes().rpartition(b")")[2].split()[:4]
             if state != b"Z":
                 is_marked = variable in (folder / "environ").read_bytes().split(b"\0")
-                yield _Process(int(folder.name), int(parent), int(session), is_marked)
+                yield _LivingProcess(int(folder.name), int(parent), int(session), is_marked)

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
 from swarm_agent.router import config, router
+from swarm_agent.router.certificates import Certificates
 from swarm_agent.router.statistics import BOUNDS
 from tests.support import programs
 from tests.support.router_rig import Plane, Rig, certificate, free_ports, has_ipv6, route, unverified
@@ -344,6 +345,26 @@ async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeyp
     await rig.served()
     assert await rig.presented("shop.test") == rig.table.certificates[0].chain
     assert await until(lambda: rig.plane.welcomes) == [welcome]
+
+
+async def test_after_a_boot_the_ports_open_only_when_the_certificates_are_installed(rig, monkeypatch):
+    await rig.publish()  # this round begins when the table has been saved
+    await rig.router.stop(leave=False)
+    await rig.stop_haproxy()
+    shutil.rmtree(rig.site.folder)
+    install, was_open = Certificates.install, []
+
+    async def watched(self, certificates):
+        with socket.socket() as client:
+            was_open.append(client.connect_ex(("127.0.0.1", rig.site.https_port)) == 0)
+        await install(self, certificates)
+
+    monkeypatch.setattr(Certificates, "install", watched)
+    await rig.start_agent()
+    await rig.start_haproxy()
+    await rig.served()
+    assert was_open[0] is False
+    assert await rig.presented("shop.test") == rig.table.certificates[0].chain
 
 
 async def test_a_host_that_is_no_router_any_more_has_no_keys_and_no_ports(rig):

@@ -103,7 +103,7 @@ def idle(site: Site) -> str:
 
 @dataclass(frozen=True)
 class Frame:
-    """The part of the configuration that a running HAProxy cannot change."""
+    """The part of the configuration that a running HAProxy cannot change. A `closed` one has no ports."""
 
     site: Site
     slots: int
@@ -111,6 +111,7 @@ class Frame:
     trusted: tuple[str, ...] = ()
     proxy_protocol: bool = False
     access_log: bool = False
+    closed: bool = False
 
     @cached_property
     def digest(self) -> str:
@@ -146,7 +147,9 @@ class Frame:
     def _entry(self) -> str:
         site = self.site
         lines = ["frontend web from common"]
-        for address in site.addresses:
+        if self.closed:  # HAProxy takes certificates only for a list that a listener uses
+            lines.append(f"bind unix@{site.folder / 'closed.sock'} ssl crt-list {site.certificate_list}")
+        for address in () if self.closed else site.addresses:
             only = " v6only" if ":" in address else ""
             lines.append(f"bind {address}:{site.http_port}{only}")
             lines.append(

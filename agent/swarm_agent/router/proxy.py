@@ -64,6 +64,7 @@ class Proxy:
         with contextlib.suppress(msgspec.MsgspecError, OSError):
             self._slots = msgspec.json.decode(files.read(site.slots), type=_Slots)
         self._written: Plan | None = None
+        self._is_open = self.configured
         self._failed = ("", 0.0)  # the frame that did not load, and when to try it again
         # The process, and what it has. `_applied` is None while that is not a whole plan.
         self.process: Process | None = None
@@ -85,7 +86,16 @@ class Proxy:
         return self._applied.table.digest
 
     async def apply(self, plan: Plan) -> None:
-        """Raises ProxyError if HAProxy is down or refuses, and OSError if it may still use an older plan."""
+        """Raises ProxyError if HAProxy is down or refuses, and OSError if it may still use an older plan.
+
+        After a boot, HAProxy first runs without ports. Otherwise clients would get the placeholder certificate."""
+        if not (self._is_open and self.configured):
+            self._is_open = False
+            await self._apply(plan)
+            self._is_open, self._written = True, None
+        await self._apply(plan)
+
+    async def _apply(self, plan: Plan) -> None:
         self._slots.assign(plan.servers)
         frame = self._frame(plan)
         try:
@@ -148,6 +158,7 @@ class Proxy:
             table.trusted_proxies,
             table.proxy_protocol,
             table.access_log,
+            closed=not self._is_open,
         )
 
     async def _write(self, plan: Plan, frame: Frame) -> None:

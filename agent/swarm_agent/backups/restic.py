@@ -21,6 +21,7 @@ from typing import Any
 
 from swarm_agent.model.backups import Snapshot
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
+from swarm_agent.volumes import programs
 
 from .errors import BackupError
 from .repository import Repository
@@ -104,6 +105,8 @@ class Restic:
         """Delete what an interrupted backup has written. That needs no room."""
         await self._unlock()
         await self._run("prune", "--quiet", "--max-repack-size=0")
+        if (location := self._repository.location).startswith("/"):  # a prune leaves the half-written packs
+            await programs.run("find", f"{location}/data", "-type", "f", "-name", "*-tmp-*", "-delete")
 
     async def restores_holes(self) -> bool:
         return b"--sparse" in await self._run("restore", "--help")

@@ -56,7 +56,7 @@ async def _until_full(folders: Sequence[Path], limit: asyncio.Timeout) -> Path:
     while True:
         for folder in folders:
             with contextlib.suppress(OSError):  # the job itself fails on a folder that is gone
-                if shutil.disk_usage(folder).free < RESERVE:
+                if (await asyncio.to_thread(shutil.disk_usage, folder)).free < RESERVE:
                     limit.reschedule(0)
                     return folder
         await asyncio.sleep(LOOK_EVERY)

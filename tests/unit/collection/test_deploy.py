@@ -21,6 +21,8 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
+from swarm_agent.model.levels import V0_6, LevelReport
+from swarm_agent.node.introspection import Introspection
 from swarm_cli.endpoint import find_endpoint
 from swarm_cli.main import main
 from swarm_cli.output import Output
@@ -206,6 +208,11 @@ def test_an_empty_plan_says_so():
 def test_the_page_of_keys_is_current():
     script = runpy.run_path(str(ROOT / "docs" / "compose_keys.py"))
     assert script["PAGE"].read_text() == script["page"](), "run make reference"
+
+
+async def test_an_image_whose_folders_cannot_be_read_gets_a_warning(swarm, stack, monkeypatch):
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(V0_6, V0_6))
+    assert "cannot read the image of service shop_web" in str((await stack())["warnings"])
 
 
 @pytest.mark.parametrize("mode", ["stack", "compose"])

@@ -6,6 +6,7 @@ import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import FOLDER, Folders, left_over, volume_name
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import inherited_data, is_in_the_way
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, with_folders
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
 
 from swarm_agent.model.volumes import NAME
 
@@ -77,6 +78,18 @@ def test_the_mount_keeps_its_options_and_the_old_task_stops_first():
     [mount] = params["mounts"]
     assert (mount["source"], mount["target"], mount["no_copy"]) == ("s_a.{{.Task.Slot}}.db", "/db", True)
     assert params["update_config"]["order"] == params["rollback_config"]["order"] == "stop-first"
+
+
+@pytest.mark.parametrize("value", ["true", True, "", None, "cache", "/a,,/b", "C:\\cache"])
+def test_a_wrong_scratch_label_is_refused_before_any_change(value):
+    with pytest.raises(ComposeError, match="write all, or absolute paths"):
+        translated({"a": {"labels": {"swarm.volumes.scratch": value}}})
+
+
+@pytest.mark.parametrize("name", ["swarm.volumes.scrach", "swarm.volume.scratch"])
+def test_a_misspelled_scratch_label_gets_a_warning(name):
+    translated({"a": {"labels": {name: "all"}}}, findings := Findings())
+    assert "did you mean swarm.volumes.scratch" in " ".join(findings.warnings)
 
 
 def test_each_folder_has_a_valid_name_of_its_own():

@@ -104,6 +104,12 @@ class Deployment(Stack):
         if self._due.intersection(map(self._full, self.unread_images)):
             self._fetch_unread()
             self._choose_hosts(self._existing, self._choose_volumes(self._existing))
+            self.warnings += [
+                f"cannot read the image of service {self._full(short)}. If it declares a VOLUME, that data may not "
+                f"last; list the folder under volumes."
+                for short in self.unread_images
+                if self._full(short) in self._due
+            ]
             replanned()
         names = self._objects() if planned else {}
         if planned:
@@ -224,10 +230,7 @@ class Deployment(Stack):
             try:
                 pull_image(self.services.client_for(image), image if "@" in image else image_name(image))
             except ClientError as error:
-                self.warnings.append(
-                    f"cannot pull {image} to the manager: {error}. If the image declares a VOLUME, that data may not "
-                    f"last; list the folder under volumes."
-                )
+                self.warnings.append(f"cannot pull {image} to the manager: {error}")
 
     def _host_of(self, service: Json) -> str:
         if host := stack_volumes.former_host(service["Spec"]):

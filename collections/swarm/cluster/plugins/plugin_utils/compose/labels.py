@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import SECRET_LABELS
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import SCRATCH
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings, Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
 
@@ -23,6 +24,15 @@ def warn_about_misplaced(labels: Node, findings: Findings, advice: str) -> None:
             findings.warn(node, f"the label has no effect here; {advice}")
 
 
+def _check_volume_labels(labels: dict[str, Node], findings: Findings) -> None:
+    for name, node in labels.items():
+        words = [word.strip() for word in (node.value or "").split(",")]
+        if name == SCRATCH and not all(word == "all" or word.startswith("/") for word in words):
+            findings.refuse(node, "write all, or absolute paths in the container with commas between them")
+        elif name != SCRATCH and name.startswith(("swarm.volumes.", "swarm.volume.")):
+            findings.warn(node, f"the label has no effect; did you mean {SCRATCH}?")
+
+
 def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str, str]]:
     """Return the labels of the service and of its containers. Adds the secrets that they name to `objects`."""
     own, plain = dict(service["deploy"]["labels"].items()), dict(service["labels"].items())
@@ -33,6 +43,7 @@ def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str
             node = plain.pop(name)
             if own.setdefault(name, node).value != node.value:
                 objects.findings.refuse(node, "deploy.labels gives this label another value; remove one of them")
+    _check_volume_labels(own if objects.stack_file else plain | own, objects.findings)
     declared = objects.project.document["secrets"]
     for node in (own[name] for name in SECRET_LABELS if name in own):
         for key in (word.strip() for word in (node.value or "").split(",")):

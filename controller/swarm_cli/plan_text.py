@@ -51,9 +51,8 @@ def folder_lines(kept: list[Json]) -> list[str]:
 def unread_lines(services: Iterable[str]) -> list[str]:
     """Say what a dry run cannot know."""
     names = ", ".join(services)
-    return [f"  No host has the image of {names} yet. A folder that it declares as a VOLUME will be kept."] * bool(
-        names
-    )
+    line = f"  No host has the image of {names} yet. A folder that it declares as a VOLUME will be kept."
+    return [line] if names else []
 
 
 def _changes(key: str, old: Any, new: Any) -> Iterator[str]:

@@ -36,11 +36,6 @@ def level_of(client: Client) -> int:
         return 0
 
 
-def is_available(client: Client) -> bool:
-    """Whether the cluster's feature level has managed volumes."""
-    return level_of(client) >= LEVEL
-
-
 def managed_volumes(client: Client) -> list[Json]:
     """All managed volumes, as the API returns them."""
     return _listed(client, PATH)

@@ -50,7 +50,8 @@ volumes:
       should act.
     - C(move) is empty unless the volume moves now. C(copies) lists other data of that name on the hosts.
     - C(backup.state) is V(none), V(waiting), V(ok), V(failed) or V(overdue).
-    - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk.
+    - C(backup.warning) is empty unless the last backup is in a folder on one host's own disk,
+      or lacks a folder that is an anonymous volume.
   type: list
   elements: dict
   returned: always

@@ -100,9 +100,9 @@ def test_each_folder_has_a_valid_name_of_its_own():
 
 def test_volumes_that_no_task_will_use_are_named():
     users = {"s_a.1.db": [], "s_a.2.db": [], "s_a.3.db": ["s_a"], "s_a.1.old": ["s_a"], "s_gone.1.db": ["s_gone"]}
-    users |= {"s_off.1.db": [], "s_b.1.db": ["s_importer"], "t_a.1.db": [], "s_data": []}
+    users |= {"s_off.1.db": [], "s_b.1.db": ["s_importer"], "t_a.1.db": [], "s_data": [], "s_a.1.named": ["s_a"]}
     volumes = [{"Name": name, "Services": services} for name, services in users.items()]
-    warnings = left_over("s", volumes, [chosen({})[0]], {"s_off"})
+    warnings = left_over("s", volumes, {"s_a.1.db", "s_a.1.named"}, [chosen({})[0]], {"s_off"})
     assert [re.match(r"volume (\S+)", it)[1] for it in warnings] == ["s_a.2.db", "s_a.1.old", "s_gone.1.db"]
 
 

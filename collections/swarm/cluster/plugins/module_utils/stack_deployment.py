@@ -175,7 +175,8 @@ class Deployment(Stack):
         self.kept_folders = [entry for it in keeping.values() for entry in it.described()]
         staying = {self._full(short) for short in (*self.desired["inactive"], *self.unread_images)}
         staying.update(() if self.params["prune"] else (service["Spec"]["Name"] for service in self._orphans))
-        warnings += stack_folders.left_over(self.name, listed, keeping.values(), staying)
+        mounted = {name for user in users for name in user.names}
+        warnings += stack_folders.left_over(self.name, listed, mounted, keeping.values(), staying)
         decision = stack_volumes.decide(users, owners)
         self.warnings += [text for text in (*warnings, *decision.warnings) if text not in self.warnings]
         self._volume_labels = decision.labels

@@ -122,15 +122,17 @@ def may_have_data(params: Json) -> bool:
     return "all" not in scratch and not params["mode"].endswith("-job")
 
 
-def left_over(stack: str, volumes: Iterable[Json], keeping: Iterable[Folders], staying: set[str]) -> Iterator[str]:
-    """Warn about the volumes of folders that no task will have. `staying`: services that this run leaves alone."""
-    replicas = {name: it.replicas for it in keeping for name in it.names}
-    for volume in volumes:
+def left_over(
+    stack: str, volumes: Iterable[Json], mounted: set[str], keeping: Iterable[Folders], staying: set[str]
+) -> Iterator[str]:
+    """Warn about the volumes of folders that no task will have. `mounted`: the volumes that the files use.
+    `staying`: services that this run leaves alone."""
+    templates = {name for it in keeping for name in it.names}
+    for volume in (it for it in volumes if it["Name"] not in mounted):
         found = re.fullmatch(rf"({re.escape(stack)}_[^.]+)\.([0-9]+)\.(.+)", volume["Name"])
         if found is None or found[1] in staying or set(volume["Services"]) - {found[1]}:
             continue
-        count = replicas.get(f"{found[1]}.{_SLOT}.{found[3]}", 0)
-        if not count or (int(found[2]) > count and not volume["Services"]):
+        if not volume["Services"] or f"{found[1]}.{_SLOT}.{found[3]}" not in templates:
             yield (
                 f"volume {volume['Name']} has the data of a folder of service {found[1]}, but no task will use it. To "
                 f"use it, declare a volume with that name. To delete it, run `swarmctl volume rm {volume['Name']}`."

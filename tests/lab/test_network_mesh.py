@@ -301,6 +301,33 @@ def test_vip_without_an_active_task_refuses_at_once(bed: Bed) -> None:
         assert "refused" in call(bed, asking, VIP, 80)[0]
 
 
+EARLY_CLIENT = f"""
+import socket
+link = socket.socket(); link.setblocking(False)
+input(); link.connect_ex(("{VIP}", 80)); print("sent", flush=True)
+input(); link.settimeout({30 * PATIENCE}); print(link.recv(100).decode().split()[0], flush=True)
+input(); link.send(b"echo"); print(link.recv(100).decode(), flush=True)
+"""
+
+
+def test_a_connection_that_began_before_its_host_knew_the_vip_reaches_the_task(bed: Bed) -> None:
+    """When a host returns, DNS has its services a moment before the kernel. The client remembers the VIP's MAC."""
+    source = bed.container(bed.hosts[0], "d1", 61, ["net1"])
+    bed.container(bed.hosts[1], "d2", 62, ["net1"])
+    bed.rows.append(("h2", bed.row("d2", 62, ["net1"], (), {"net1": VIP})))
+    bed.update()
+    assert call(bed, source, VIP, 80)[0].startswith("d2 ")
+    bed.update(alive=bed.hosts[:1])
+    command = ["ip", "netns", "exec", source.namespace, sys.executable, "-c", EARLY_CLIENT]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+        assert say(client, "") == "sent"
+        bed.update()
+        assert say(client, "") == "d2"
+        bed.restart_agent(bed.hosts[0])  # all VIPs are new to the next agent
+        bed.update()
+        assert say(client, "") == "echo"
+
+
 def test_loopback_of_a_host_stays_closed_to_its_containers(bed: Bed) -> None:
     task = bed.container(bed.hosts[0], "d1", 61, ["net1"])
     listener = subprocess.Popen(

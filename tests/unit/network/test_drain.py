@@ -89,6 +89,7 @@ def test_the_first_endpoint_of_a_udp_port_or_vip_drops_earlier_connections() -> 
     assert stale([], [("a", row("t", vip="10.0.0.9"))]) == [
         SentTo("udp", 5353),
         SentTo("udp", ip="10.0.0.9"),
+        RepliesFrom("10.0.0.9", "tcp"),
     ]
     assert stale([], [("a", row("t", protocol="tcp"))]) == []
 

@@ -1,7 +1,7 @@
 """Deletes connection tracking entries that pin clients to removed endpoints.
 
-An entry keeps its target as long as packets arrive. So we delete the entries of removed tasks, and those of UDP clients
-that sent to a port before it had any task.
+An entry keeps its target as long as packets arrive. So we delete the entries of removed tasks, and those of clients
+that sent to a UDP port or a VIP before it had any task.
 
 The kernel filters IPv4 entries itself (CTA_FILTER, since Linux 5.8). Some kernels, such as Debian 12's 6.1, can list
 but not delete by filter; there we delete the entries one by one. Blocking; runs in a worker thread.

@@ -58,6 +58,7 @@ def stale_connections(
     - On its own host (`node_id`), it also loses its closed TCP connections. Otherwise the engine deletes them when
       the container ends, and with them new connections to other tasks (see kernel.conntrack.deletion).
     - A UDP port or VIP that gets its first task loses the entries created while it had none.
+    - Such a VIP also loses the TCP entries that lead to no task. Each repeated SYN would follow them.
     - The same applies to the matching IPv6 addresses on the networks in `duals`.
     """
     old, new = _Served(before), _Served(after)
@@ -68,7 +69,8 @@ def stale_connections(
     own = {address.ip for owner, row in after if owner == node_id for address in row.addresses}
     selections += [RepliesFrom(ip, "tcp", closed=True) for ip in stopping if ip in own]
     selections += [SentTo("udp", port) for port in sorted(new.udp_ports - old.udp_ports)]
-    selections += [SentTo("udp", ip=vip) for vip in sorted(new.vips - old.vips)]
+    for vip in sorted(new.vips - old.vips):
+        selections += [SentTo("udp", ip=vip), RepliesFrom(vip, "tcp")]
     if not duals:
         return selections
     ips = {one.ip for one in selections if one.ip}

@@ -146,7 +146,7 @@ class KernelState:
 
 @dataclass(frozen=True, slots=True)
 class RepliesFrom:
-    """Selects conntrack entries whose replies come from this task address, for one protocol or all ("").
+    """Selects conntrack entries whose replies come from this task or VIP, for one protocol or all ("").
 
     `closed`: only TCP connections that this host has balanced to the address and that have ended.
     """

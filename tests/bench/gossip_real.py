@@ -33,6 +33,7 @@ sys.path[:0] = [str(Path(__file__).parents[2]), str(Path(__file__).parents[2] / 
 
 from swarm_agent.gossip import GossipConfig, GossipNode, Member, State  # noqa: E402
 from tests.sim.gossip_watch import watch_members  # noqa: E402
+from tests.support.waiting import until  # noqa: E402
 
 VICTIMS = 6  # nodes with a process of their own: half are killed, half are stopped
 CROWDS = 2
@@ -177,10 +178,9 @@ async def start_serf(count: int) -> Cluster:
 # -- what is measured
 
 
-async def until(fact: Callable[[], bool], limit: float) -> bool:
-    end = time.monotonic() + limit
-    while not fact() and time.monotonic() < end:  # noqa: ASYNC110 - polls the state of other processes
-        await asyncio.sleep(0.02)
+async def comes_true(fact: Callable[[], bool], limit: float) -> bool:
+    with contextlib.suppress(AssertionError):
+        await until(fact, limit, 0.02)
     return fact()
 
 
@@ -209,7 +209,7 @@ async def kill(cluster: Cluster, victim: str) -> tuple[float, float, int]:
                 found.setdefault(observer, at - start)
         return found
 
-    await until(lambda: len(known()) == len(others), 40)
+    await comes_true(lambda: len(known()) == len(others), 40)
     times = known()
     del cluster.alive[victim]
     return min(times.values(), default=40.0), max(times.values(), default=40.0), len(others) - len(times)
@@ -252,7 +252,7 @@ async def main_async(options: argparse.Namespace) -> None:
     try:
         clusters.append(await start_serf(count))
         for cluster in clusters:
-            if not await until(lambda cluster=cluster: cluster.whole(count), 120):
+            if not await comes_true(lambda cluster=cluster: cluster.whole(count), 120):
                 counts = sorted(len(seen) for seen in cluster.alive.values())
                 raise SystemExit(f"{cluster.name}: not all see all after 120 s: {counts}")
         await asyncio.sleep(3)
@@ -295,7 +295,7 @@ async def main_async(options: argparse.Namespace) -> None:
         label = f"false deaths, {len(starved)} nodes stop up to {options.stop:g} s for {options.starve:g} s, CPU hogs"
         for cluster, mark in zip(clusters, marks, strict=True):
             put(label, cluster, str(false_deaths(cluster.deaths[mark:], living)))
-            if not await until(lambda cluster=cluster: cluster.whole(len(living)), 60):
+            if not await comes_true(lambda cluster=cluster: cluster.whole(len(living)), 60):
                 put("not whole again 60 s later", cluster, "yes")
     finally:
         for cluster in clusters:

@@ -21,6 +21,7 @@ from unittest.mock import AsyncMock, patch
 from swarm_agent import daemon
 from swarm_agent.identity.settings import Settings
 from swarm_agent.journal import JournalHandler
+from tests.support.waiting import until
 from tests.unit.ports import free_port
 
 from . import rate
@@ -58,8 +59,7 @@ def cpu_time(pid: int) -> float:
 
 async def measure(agents: dict[str, tuple[int, Path]]) -> None:
     for _, socket in agents.values():
-        while not socket.exists():  # noqa: ASYNC110 (there is no event to wait for)
-            await asyncio.sleep(0.1)
+        await until(socket.exists, every=0.1)
         await rate.post(socket, "/swarm/init", {"ListenAddr": f"127.0.0.1:{free_port()}"})
     rounds = defaultdict(list)
     for _ in range(ROUNDS):

@@ -30,7 +30,7 @@ from tests.support.apiclient import Api, ApiError, Unanswered
 from tests.support.clusterkit import nodes, outside, with_agents
 from tests.support.labkit import Host, Lab
 from tests.support.linearizability import Operation, Read, Register, Swap, check
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, until
 
 SWEEPS = int(os.environ.get("SWEEPS", "1"))
 
@@ -217,9 +217,13 @@ async def meet_with_accidents(lab: Lab, history: History, rng: random.Random) ->
                 eventually, lambda asked=survivor, lost=lost: leader_as_told_by(asked) not in lost, 60
             )
         # Wait until requests to the lost leader have timed out and the next leader has accepted writes.
-        while history.writes_between(begun, time.monotonic()) < 20 or time.monotonic() < begun + PATIENCE:
-            await asyncio.sleep(0.1)
-            assert time.monotonic() < begun + 60, f"{accident.__name__}: no writes for a minute"
+        await asyncio.sleep(begun + PATIENCE - time.monotonic())
+        await until(
+            lambda begun=begun: history.writes_between(begun, time.monotonic()) >= 20,
+            begun + 60 - time.monotonic(),
+            0.1,
+            describe=lambda accident=accident: f"{accident.__name__}: no writes for a minute",
+        )
         written[accident.__name__] += history.writes_between(begun, time.monotonic())
         await asyncio.to_thread(lab.restore)
     await asyncio.to_thread(eventually, lambda: all_agree(lab), 60)

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.clusterkit import outside, running, with_agents
 from tests.support.labkit import Host, Lab
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, until
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
@@ -122,12 +122,13 @@ async def look_and_change(viewer: Browser, operator: Browser, host: Host) -> Non
 
 async def look_at_a_host(viewer: Browser, worker: Host) -> None:
     """Any manager shows the health and resource usage of a worker."""
-    for _ in range(60):
+
+    async def with_samples():
         status, page = await viewer.ask("GET", f"{UI}/nodes/{worker.name}")
         assert status == 200
-        if page["samples"] and page["samples"]["host"]["cpu"] and page["samples"]["tasks"]:
-            break
-        await asyncio.sleep(0.5)
+        return page["samples"] and page["samples"]["host"]["cpu"] and page["samples"]["tasks"] and page
+
+    page = await until(with_samples, every=0.5)
     assert page["samples"]["host"]["memory"][-1] > 0
     assert page["certificate_expires"] > time.strftime("%Y-%m-%d")
     assert {one["state"] for one in page["hears"]} == {"alive"}

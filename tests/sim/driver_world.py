@@ -22,6 +22,7 @@ from swarm_agent.raft.driver import RaftNode
 from swarm_agent.raft.errors import FatalError, RaftError
 from swarm_agent.raft.settings import RaftSettings
 from swarm_agent.raft.writing import DiskThread, Done
+from tests.support.waiting import until
 
 from .raft_disk import SimFiles
 from .raft_host import Crashed, Machine
@@ -359,12 +360,11 @@ class DriverWorld:
 
     @staticmethod
     async def patiently(call: Callable[[], Awaitable[int]]) -> None:
-        while True:
-            try:
-                await call()
-                return
-            except RaftError:
-                await asyncio.sleep(0.1)
+        async def succeeds() -> bool:
+            await call()
+            return True
+
+        await until(succeeds, 3600, 0.1, despite=(RaftError,))
 
     async def play(self, seconds: float) -> None:
         clients = [asyncio.create_task(self.client(number)) for number in range(4)]
@@ -433,9 +433,11 @@ class DriverWorld:
             host.crash("with all others")
         for host in self.hosts.values():
             await host.boot()
-        async with asyncio.timeout(30):
-            while not any([await self.write(host) for host in self.hosts.values()]):  # noqa: ASYNC110 (virtual)
-                await asyncio.sleep(0.1)
+
+        async def accepts_a_write() -> bool:
+            return any([await self.write(host) for host in self.hosts.values()])
+
+        await until(accepts_a_write, 30, 0.1)
         for host in self.hosts.values():
             await self.ends(self.read(host))
             self.check()

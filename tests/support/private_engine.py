@@ -16,9 +16,10 @@ import signal
 import subprocess
 import tarfile
 import tempfile
-import time
 import uuid
 from pathlib import Path
+
+from tests.support.waiting import eventually
 
 TOOLS = ("sh", "sleep", "cat", "ls", "stat", "id", "env", "touch", "rm", "test", "hostname")
 IMAGE = "tiny:1"
@@ -64,11 +65,13 @@ class PrivateEngine:
              "--containerd", str(self.folder / "c.sock"), "-H", f"unix://{self.socket}", *options],
             stdout=self._log, stderr=self._log, start_new_session=True,
         )  # fmt: skip
-        deadline = time.monotonic() + 60
-        while self._cli("version", check=False).returncode != 0:
-            if self._process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError(f"dockerd did not start: {self.log_tail()}")
-            time.sleep(0.05)
+        eventually(self._answers, every=0.05)
+
+    def _answers(self) -> bool:
+        if self._process.poll() is not None:
+            raise RuntimeError(f"dockerd did not start: {self.log_tail()}")
+        assert self._cli("version", check=False).returncode == 0, f"dockerd does not answer: {self.log_tail()}"
+        return True
 
     def log_tail(self) -> str:
         return "\n".join((self.folder / "log").read_text(errors="replace").splitlines()[-15:])

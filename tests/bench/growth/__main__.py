@@ -22,6 +22,7 @@ from typing import Any
 
 from tests.bench import report
 from tests.support.labkit import ROOT
+from tests.support.waiting import until
 
 SETTLING = 3.0  # seconds to wait before measuring idle cost
 POLL = 0.1
@@ -170,9 +171,10 @@ class Size:
         return 100 * (last["processor"] - first["processor"]) / seconds, (later - sent) / seconds
 
     async def _until(self, enough: Callable[[Any], bool]) -> None:
-        async with asyncio.timeout(LIMIT):
-            while not enough(await self._leader.ask(count=True)):  # noqa: ASYNC110 - the leader is another process
-                await asyncio.sleep(POLL)
+        async def has_enough() -> bool:
+            return enough(await self._leader.ask(count=True))
+
+        await until(has_enough, LIMIT, POLL)
 
     def _sample(self) -> Any:
         """Start py-spy to sample the leader for ten seconds during the measurement."""

@@ -23,6 +23,7 @@ from swarm_agent.model.specs import ContainerSpec, Replicated, ServiceMode, Serv
 from swarm_agent.model.states import TaskState
 from swarm_agent.node.manager_role import GC_THRESHOLDS
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 from tests.unit.manager.dispatcher_world import Peer
 
 PATIENT = decode(SwarmSpec, b'{"Dispatcher": {"HeartbeatPeriod": 3600000000000}}')
@@ -58,8 +59,7 @@ async def measure(nodes: int, tasks: int) -> float:
     )
     began = time.process_time()
     await store.update(lambda tx: tx.create(Service(id="grown", spec=spec, spec_version=Version(index=1))))
-    while counts.tasks[TaskState.RUNNING] < tasks:  # noqa: ASYNC110 - a subscriber would add to the cost
-        await asyncio.sleep(POLL)
+    await until(lambda: counts.tasks[TaskState.RUNNING] >= tasks, 3600, POLL)  # a subscriber would add to the cost
     used = time.process_time() - began
     await leader.stop()
     return used

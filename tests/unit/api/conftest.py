@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
 from tests.unit.api.kit import Door, HttpEngine, http_engine, open_door
 
 
@@ -55,11 +55,16 @@ def real_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     try:
         docker = ["docker", "--host", f"unix://{home}/docker.sock"]
         init = [*docker, "swarm", "init", "--advertise-addr", ADDRESS, "--listen-addr", ADDRESS]
-        deadline = time.monotonic() + 120
-        while subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=120).returncode != 0:
-            if engine.poll() is not None or time.monotonic() > deadline:
-                pytest.fail(f"dockerd did not start:\n{(home / 'log').read_text()[-2000:]}")
-            time.sleep(0.02)
+
+        def answers() -> bool:
+            said = f"dockerd did not start:\n{(home / 'log').read_text()[-2000:]}"
+            if engine.poll() is not None:
+                pytest.fail(said)
+            asked = subprocess.run([*docker, "version"], capture_output=True, check=False, timeout=120)
+            assert asked.returncode == 0, said
+            return True
+
+        eventually(answers, 120, 0.02)
         subprocess.run(init, capture_output=True, check=True, timeout=60)
         yield home / "docker.sock"
     finally:

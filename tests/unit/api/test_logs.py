@@ -380,9 +380,7 @@ async def test_a_client_that_leaves_a_long_log_unread_leaves_nothing_behind(worl
     await reader.readuntil(b"xxx")
     await asyncio.sleep(0.3)  # the socket's buffer and the queue fill up
     writer.close()
-    async with asyncio.timeout(10):
-        while any(task.get_name() == "logs" for task in asyncio.all_tasks()):  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    await until(lambda: all(task.get_name() != "logs" for task in asyncio.all_tasks()), 10)
 
 
 def pieces(line: str, stream: int = 1) -> list[tuple[int, str, str]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from swarm_agent.model.errors import JOIN_TIMEOUT, NoLeader, Unavailable
+from tests.support.waiting import until
 from tests.unit.api.kit import CLUSTER_ID, NODE_ID, Door, make_node
 
 from .conftest import Module
@@ -74,8 +75,7 @@ async def test_a_slow_manager_is_waited_for(door: Door, module: Module) -> None:
     door.node.refusals = [Unavailable(JOIN_TIMEOUT)]
     arguments = {"state": "joined", "join_token": "SWMTKN-1-secret", "remote_addrs": ["10.1.1.1:2377"]}
     joining = asyncio.create_task(module("swarm_cluster", **arguments))
-    while door.node.local_state != "pending":  # noqa: ASYNC110 - there is no event to wait for
-        await asyncio.sleep(0.01)
+    await until(lambda: door.node.local_state == "pending")
     await asyncio.sleep(0.5)
     door.node.local_state, door.node.node_id = "active", "node00000000000000000000b"
     joined = await joining

@@ -48,8 +48,7 @@ async def store():
 
 async def test_attach_returns_when_the_task_has_an_address(store):
     waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open"))
-    while store.view().get(Task, TASK_ID) is None:  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    await until(lambda: store.view().get(Task, TASK_ID), every=0)
     made = store.view().get(Task, TASK_ID)
     assert (made.node_id, made.service_id, made.desired_state) == ("n1", "", TaskState.RUNNING)
     assert attachment_routes.is_attachment(made) and made.spec.networks[0].target == "net1"
@@ -60,8 +59,7 @@ async def test_attach_returns_when_the_task_has_an_address(store):
 async def test_a_requested_address_that_is_in_use_has_a_shorter_timeout(store, monkeypatch):
     monkeypatch.setattr(attachment_routes, "ADDRESS_TIMEOUT", 0.05)
     waiting = asyncio.create_task(attachment_routes.attach(store, TASK_ID, "n1", "open", "10.0.1.9"))
-    while store.view().get(Task, TASK_ID) is None:  # noqa: ASYNC110
-        await asyncio.sleep(0)
+    await until(lambda: store.view().get(Task, TASK_ID), every=0)
     made = store.view().get(Task, TASK_ID)
     assert made.wanted_address == "10.0.1.9"
     await store.update(lambda tx: tx.update(replace(made, status=TaskStatus(state=TaskState.NEW, err="it is in use"))))

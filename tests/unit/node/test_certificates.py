@@ -26,6 +26,7 @@ from swarm_agent.pki.authority import Authority, Identity
 from swarm_agent.pki.files import NodeCertificate
 from swarm_agent.worker.engine_calls import Engine
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 from tests.unit.node.two_managers import listen
 
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
@@ -148,10 +149,8 @@ async def member(tmp_path):
 async def _renewed(membership: Membership, first: str, seconds: float) -> bool:
     keeping = asyncio.create_task(membership.renewal.run())
     try:
-        async with asyncio.timeout(seconds):
-            while membership.certificates.current.cert == first:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
-    except TimeoutError:
+        await until(lambda: membership.certificates.current.cert != first, seconds)
+    except AssertionError:
         return False
     finally:
         keeping.cancel()

@@ -20,6 +20,7 @@ from swarm_agent.manager.gossip_keys import (
 from swarm_agent.model.objects import Cluster
 from swarm_agent.model.times import rfc3339
 from tests.memory_store import memory_store
+from tests.support.waiting import until
 
 OLD = base64.b64encode(b"o" * 32).decode()
 NEW = base64.b64encode(b"n" * 32).decode()
@@ -129,8 +130,11 @@ def refused(node: GossipNode) -> dict[str, int]:
 
 async def _applied(nodes, owner, version):
     waiting = asyncio.create_task(owner.wait_applied(version, 5.0))
-    while not waiting.done():
+
+    def confirmed():
         for node in nodes:
             node.mark_applied(node.snapshot())
-        await asyncio.sleep(0.005)
+        return waiting.done()
+
+    await until(confirmed, every=0.005)
     return waiting.result()

@@ -3,8 +3,6 @@
 No other node knows the new address. The moved manager must be found first; only then can a leader store its address.
 """
 
-import asyncio
-
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -33,13 +31,12 @@ def told_by(manager):
 
 async def write(managers, change):
     """Write through the current leader, which may change on a busy machine. `change` must be safe to repeat."""
-    async with asyncio.timeout(PATIENCE):
-        while True:
-            leader = next((each for each in managers if each.role.raft.is_leader), managers[0])
-            try:
-                return await leader.role.store.update(change)
-            except RaftError:
-                await asyncio.sleep(0.02)
+
+    async def results():
+        leader = next((each for each in managers if each.role.raft.is_leader), managers[0])
+        return [await leader.role.store.update(change)]
+
+    return (await until(results, PATIENCE, 0.02, despite=(RaftError,)))[0]
 
 
 async def create_config(managers, name):

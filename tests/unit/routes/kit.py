@@ -87,11 +87,13 @@ class Cluster:
 
     async def settle(self):
         """Wait until the leader has nothing to do at this time."""
-        while True:
+
+        async def rests():
             self.keeper.wake()
             await asyncio.sleep(0.05)
-            if not self.keeper._visits and not self.keeper._wake.is_set():
-                return
+            return not self.keeper._visits and not self.keeper._wake.is_set()
+
+        await until(rests, 300, every=0)
 
     def feed(self):
         view = self.store.view()

@@ -16,6 +16,7 @@ from swarm_agent.store.snapshot import SnapshotError
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import MAX_CHANGES, MAX_ENTRY, StoreEntry, TooLarge, encode_entry
 from tests.memory_store import MemoryProposer, memory_store
+from tests.support.waiting import until
 
 
 @pytest.fixture
@@ -402,11 +403,9 @@ async def test_writes_beyond_the_limit_are_refused_and_the_others_carried_out(mo
     stuck.attach(store.apply)
     first = asyncio.ensure_future(store.update(lambda tx: tx.create(service("first"))))
     await asyncio.sleep(0)
-    while store.queued:  # noqa: ASYNC110 (until the first write has started)
-        await asyncio.sleep(0)
+    await until(lambda: not store.queued, every=0)  # the first write has started
     waiting = [asyncio.ensure_future(store.update(lambda tx, n=n: tx.create(service(f"s{n}")))) for n in range(5)]
-    while not waiting[-1].done():  # noqa: ASYNC110 (there is no event to wait for)
-        await asyncio.sleep(0)
+    await until(waiting[-1].done, every=0)
     for refused in waiting[3:]:
         assert "too many writes are waiting (3); try again later" in str(refused.exception())
     stuck.go.set()

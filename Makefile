@@ -112,7 +112,7 @@ lane-logic: lane-unit
 lane-journeys:
 	$(MAKE) -j2 lane-hosts lint-python
 	$(MAKE) -j2 lane-story lane-logic
-	$(IN_LABS) --suite test --ignore $(STORY) --ignore tests/sim
+	$(IN_LABS) --suite test --ignore $(STORY) tests/unit tests/lab tests/compat tests/operations
 	$(AS_ROOT) tests/lab/lab down
 
 ##@ Parts of the tests

@@ -15,13 +15,14 @@ import sys
 from collections.abc import Collection, Iterator, Mapping
 
 from tests import durations, summary
-from tests.durations import DEFAULT, ROOT
+from tests.durations import DEFAULT, ROOT, UPGRADES
+from tests.releases.starts import STARTS
 from tests.suites import suite_of
 from tests.support.checked_out import commit_number
 
 NUMBERS = (1, 2, 3, 4)
 LABS = 4  # side by side; each process of pytest makes its own
-ALONE = ("tests/lab/test_rolling_load.py", "tests/operations/test_upgrade_from_release.py")
+ALONE = ("tests/lab/test_rolling_load.py", UPGRADES)
 """Overloaded hosts can lose requests, so the files that count them under load run alone."""
 
 OLDEST = ("tests/beside/", "tests/engines/", "tests/operations/test_engine_upgrade.py")
@@ -30,7 +31,8 @@ OLDEST = ("tests/beside/", "tests/engines/", "tests/operations/test_engine_upgra
 
 def deep_files() -> list[str]:
     files = (str(path.relative_to(ROOT)) for path in ROOT.glob("tests/**/test_*.py"))
-    return sorted(file for file in files if suite_of(file) == "deep")
+    whole = [file for file in files if suite_of(file) == "deep" and file != UPGRADES]
+    return sorted([*whole, *(f"{UPGRADES}[{start}]" for start in STARTS)])
 
 
 def cost(files: Collection[str], seconds: Mapping[str, int]) -> float:
@@ -52,7 +54,8 @@ def commands(files: Collection[str], lab_name: str) -> Iterator[list[str]]:
     pytest, lab = [sys.executable, "-m", "pytest", "-q", "--suite", "deep"], "tests/lab/lab"
     if together := [file for file in files if not file.startswith(ALONE + OLDEST)]:
         yield [*pytest, "-n", str(LABS), "--dist", "loadfile", "--no-loadscope-reorder", *together]
-    yield from ([*pytest, file] for file in files if file in ALONE)
+    for path, bracket, start in (file.partition("[") for file in files if file.startswith(ALONE)):
+        yield [*pytest, path, *(["-k", bracket + start] if start else [])]
     old = ["env", f"LAB_NAME={lab_name}old"]
     for prefix in OLDEST:
         if chosen := [file for file in files if file.startswith(prefix)]:

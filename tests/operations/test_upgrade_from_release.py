@@ -17,6 +17,7 @@ import pytest
 import yaml
 
 from swarm_agent.model import levels
+from tests.releases.starts import STARTS
 from tests.support.checkouts import Checkout
 from tests.support.clusterkit import http, nodes, outside, running, with_agents
 from tests.support.labkit import Host, Lab
@@ -26,15 +27,7 @@ from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(1800)]
 
-STARTS = [
-    pytest.param(("57f1fcbc", 3), id="0.5"),
-    pytest.param(("9ae54e9f", 3), id="0.4"),
-    pytest.param(("9ae54e9f", 1), id="0.4-one-manager"),
-    pytest.param(("c8b5bad", 3), id="0.3"),
-]
-"""The commit of a release, and how many of the three hosts are managers."""
-if commit := os.environ.get("UPGRADE_FROM"):
-    STARTS = [pytest.param((commit, 3), id=commit)]
+CHOSEN = {commit: (commit, 3)} if (commit := os.environ.get("UPGRADE_FROM")) else STARTS
 
 PORT = 8087
 SOCKET = "/run/swarm-agent/docker.sock"
@@ -137,10 +130,10 @@ def check_worker(site: Site) -> None:
     eventually(lambda: site.first.docker("exec", task["id"], "sh", "-c", script).out == "s3cretcolour=blue")
 
 
-@pytest.fixture(scope="module", params=STARTS)
+@pytest.fixture(scope="module", params=list(CHOSEN))
 def site(request: pytest.FixtureRequest, lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """The release's cluster and backup. host3 goes back to the release from this checkout's agent."""
-    commit, managers = request.param
+    commit, managers = CHOSEN[request.param]
     site = Site(lab, Checkout.of(commit, tmp_path_factory.mktemp("release")), tmp_path_factory.mktemp("site"))
     (site.folder / "hosts.yml").write_text(yaml.safe_dump(inventory(lab, site.release, managers)))
     (site.folder / "key").write_text("a passphrase")

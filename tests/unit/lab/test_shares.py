@@ -1,8 +1,10 @@
 """The shares hold each deep file once, durations follow the runs, and the release tests resume."""
 
+import subprocess
+
 import yaml
 
-from tests.durations import ROOT, updated
+from tests.durations import ROOT, UPGRADES, updated
 from tests.release_parts import resume
 from tests.shares import NUMBERS, OLDEST, commands, cost, deep_files, divide
 from tests.summary import Phase
@@ -11,10 +13,17 @@ from tests.summary import Phase
 def test_the_shares_run_each_deep_file_once():
     files = deep_files()
     shares = divide(files, {})
-    words = [word for share in shares.values() for command in commands(share, "x") for word in command]
-    assert sorted(word for word in words if word.endswith(".py")) == files
+    lines = [" ".join(command) for share in shares.values() for command in commands(share, "x")]
+    assert sorted(word for line in lines for word in line.replace(" -k ", "").split() if "/test_" in word) == files
     assert shares == divide(files[::-1], {})
     assert sum(any(file.startswith(OLDEST) for file in share) for share in shares.values()) == 1
+
+
+def test_one_start_of_the_upgrades_runs_and_is_recorded_by_itself():
+    name = f"{UPGRADES}[0.4]"  # the name of another start begins alike
+    listed = subprocess.check_output([*next(commands([name], "x")), "--collect-only"], cwd=ROOT, text=True)
+    phases = [Phase(line, "passed", 1) for line in listed.splitlines() if line.startswith(UPGRADES)]
+    assert updated({"deep": {}}, phases) == {"deep": {name: (ROOT / UPGRADES).read_text().count("\ndef test_")}}
 
 
 def test_the_shares_take_about_the_same_time():

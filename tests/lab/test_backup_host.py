@@ -118,6 +118,15 @@ async def test_a_cancelled_command_ends_and_the_container_runs_on(host, own, com
         assert not host.commands(container)
 
 
+async def test_the_shell_of_a_container_hides_no_failure(host, own):
+    container = host.container(own)
+    errors = {"(echo half; false) | cat": "exit code 1", "false; echo rest": "exit code 1", "true": "printed nothing"}
+    for number, (command, error) in enumerate(errors.items()):
+        host.begin(own, f"job{number}", command=command, container_id=container)
+        assert error in (await host.result(f"job{number}")).error
+    assert not list(host.repositories.glob("*/snapshots/*"))
+
+
 async def test_a_silent_command_is_ended_and_named(host, own, monkeypatch):
     monkeypatch.setattr(dump, "SILENCE", 1.0)
     container = host.container(own)

@@ -270,19 +270,10 @@ def test_a_schedule_saves_the_volumes_of_a_task_together_and_keeps_the_last_ones
         assert not host.exec(found, check=False).out
 
 
-@pytest.mark.parametrize(
-    ("command", "error"),
-    [
-        ("echo half; echo broken >&2; exit 3", "failed with exit code 3: broken"),
-        ("(echo half; false) | cat", "failed with exit code 1"),
-        ("false; echo rest", "failed with exit code 1"),
-        ("true", "printed nothing"),
-    ],
-)
-def test_a_failing_command_is_no_backup(lab, first, command, error):
-    create(first, "bkfail", repository=FOLDER, command=command)
+def test_a_failing_command_is_no_backup(lab, first):
+    create(first, "bkfail", repository=FOLDER, command="echo half; echo broken >&2; exit 3")
     try:
-        assert error in refused(first, "backup bkfail")
+        assert "failed with exit code 3: broken" in refused(first, "backup bkfail")
         assert state(first, "bkfail")["Health"]["Failed"]
         assert plain_restic(lab.host("host2"), f"{FOLDER}/bkfail", "snapshots --json").json in ([], None)
     finally:

@@ -19,6 +19,7 @@ from swarm_agent.model.objects import Node
 from swarm_agent.model.session import Welcome
 from swarm_agent.router import config, router
 from swarm_agent.router.certificates import Certificates
+from swarm_agent.router.runtime import NotRunning, Runtime
 from swarm_agent.router.statistics import BOUNDS
 from tests.support import programs
 from tests.support.router_rig import Plane, Rig, certificate, free_ports, has_ipv6, route, unverified
@@ -377,6 +378,23 @@ async def test_a_host_that_is_no_router_any_more_has_no_keys_and_no_ports(rig):
     assert [*rig.site.certificates.iterdir(), *(rig.folder / "state").iterdir()] == []
     await rig.serve()
     assert (await rig.json("shop.test", "/again", headers=[("Connection", "close")]))["task"] == "a"
+
+
+@pytest.mark.parametrize("error", [NotRunning, ConnectionResetError])
+async def test_a_reload_that_the_master_missed_is_requested_again(rig, monkeypatch, error):
+    ask, errors = Runtime.ask, [error]
+
+    async def ask_a_busy_master(self, command, payload=""):
+        if command.startswith("reload") and errors:
+            raise errors.pop()
+        return await ask(self, command, payload)
+
+    async def idles():
+        return not (await Runtime(rig.site.admin_socket).process()).frame
+
+    monkeypatch.setattr(Runtime, "ask", ask_a_busy_master)
+    rig.router.assign(None)
+    await until(idles, 20, despite=(ConnectionError,))
 
 
 async def test_a_port_in_use_is_reported_and_delays_no_task(idle):

@@ -173,10 +173,10 @@ class Rig:
         await self.served()
 
     async def served(self):
-        try:
-            await until(lambda: self.report.digest == self.table.digest and not self.report.error)
-        except TimeoutError:
-            raise AssertionError(f"{self.report}\n{self.log.read_text()}") from None
+        await until(
+            lambda: self.report.digest == self.table.digest and not self.report.error,
+            describe=lambda: f"{self.report}\n{self.log.read_text()}",
+        )
 
     async def add_task(self, service, name):
         task = self.tasks[name] = Task(name)

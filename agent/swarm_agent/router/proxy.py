@@ -120,13 +120,13 @@ class Proxy:
 
     async def retire(self) -> None:
         """Release the ports and remove the keys. Open connections may finish."""
+        self.process = self._written = None
         files.write(self.site.config, config.idle(self.site))
         self.certificates.remove()
         with contextlib.suppress(NotRunning):
             await self._request_reload()
         for path in (self.site.routes, self.site.slots):
             path.unlink(missing_ok=True)
-        self.process = self._written = None
         self._slots = _Slots()
 
     async def statistics(self) -> dict[str, Traffic]:
@@ -192,8 +192,20 @@ class Proxy:
         return await self._runtime.process()
 
     async def _request_reload(self) -> None:
-        with contextlib.suppress(ConnectionResetError):  # HAProxy 2.6 does not answer
-            await Runtime(self.site.master_socket).ask("reload; quit")
+        """Raises NotRunning without HAProxy, and TimeoutError if its master takes no request.
+
+        The master of HAProxy 2.6 executes itself again after it has started a process. Meanwhile it refuses or resets
+        connections. A reset can also follow a request that it took, so only a new process tells the two apart."""
+        old = await self._runtime.process()
+        async with asyncio.timeout(RELOAD_TIMEOUT):
+            while True:
+                try:
+                    await Runtime(self.site.master_socket).ask("reload; quit")
+                    return
+                except ConnectionError as error:
+                    await asyncio.sleep(0.05 if isinstance(error, NotRunning) else 1.0)
+                if await self._runtime.process() != old:
+                    return
 
     # --- changes at run time -----------------------------------------------------------------------------------------
 

@@ -52,15 +52,17 @@ def divide(files: Collection[str], seconds: Mapping[str, int]) -> dict[int, list
 
 def commands(files: Collection[str], lab_name: str) -> Iterator[list[str]]:
     pytest, lab = [sys.executable, "-m", "pytest", "-q", "--suite", "deep"], "tests/lab/lab"
+    down = ["env", f"LAB_NAME={lab_name}", lab, "down"]
     if together := [file for file in files if not file.startswith(ALONE + OLDEST)]:
         yield [*pytest, "-n", str(LABS), "--dist", "loadfile", "--no-loadscope-reorder", *together]
+        yield down  # the files that run alone start on new hosts, whatever else the share has
     for path, bracket, start in (file.partition("[") for file in files if file.startswith(ALONE)):
         yield [*pytest, path, *(["-k", bracket + start] if start else [])]
     old = ["env", f"LAB_NAME={lab_name}old"]
     for prefix in OLDEST:
         if chosen := [file for file in files if file.startswith(prefix)]:
             yield from ([*old, lab, "up", "--engine", "20.10"], [*old, *pytest, *chosen], [*old, lab, "down"])
-    yield ["env", f"LAB_NAME={lab_name}", lab, "down"]
+    yield down
 
 
 def main() -> int:

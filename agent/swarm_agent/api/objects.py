@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import cluster, networks, nodes, routes, secrets, services
 from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.control.roots import new_ca_dependency, no_external
+from swarm_agent.manager.orchestrator.attempts import finished_slots
 from swarm_agent.manager.orchestrator.defaults import with_defaults
 from swarm_agent.manager.orchestrator.tasks import is_dirty
 from swarm_agent.manager.predicates import mode_of
@@ -190,9 +191,10 @@ def _with_status(encoded: bytes, view: View, service: Service) -> bytes:
         tasks = [task for task in tasks if task.job_iteration is not None and task.job_iteration.index == iteration]
     states = [task.status.state for task in tasks]
     if mode.replicated is not None:
-        desired = mode.replicated.replicas or 0
+        desired = max((mode.replicated.replicas or 0) - finished_slots(service, tasks), 0)
     elif mode.replicated_job is not None:
-        desired = mode.replicated_job.max_concurrent or 0
+        is_done = finished_slots(service, tasks) >= (mode.replicated_job.total_completions or 1)
+        desired = 0 if is_done else mode.replicated_job.max_concurrent or 0
     else:
         desired = sum([_is_desired(task) for task in tasks])
     completed = states.count(TaskState.COMPLETE) if service.job_status is not None else 0

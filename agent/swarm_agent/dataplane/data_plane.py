@@ -328,8 +328,8 @@ class DataPlane:
     async def deactivate(self, task_id: str) -> None:
         """Stop new traffic to a task. Returns when every live host has applied that, or after ACK_TIMEOUT."""
         row = self._rows.get(task_id)
-        if row is not None and row.active:
-            await self._publish(msgspec.structs.replace(row, active=False))
+        if row is not None and (row.active or row.early):
+            await self._publish(msgspec.structs.replace(row, active=False, early=False))
 
     async def withdraw(self, task_id: str) -> None:
         """Remove the row of a container that is gone."""

@@ -12,8 +12,10 @@ from typing import Any
 
 from dnslib import AAAA, CLASS, PTR, QTYPE, RCODE, RR, SRV, A
 
+from swarm_agent.model.rows import EndpointRow
+
 from .messages import Answer, Question, denial, make_answer
-from .zones import Key, Record, Records, ServiceRecord, UnsignedName, Zone
+from .zones import Key, Record, Records, ServiceRecord, UnsignedName, Zone, own_addresses
 
 TTL = 2  # seconds
 DENIAL_TTL = 1  # seconds; short because a service may be created at any moment
@@ -22,9 +24,12 @@ REVERSE = ((".in-addr.arpa", 4), (".ip6.arpa", 32))
 
 
 class ZoneView:
-    """The zones visible to a client. With `qualified`, only NAME.NETWORK resolves (for the loopback listener)."""
+    """The zones visible to a client. With `qualified`, only NAME.NETWORK resolves (for the loopback listener).
+    `asker` is the client's row, if it has links or takes its service's names for its own."""
 
-    def __init__(self, zones: tuple[Zone, ...], *, qualified: bool = False) -> None:
+    def __init__(self, zones: tuple[Zone, ...], *, qualified: bool = False, asker: EndpointRow | None = None) -> None:
+        self._links = dict(asker.links) if asker is not None else {}
+        self._own = own_addresses(asker, zones) if asker is not None and asker.own_name else {}
         self._zones = zones
         self._by_name = {zone.name: zone for zone in zones}
         self._unqualified = () if qualified else zones
@@ -52,11 +57,11 @@ class ZoneView:
         for ending, count in REVERSE:
             if name.endswith(ending):
                 return self._reverse(name.removesuffix(ending), count)
-        denied = None
+        denied: Records | None = () if name in self._links else None
         for key in (str, UnsignedName):
-            for found in self._matches(name, key):
+            for found in self._matches(self._links.get(name, name), key):
                 if found:
-                    return found
+                    return tuple(self._own.get(record, record) for record in found)
                 denied = found
         return denied
 

@@ -168,23 +168,27 @@ class DnsService:
             return self._refusing
         visible = self._directory.visible(network_id, source)
         others = self._others(source) or CustomResolvers(())
+        asker = self._directory.askers.get((network_id, source))
+        view = ZoneView(visible, asker=asker)
         if not others.way_out and self._is_shut_in(source, visible):
             if any(one not in self._internal for one in self._network_ids(source, visible)):
-                return Responder(ZoneView(visible))  # only the client's own host can tell; it must ask there
-            return self._custom(visible, lambda: _within(others.servers or self._forwarder.resolvers(), visible))
+                return Responder(view)  # only the client's own host can tell; it must ask there
+            return self._custom(view, lambda: _within(others.servers or self._forwarder.resolvers(), visible))
         if others.servers:
-            return self._custom(visible, lambda: others.servers, others.open_socket)
+            return self._custom(view, lambda: others.servers, others.open_socket)
+        if asker is not None:
+            return Responder(view, self._forwarder)
         if visible not in self._responders:
-            self._responders[visible] = Responder(ZoneView(visible), self._forwarder)
+            self._responders[visible] = Responder(view, self._forwarder)
         return self._responders[visible]
 
     def _custom(
-        self, visible: tuple[Zone, ...], servers: Callable[[], Sequence[str]], open_socket: OpenSocket = socket.socket
+        self, view: ZoneView, servers: Callable[[], Sequence[str]], open_socket: OpenSocket = socket.socket
     ) -> Responder:
         """A responder with a forwarder of its own. That has no cache: the engine's names change with each container."""
         forwarder = Forwarder(servers, self._port, open_socket=open_socket, caching=False)
         self._own_forwarders.add(forwarder)
-        return Responder(ZoneView(visible), forwarder)
+        return Responder(view, forwarder)
 
     def _is_shut_in(self, source: str, visible: tuple[Zone, ...]) -> bool:
         """Whether none of the client's networks is known to lead outside."""

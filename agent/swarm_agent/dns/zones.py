@@ -28,7 +28,7 @@ from typing import NamedTuple
 
 from swarm_agent.model.dualstack import DualStack, dual_stack
 from swarm_agent.model.objects import Network
-from swarm_agent.model.rows import AddressRow, EndpointRow
+from swarm_agent.model.rows import AddressRow, EndpointRow, with_stand_ins
 from swarm_agent.netlink import ip_bytes
 
 SHORT_ID = 12  # length of a short container id
@@ -92,10 +92,12 @@ class Directory:
     """All zones of this host, and the containers that may query more than one of them.
 
     others   network id → a task's address there → ids of the task's other networks
+    askers   (network id, address) → the row of a task that gets answers of its own
     """
 
     zones: Mapping[str, Zone] = field(default_factory=dict)
     others: Mapping[str, Mapping[str, tuple[str, ...]]] = field(default_factory=dict)
+    askers: Mapping[tuple[str, str], EndpointRow] = field(default_factory=dict)
 
     def visible(self, network_id: str, source: str) -> tuple[Zone, ...]:
         """The zones visible to a client on a network: that network's zone first, then those of its other networks."""
@@ -115,10 +117,13 @@ def build(
     members: dict[str, dict[str, list[Member]]] = {network_id: defaultdict(list) for network_id in by_id}
     others: dict[str, dict[str, tuple[str, ...]]] = defaultdict(dict)
     plain: dict[str, list[AddressRow]] = defaultdict(list)  # a plain container has a row for each of its networks
+    askers: dict[tuple[str, str], EndpointRow] = {}
     for owner, row in endpoints:
         here = [address for address in row.addresses if address.network_id in by_id]
         for address in here:
             members[address.network_id][row.service_id].append((owner, row, address))
+            if row.own_name or row.links:
+                askers[address.network_id, address.ip] = row
         if not row.service_id:
             plain[row.container_id] += here
         elif len(here) > 1:
@@ -132,7 +137,18 @@ def build(
         if (old.name, old.subnets, old.dual) != (empty.name, empty.subnets, empty.dual):
             old = empty
         zones[network_id] = _changed(old, members[network_id], vips6)
-    return Directory(zones, others)
+    return Directory(zones, others, askers)
+
+
+def own_addresses(row: EndpointRow, zones: Iterable[Zone]) -> dict[Record, Record]:
+    """The task's address for each VIP of its service."""
+    duals = {zone.network_id: zone.dual for zone in zones}
+    return {
+        vip: own
+        for it in row.addresses
+        if it.vip and it.network_id in duals
+        for vip, own in zip(_packed(it.vip, duals[it.network_id]), _packed(it.ip, duals[it.network_id]), strict=False)
+    }
 
 
 def _join(addresses: Sequence[AddressRow], others: dict[str, dict[str, tuple[str, ...]]]) -> None:
@@ -168,7 +184,8 @@ def _changed(zone: Zone, members: Mapping[str, list[Member]], vips6: bool) -> Zo
 def _part(network: str, members: Sequence[Member], dual: DualStack | None, vips6: bool) -> ZonePart:
     """The records that one service's tasks add to the zone named `network`. `dual` is set if the network has IPv6."""
     found: dict[Key, set[Record]] = defaultdict(set)
-    for owner, row, on_network in members:
+    rows = with_stand_ins([row for _, row, _ in members])
+    for (owner, _, on_network), row in zip(members, rows, strict=True):
         addresses = _packed(on_network.ip, dual)
         if not addresses:
             continue

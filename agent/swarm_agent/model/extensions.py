@@ -1,10 +1,10 @@
 """Options of a service for which Swarm's API has no field: labels under our own prefixes.
 
     swarm.task.*    how its containers are created (devices, privileged, shm_size, runtime, gpus, socket) and
-                    when they start (depends_on)
+                    when they start (depends_on, start_within), and which names they see (compose, links)
     swarm.job.*     when a job runs (cron, missed, overlap)
     swarm.update.*  how it is updated (place_within)
-    swarm.publish.* where its published ports are open (addresses, nodes)
+    swarm.publish.* where its published ports are open (addresses, ports, nodes)
     swarm.rebalance whether it may be moved for balance ("off")
 
 `check` refuses unknown labels and malformed values when a service is declared. Code that acts on a stored service uses
@@ -22,6 +22,7 @@ from typing import Any, TypeVar
 from . import depends_on, limits
 from .base import Object, always
 from .cron import Schedule
+from .specs import EndpointSpec, PortConfig
 from .times import SECOND
 
 T = TypeVar("T")
@@ -33,11 +34,15 @@ RUNTIME = "swarm.task.runtime"
 GPUS = "swarm.task.gpus"
 SOCKET = "swarm.task.socket"
 DEPENDS_ON = "swarm.task.depends_on"
+COMPOSE = "swarm.task.compose"
+LINKS = "swarm.task.links"
+START_WITHIN = "swarm.task.start_within"
 CRON = "swarm.job.cron"
 MISSED = "swarm.job.missed"
 OVERLAP = "swarm.job.overlap"
 PLACE_WITHIN = "swarm.update.place_within"
 PUBLISH_ADDRESSES = "swarm.publish.addresses"
+PUBLISH_PORTS = "swarm.publish.ports"
 PUBLISH_NODES = "swarm.publish.nodes"
 REBALANCE = "swarm.rebalance"
 
@@ -47,6 +52,17 @@ PREFIXES = ("swarm.task.", "swarm.job.", "swarm.update.", "swarm.publish.")
 PLACE_WITHIN_DEFAULT = 15 * 60 * SECOND
 """How long an update waits for a node to place a task on. Long enough to provision a machine on demand."""
 
+START_WITHIN_COMPOSE = 3 * 60 * SECOND
+"""Long enough for a database's first start, and short enough for a rollback within a deployment's five minutes."""
+
+SINCE_V0_6 = (COMPOSE, LINKS, START_WITHIN, PUBLISH_PORTS)
+"""Older agents would ignore these labels."""
+
+BoundPort = tuple[int, int, str]
+"""The published port as declared (0: the cluster chooses), the target port and the protocol."""
+
+_BOUND_PORT = re.compile(r"([^:]+):([0-9]{0,5}):([0-9]{1,5})(?:/(tcp|udp|sctp))?")
+_LINK = re.compile(r"([a-z0-9_.-]{1,253})=([a-z0-9_.-]{1,253})")
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
 _UNITS = {"ns": 1, "us": 1000, "ms": 10**6, "s": SECOND, "m": 60 * SECOND, "h": 3600 * SECOND, "d": 86400 * SECOND}
@@ -172,6 +188,32 @@ def read_addresses(text: str) -> tuple[str, ...]:
     return tuple(str(network) for network in sorted(found))
 
 
+@lru_cache(maxsize=256)
+def read_bound_ports(text: str) -> Mapping[BoundPort, tuple[str, ...]]:
+    """Parse comma-separated ports in the format of `docker run -p`: ADDRESS:[PUBLISHED]:TARGET[/PROTOCOL]."""
+    found: dict[BoundPort, list[str]] = {}
+    for part in text.split(","):
+        port = _BOUND_PORT.fullmatch(part.strip())
+        if port is None:
+            raise ValueError(f"{part.strip()!r} is not a port with its address, such as 127.0.0.1:8080:80/tcp")
+        found.setdefault((int(port[2] or 0), int(port[3]), port[4] or "tcp"), []).append(port[1])
+    return {port: read_addresses(",".join(addresses)) for port, addresses in found.items()}
+
+
+def read_links(text: str) -> tuple[tuple[str, str], ...]:
+    """Parse comma-separated ALIAS=NAME into sorted pairs in lower case."""
+    found: dict[str, str] = {}
+    for part in text.split(","):
+        link = _LINK.fullmatch(part.strip().lower())
+        if link is None:
+            raise ValueError(f"{part.strip()!r} is not ALIAS=NAME, such as db=shop_postgres")
+        if found.setdefault(link[1], link[2]) != link[2]:
+            raise ValueError(f"the alias {link[1]} stands for two names")
+    if len(text) > limits.LINKS.most:
+        raise ValueError(limits.refusal(limits.LINKS, len(text)))
+    return tuple(sorted(found.items()))
+
+
 def read_nodes(text: str) -> tuple[str, ...]:
     """Parse node conditions in placement constraint syntax: "node.labels.edge==true, node.role!=manager"."""
     found = set()
@@ -200,11 +242,15 @@ _READERS: dict[str, Callable[[str], Any]] = {
     GPUS: read_gpus,
     SOCKET: _one_of("agent", "engine"),
     DEPENDS_ON: depends_on.parse,
+    COMPOSE: read_bool,
+    LINKS: read_links,
+    START_WITHIN: read_duration,
     CRON: lru_cache(maxsize=1024)(Schedule.parse),
     MISSED: _one_of("run", "skip"),
     OVERLAP: _one_of("skip", "replace"),
     PLACE_WITHIN: read_duration,
     PUBLISH_ADDRESSES: read_addresses,
+    PUBLISH_PORTS: read_bound_ports,
     PUBLISH_NODES: read_nodes,
     REBALANCE: _one_of("on", "off"),
 }
@@ -273,6 +319,21 @@ def dependencies(labels: Mapping[str, str]) -> tuple[depends_on.Dependency, ...]
         return ()
 
 
+def follows_compose(labels: Mapping[str, str]) -> bool:
+    """Whether the tasks behave as Compose's containers do, where those differ from Swarm's."""
+    return _read(labels, COMPOSE, False)
+
+
+def links(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """The aliases that only this service's tasks see, each with the name that it stands for."""
+    return _read(labels, LINKS, ())
+
+
+def start_within(labels: Mapping[str, str]) -> int:
+    """Nanoseconds for which a task that has never been healthy runs on after the engine has called it unhealthy."""
+    return _read(labels, START_WITHIN, START_WITHIN_COMPOSE if follows_compose(labels) else 0)
+
+
 def place_within(labels: Mapping[str, str]) -> int:
     """Nanoseconds that an update waits for a node to place a task on. 0 means forever, as in Swarm."""
     return _read(labels, PLACE_WITHIN, PLACE_WITHIN_DEFAULT)
@@ -281,6 +342,24 @@ def place_within(labels: Mapping[str, str]) -> int:
 def publish_addresses(labels: Mapping[str, str]) -> tuple[str, ...]:
     """The host addresses (as subnets) on which the service's published ports are open. Empty means all."""
     return _read(labels, PUBLISH_ADDRESSES, ())
+
+
+def bound_ports(labels: Mapping[str, str]) -> Mapping[BoundPort, tuple[str, ...]]:
+    """The ports that have addresses of their own."""
+    return _read(labels, PUBLISH_PORTS, {})
+
+
+def bound_port(port: PortConfig) -> BoundPort:
+    return port.published_port, port.target_port, port.protocol or "tcp"
+
+
+def port_addresses(labels: Mapping[str, str], spec: EndpointSpec | None, port: PortConfig) -> tuple[str, ...]:
+    """The subnets on which one port of `spec` is open; empty means all. It may have a number that the cluster chose."""
+    own, key = bound_ports(labels), bound_port(port)
+    chosen = (0, *key[1:])
+    if chosen in own and key not in map(bound_port, spec.ports if spec is not None else ()):
+        key = chosen
+    return own.get(key) or publish_addresses(labels)
 
 
 def publish_nodes(labels: Mapping[str, str]) -> tuple[str, ...]:

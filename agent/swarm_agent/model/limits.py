@@ -62,6 +62,7 @@ SERVICE_SECRETS = Limit("secrets of a service", 2_000)
 SERVICE_CONFIGS = Limit("configs of a service", 2_000)
 CONSTRAINTS = Limit("placement constraints of a service", 1_000)
 DEPENDENCIES = Limit("dependencies of a service", 100)
+LINKS = Limit("length of the label swarm.task.links", 2_048, "characters")  # each task gossips it
 IMAGE = Limit("length of an image reference", 1_024, "characters")
 
 SPEC_SIZE = Limit("size of any other spec as JSON, without a secret's or config's data", 128 * KIB, "bytes")
@@ -89,7 +90,7 @@ ALL: dict[str, tuple[Limit, ...]] = {
     "Objects in a cluster": (TASKS, SERVICES, NETWORKS, SECRETS, CONFIGS, PAGE_TOKENS, ROUTES),
     "One service": (
         SERVICE_SIZE, PORTS, SERVICE_NETWORKS, ENV, MOUNTS, SERVICE_SECRETS, SERVICE_CONFIGS, CONSTRAINTS, DEPENDENCIES,
-        IMAGE, CERTIFICATE,
+        LINKS, IMAGE, CERTIFICATE,
     ),
     "Cluster settings": (HISTORY, HEARTBEAT, SNAPSHOT_INTERVAL, OLD_SNAPSHOTS, SLOW_FOLLOWERS, TICKS, POOLS),
     "All objects": (DNS_NAME, OBJECT_NAME, SECRET_DATA, CONFIG_DATA, SPEC_SIZE, LABELS, ENTRIES, TEXT, NUMBER),

@@ -6,13 +6,13 @@ cluster network. Only the owner writes its rows. The rows of a dead owner are hi
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Annotated
 
 import msgspec
 
 from .addresses import ip_of, mac_of
-from .extensions import publish_addresses, publish_nodes
+from .extensions import follows_compose, links, port_addresses, publish_nodes
 from .objects import Network, Task
 from .routes import routing
 from .specs import NetworkAttachmentConfig
@@ -64,6 +64,11 @@ class EndpointRow(msgspec.Struct, frozen=True, array_like=True):
     exposed: tuple[PortNumber, ...] = ()
     web_port: PortNumber = 0
     web_protocol: str = ""  # "": the service had no route then
+    # The task runs but is not healthy yet. Its service's names lead to it while the service has no active task.
+    early: bool = False
+    # These change only the answers to the task's own DNS queries, so they need no signature.
+    own_name: bool = False  # its service's names mean the task itself
+    links: tuple[tuple[str, str], ...] = ()  # (alias, name)
 
 
 class PeerRow(msgspec.Struct, frozen=True, array_like=True):
@@ -110,11 +115,11 @@ def row_of_task(task: Task) -> EndpointRow:
         for address in attachment.addresses
         if ":" not in address  # IPv6 addresses are derived from IPv4 addresses (dualstack.py)
     ]
-    bound, nodes = publish_addresses(task.service_labels), publish_nodes(task.service_labels)
+    declared, nodes = endpoint.spec if endpoint is not None else None, publish_nodes(task.service_labels)
     ports = [
         PortRow(
             port.protocol or "tcp", port.target_port, port.published_port, port.publish_mode or "ingress", port.name,
-            bound, nodes,
+            port_addresses(task.service_labels, declared, port), nodes,
         )
         for port in (endpoint.ports if endpoint is not None else [])
         if port.publish_mode != "host"
@@ -130,7 +135,16 @@ def row_of_task(task: Task) -> EndpointRow:
         ports=tuple(ports),
         web_port=routed.port if routed else 0,
         web_protocol=routed.protocol if routed else "",
+        own_name=follows_compose(task.service_labels),
+        links=links(task.service_labels),
     )
+
+
+def with_stand_ins(rows: Sequence[EndpointRow]) -> Sequence[EndpointRow]:
+    """One service's rows as its names and VIPs use them: without an active task, the early ones count as active."""
+    if any(row.active for row in rows):
+        return rows
+    return [msgspec.structs.replace(row, active=True) if row.early else row for row in rows]
 
 
 def exposed_ports(ports: Iterable[int]) -> tuple[int, ...]:

@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from swarm_agent.manager.orchestrator.attempts import should_restart
+from swarm_agent.manager.orchestrator.attempts import finished_slots, should_restart
 from swarm_agent.manager.orchestrator.tasks import (
     Cause,
     age_order,
     by_slot,
+    changed_ns,
     ended_by_itself,
     is_waiting,
     iteration_of,
@@ -30,6 +31,7 @@ from swarm_agent.manager.predicates import (
     occupies_node,
 )
 from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.extensions import follows_compose
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -40,6 +42,9 @@ from .schema import Port, Problem, ServiceRow, TaskBlock, UpdateState
 
 STABLE_PERIOD = 30 * SECOND
 """A task that replaced a failed one must run for this long before the service counts as healthy again."""
+
+REPEAT_PERIOD = 3600 * SECOND
+REPEATS = 'it exits with code 0 and is restarted; write restart: "no" if it should run once, or else restart: always'
 
 _FAILED = (TaskState.FAILED, TaskState.REJECTED)
 
@@ -62,6 +67,8 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     live = [task for task in tasks if is_live(task)]
     mode = mode_of(service.spec)
     running, wanted = _job_counts(service, live) if mode.is_job else _counts(service, mode, live)
+    if mode is Mode.REPLICATED:
+        wanted = max(wanted - finished_slots(service, tasks), 0)
     failed = max((task for task in tasks if task.status.state in _FAILED), key=age_order, default=None)
     shown = {task.id: block(task) for task in tasks if is_live(task) or occupies_node(task) or task is failed}
     status = service.update_status
@@ -81,6 +88,8 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
     restarted = [task for task in live if task.cause == Cause.RESTART and is_running(task)] if failed else []
     steady = max(map(_steady_from, restarted), default=0) if not mode.is_job else 0
     text, reason = _problem(view, service, live, failed, wanted - running, flapping=steady > now)
+    if not text and (until := _repeats_until(service, tasks)) > now:
+        text, reason, steady = "it runs again and again", REPEATS, until
     if not text:
         active = status is not None and status.state in ACTIVE
         return ServiceSummary(row, shown, busy=active or (running < wanted and not mode.is_job))
@@ -89,6 +98,15 @@ def summarize(view: Reader, service: Service, now: int) -> ServiceSummary:
         kind="service", id=service.id, name=service.spec.name, text=text, reason=reason, severity=severity
     )
     return ServiceSummary(row, shown, problem, recheck_at=steady if steady > now else 0)
+
+
+def _repeats_until(service: Service, tasks: Sequence[Task]) -> int:
+    """Until when to say that the cluster repeats what Compose would have run once; 0 if it does not."""
+    spec = service.spec.task_template
+    if not follows_compose(service.spec.labels) or spec.restart_policy is not None or service.job_status is not None:
+        return 0
+    done = (task for task in tasks if task.status.state is TaskState.COMPLETE and task.spec == spec)
+    return max((changed_ns(task) + REPEAT_PERIOD for task in done), default=0)
 
 
 def block(task: Task) -> TaskBlock:

@@ -26,6 +26,7 @@ from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
+from swarm_agent.model.extensions import follows_compose, start_within
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
 from swarm_agent.model.rows import EndpointRow, web_port
 from swarm_agent.model.specs import ContainerSpec
@@ -115,6 +116,7 @@ class Runner:
         self.row: EndpointRow | None = None  # as last published
         self.unhealthy = False
         self.leaving = False
+        self._patient_until = math.inf  # monotonic; set when the engine first calls the container unhealthy
         self._changed = asyncio.Event()
         self._sequence = itertools.count(1)
         self._view_number = 0  # the sequence number of the inspection that `view` comes from
@@ -184,7 +186,17 @@ class Runner:
             announced=self.row is not None,
             active=self.row is not None and self.row.active,
             unhealthy=self.unhealthy,
+            opens_early=follows_compose(self.task.service_labels) and not (self.row is not None and self.row.early),
+            patient=self._patience() > 0,
         )
+
+    def _patience(self) -> float:
+        """The seconds that an unhealthy container has left to become healthy for the first time."""
+        if self.view is None or self.view.health is not HealthState.UNHEALTHY:
+            return 0.0
+        now = time.monotonic()
+        self._patient_until = min(self._patient_until, now + start_within(self.task.service_labels) / times.SECOND)
+        return self._patient_until - now if self.status.state is TaskState.STARTING else 0.0
 
     async def run(self) -> None:
         """Drive the task. Returns after `leave`, when everything has been removed."""
@@ -209,7 +221,9 @@ class Runner:
                 await self._on_error(error)
 
     async def _wait(self) -> None:
-        if self.view is None or self.view.life is not Life.RUNNING or self.view.health is not HealthState.UNKNOWN:
+        if left := self._patience():
+            await is_set_within(self._changed, left)
+        elif self.view is None or self.view.life is not Life.RUNNING or self.view.health is not HealthState.UNKNOWN:
             await self._changed.wait()
         elif not await is_set_within(self._changed, RESUME_SECONDS):
             await self.inspect()  # the engine sends no event if the probes keep failing
@@ -254,6 +268,10 @@ class Runner:
                 # Not awaited: a slow host must not delay the start.
                 self.row = endpoint_row(self.task, view, active=False)
                 spawn(self.host.background, self.host.networks.activate(self.row), f"announce {self.task.id}")
+            case Step.OPEN_EARLY if view is not None:
+                self.row = msgspec.structs.replace(endpoint_row(self.task, view, active=False), early=True)
+                await self.host.networks.activate(self.row)
+                self._report(decision)
             case Step.ACTIVATE if view is not None:
                 await self._activate(view)
             case Step.STOP if view is not None:
@@ -433,9 +451,9 @@ class Runner:
         grace = container_config.stop_grace_seconds(self.task.spec.container_spec)
         if self.host.longest_grace is not None:
             grace = min(grace, self.host.longest_grace)
-        if self.row is not None and self.row.active:
+        if self.row is not None and (self.row.active or self.row.early):
             await self.host.networks.deactivate(self.task.id)
-            self.row = msgspec.structs.replace(self.row, active=False)
+            self.row = msgspec.structs.replace(self.row, active=False, early=False)
             runs = self.view is not None and self.view.life is Life.RUNNING  # it may have ended meanwhile
             if self.row.addresses and runs and not self.unhealthy:
                 began = time.monotonic()

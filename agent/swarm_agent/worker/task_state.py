@@ -25,6 +25,7 @@ class Step(enum.Enum):
     PREPARE = "prepare"  # image, networks, files, container; then READY
     START = "start"  # start the container, then inspect it
     ANNOUNCE = "announce"  # announce its addresses to the other hosts before it starts
+    OPEN_EARLY = "open early"  # let other tasks reach it before it is healthy, and report that it has started
     ACTIVATE = "activate"  # enable traffic
     WITHDRAW = "withdraw"  # the container exited: remove its row from the gossip
     STOP = "stop"  # disable traffic, send the stop signal, kill after the grace period
@@ -42,7 +43,8 @@ class Decision:
 @dataclass(frozen=True, slots=True)
 class TaskFacts:
     """`networked`: it has addresses of its own on cluster networks. `announced`: peers know them. `active`: peers may
-    send traffic to it. `unhealthy`: we stopped it because its healthcheck failed."""
+    send traffic to it. `unhealthy`: we stopped it because its healthcheck failed. `opens_early`: OPEN_EARLY is due
+    unless it is healthy. `patient`: it may still become healthy for the first time."""
 
     state: TaskState
     desired: TaskState
@@ -51,6 +53,8 @@ class TaskFacts:
     announced: bool = False
     active: bool = False
     unhealthy: bool = False
+    opens_early: bool = False
+    patient: bool = False
 
 
 WAIT = Decision(Step.WAIT)
@@ -90,7 +94,7 @@ def _alive(facts: TaskFacts) -> Decision:
     view = facts.container
     if view is None:
         return failed(facts.state, GONE)
-    starts = view.life is Life.CREATED or (view.life is Life.RUNNING and view.health is HealthState.STARTING)
+    starts = view.life is Life.CREATED or (view.life is Life.RUNNING and _is_coming_up(facts, view))
     if starts and facts.networked and not facts.announced:
         return Decision(Step.ANNOUNCE)
     if view.life is Life.CREATED:
@@ -99,15 +103,19 @@ def _alive(facts: TaskFacts) -> Decision:
         return failed(facts.state, "task: container was never started")
     if view.life is Life.ENDED:
         return _finish(facts, view)
-    if view.health is HealthState.UNHEALTHY:
+    if view.health is HealthState.UNHEALTHY and not _is_coming_up(facts, view):
         return Decision(Step.STOP_UNHEALTHY)
-    if view.health in (HealthState.STARTING, HealthState.UNKNOWN) and facts.state is TaskState.STARTING:
-        return WAIT
+    if view.health not in (HealthState.NONE, HealthState.HEALTHY) and facts.state is TaskState.STARTING:
+        return Decision(Step.OPEN_EARLY, TaskState.STARTING, "not healthy yet") if facts.opens_early else WAIT
     if not facts.active:
         return Decision(Step.ACTIVATE)
     if facts.state is TaskState.STARTING:
         return Decision(Step.REPORT, TaskState.RUNNING, "started")
     return WAIT
+
+
+def _is_coming_up(facts: TaskFacts, view: ContainerView) -> bool:
+    return view.health is HealthState.STARTING or (view.health is HealthState.UNHEALTHY and facts.patient)
 
 
 def _finish(facts: TaskFacts, view: ContainerView) -> Decision:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, DEFAULT_MANAGEMENT_PORT
 from swarm_agent.model.constraints import node_satisfies
-from swarm_agent.model.extensions import PUBLISH_ADDRESSES, PUBLISH_NODES, publish_addresses, publish_nodes
+from swarm_agent.model.extensions import PUBLISH_ADDRESSES, PUBLISH_NODES, port_addresses, publish_nodes
 from swarm_agent.model.objects import Node, Service
 from swarm_agent.model.routes import HOST, is_router
 from swarm_agent.model.rows import ROUTER_PORTS
@@ -86,7 +86,7 @@ def reserved_port(view: Reader, spec: ServiceSpec, gossip_port: int) -> str | No
     for port in filter(is_ingress, declared(spec)):
         if (protocol(port), port.published_port) in _own_ports(view, gossip_port):
             return f"port '{port.published_port}/{protocol(port)}' is reserved for the cluster; publish another one"
-        if (protocol(port), port.published_port) == SSH and not publish_addresses(spec.labels):
+        if (protocol(port), port.published_port) == SSH and not _addresses(spec, port):
             return (
                 "port '22/tcp' is reserved for SSH; publish another one, or bind it to other addresses of the hosts "
                 f"with the service label {PUBLISH_ADDRESSES}"
@@ -122,15 +122,19 @@ def _conflict(spec: ServiceSpec, port: PortConfig, other: Service, theirs: PortC
     """The error message if this port of the spec conflicts with the other service's; else None."""
     if not (is_ingress(port) or is_ingress(theirs)):
         return None
-    if is_ingress(port) and is_ingress(theirs) and not _share_an_address(spec, other.spec):
+    if is_ingress(port) and is_ingress(theirs) and not _overlap(_addresses(spec, port), _addresses(other.spec, theirs)):
         return None
     how = "an ingress port" if is_ingress(theirs) else "a host-published port"
     return f"port '{port.published_port}' is already in use by service '{other.spec.name}' ({other.id}) as {how}"
 
 
-def _share_an_address(one: ServiceSpec, other: ServiceSpec) -> bool:
-    """Whether the ports of both are open on a common host address. Without the label they are open on all."""
-    mine, theirs = (publish_addresses(spec.labels) or ("0.0.0.0/0",) for spec in (one, other))
+def _addresses(spec: ServiceSpec, port: PortConfig) -> tuple[str, ...]:
+    return port_addresses(spec.labels, spec.endpoint_spec, port)
+
+
+def _overlap(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+    """Whether two ports are open on a common host address. A port without subnets is open on all."""
+    mine, theirs = (subnets or ("0.0.0.0/0",) for subnets in (one, other))
     return any(IPv4Network(subnet).overlaps(IPv4Network(their_subnet)) for subnet in mine for their_subnet in theirs)
 
 

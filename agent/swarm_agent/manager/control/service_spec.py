@@ -46,6 +46,19 @@ def validate(spec: ServiceSpec) -> None:
             raise InvalidArgument("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")
     if spec.endpoint_spec is not None:
         _endpoint(spec.endpoint_spec)
+    _bound_ports(spec)
+
+
+def _bound_ports(spec: ServiceSpec) -> None:
+    """A mistyped number must not leave the port open on all addresses."""
+    ports = spec.endpoint_spec.ports if spec.endpoint_spec is not None else []
+    declared = {extensions.bound_port(port) for port in ports if port.publish_mode != "host"}
+    if unknown := extensions.bound_ports(spec.labels).keys() - declared:
+        published, target, protocol = min(unknown)
+        raise InvalidArgument(
+            f"label {extensions.PUBLISH_PORTS}: the service does not publish {published or ''}:{target}/{protocol} "
+            "in ingress mode"
+        )
 
 
 def _task(task: TaskSpec) -> None:

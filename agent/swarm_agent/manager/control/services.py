@@ -15,14 +15,15 @@ from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, m
 from swarm_agent.model import limits, predefined
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
 from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
-from swarm_agent.model.extensions import CRON, publish_addresses
+from swarm_agent.model.extensions import CRON, SINCE_V0_6, bound_ports, publish_addresses
 from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Config, Endpoint, JobStatus, Network, Secret, Service, UpdateStatus, Version
-from swarm_agent.model.specs import EndpointSpec, NetworkAttachmentConfig, ServiceSpec
+from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from . import backup_plans, capacity, routes, service_spec, volume_rules
+from . import backup_plans, capacity, levels, routes, service_spec, volume_rules
 from .dependencies import check_dependencies
 from .lookup import candidates, find
 from .normalize import normalize_service
@@ -37,6 +38,7 @@ def create_service(
     spec = volume_rules.with_default(tx, normalize_service(spec, rng))
     limits.check_spec(spec)
     service_spec.validate(spec)
+    _check_level(tx, spec)
     _check_networks(tx, spec)
     _check_ports(tx, spec, gossip_port)
     _check_ingress(tx, spec)
@@ -85,6 +87,7 @@ def update_service(
     limits.check_spec(spec, service.spec)
     auth = registry_auth or _kept_auth(service, registry_auth_from)
     service_spec.validate(spec)
+    _check_level(tx, spec)
     _check_networks(tx, spec)
     if _publishing(spec) != _publishing(service.spec):
         _check_ports(tx, spec, gossip_port, service.id)
@@ -222,8 +225,13 @@ def _check_networks(view: Reader, spec: ServiceSpec) -> None:
         )
 
 
-def _publishing(spec: ServiceSpec) -> tuple[EndpointSpec | None, tuple[str, ...]]:
-    return spec.endpoint_spec, publish_addresses(spec.labels)
+def _publishing(spec: ServiceSpec) -> object:
+    return spec.endpoint_spec, publish_addresses(spec.labels), bound_ports(spec.labels)
+
+
+def _check_level(view: Reader, spec: ServiceSpec) -> None:
+    for name in (name for name in SINCE_V0_6 if name in spec.labels):
+        levels.require(view, V0_6, f"the label {name}")
 
 
 def _check_ports(view: Reader, spec: ServiceSpec, gossip_port: int, service_id: str = "") -> None:

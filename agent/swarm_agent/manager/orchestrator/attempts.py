@@ -10,12 +10,15 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
-from swarm_agent.model.objects import Task
+from swarm_agent.manager.predicates import mode_of
+from swarm_agent.model.extensions import follows_compose
+from swarm_agent.model.objects import Service, Task
+from swarm_agent.model.routes import HOST
 from swarm_agent.model.specs import RestartPolicy
 from swarm_agent.model.states import TaskState
 
 from .defaults import restart_policy
-from .tasks import changed_ns, created_ns
+from .tasks import by_slot, changed_ns, created_ns
 
 GROUPS = 100
 """Up to this many attempts keep their exact times. More are grouped by hundredths of the window."""
@@ -37,6 +40,20 @@ def should_restart(task: Task, history: Sequence[Task]) -> bool:
     until_now = [other for other in history if other.created_at <= task.created_at]
     attempts = _within(policy, _attempts(task, until_now), changed_ns(task))
     return sum(number for _, number in attempts) < policy.max_attempts
+
+
+def has_done_its_work(service: Service, task: Task) -> bool:
+    """Whether this is a task of a Compose project that ran once and succeeded. A server that exits has not."""
+    spec = service.spec
+    serves = HOST in spec.labels or (spec.endpoint_spec is not None and bool(spec.endpoint_spec.ports))
+    is_final = task.status.state is TaskState.COMPLETE and not should_restart(task, ())
+    return is_final and follows_compose(spec.labels) and (task.job_iteration is not None or not serves)
+
+
+def finished_slots(service: Service, tasks: Sequence[Task]) -> int:
+    """How many slots of a Compose project's service want no task, because they have done their work."""
+    slots = by_slot(tasks, mode_of(service.spec)).values() if follows_compose(service.spec.labels) else ()
+    return sum(has_done_its_work(service, history[-1]) for history in slots)
 
 
 def count_attempts(new: Task, history: Sequence[Task]) -> Attempts | None:

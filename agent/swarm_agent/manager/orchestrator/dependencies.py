@@ -16,7 +16,7 @@ from functools import cached_property
 
 from swarm_agent.manager.predicates import WAITING, accepts_tasks, has_ended, is_live, is_running, mode_of, node_is_lost
 from swarm_agent.model.depends_on import STACK, Condition, Dependency
-from swarm_agent.model.extensions import dependencies, schedule
+from swarm_agent.model.extensions import dependencies, follows_compose, schedule
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
@@ -166,6 +166,8 @@ def _is_up(task: Task, condition: Condition) -> bool:
         return False
     if condition is Condition.HEALTHY or task.status.state is not TaskState.STARTING:
         return is_running(task)
+    if follows_compose(task.service_labels):  # it reports its process when other tasks can reach it
+        return task.status.container_status is not None and task.status.container_status.pid > 0
     check = task.spec.container_spec.healthcheck if task.spec.container_spec is not None else None
     return check is not None and check.test[:1] not in ([], ["NONE"])
 

@@ -34,6 +34,7 @@ from swarm_agent.manager.predicates import (
     update_state,
     was_assigned,
 )
+from swarm_agent.model.extensions import follows_compose
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
@@ -182,8 +183,13 @@ def _is_spare(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> bool:
 def _evict(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> None:
     """Stop a task on a lost or drained node, and replace it without delay unless the service is global."""
     plan.desire(task, TaskState.SHUTDOWN)
-    if not plan.mode.is_per_node and not _is_covered(plan, task, tasks) and should_restart(task, tasks):
+    if not plan.mode.is_per_node and not _is_covered(plan, task, tasks) and _may_move(plan, task, tasks, cause):
         _replacement(plan, task, cause, 0)
+
+
+def _may_move(plan: ServicePlan, task: Task, tasks: Sequence[Task], cause: Cause) -> bool:
+    """Compose's `restart` is about programs that end. A drain is the cluster's doing, so it needs no permission."""
+    return (cause is Cause.DRAIN and follows_compose(plan.service.spec.labels)) or should_restart(task, tasks)
 
 
 def _follow_volume(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None:
@@ -201,7 +207,7 @@ def _leave_drained(plan: ServicePlan, task: Task, tasks: Sequence[Task]) -> None
         and not is_bound(plan, task)
         and _serves(plan, task)
         and update_config(plan.service).order == "start-first"
-        and should_restart(task, tasks)
+        and _may_move(plan, task, tasks, Cause.DRAIN)
     )
     if not start_first:
         _evict(plan, task, tasks, Cause.DRAIN)

@@ -16,7 +16,14 @@ import msgspec
 from swarm_agent.manager.allocator.ports import complete
 from swarm_agent.manager.predicates import Mode, is_live, mode_of
 from swarm_agent.model import constraints
-from swarm_agent.model.extensions import publish_addresses, publish_nodes, task_options, wants_plain_engine
+from swarm_agent.model.extensions import (
+    bound_ports,
+    links,
+    publish_addresses,
+    publish_nodes,
+    task_options,
+    wants_plain_engine,
+)
 from swarm_agent.model.objects import ZERO_TIME, Cluster, Endpoint, Node, Service, Task, TaskStatus, Version
 from swarm_agent.model.routes import routing
 from swarm_agent.model.specs import EndpointSpec, PortConfig, TaskSpec
@@ -151,7 +158,7 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
         wanted = msgspec.structs.replace(wanted, placement=task.spec.placement)
     if wanted != task.spec or (service.registry_auth != task.registry_auth and not _has_image(task)):
         return True
-    for read in (task_options, wants_plain_engine, publish_addresses, publish_nodes):
+    for read in (task_options, wants_plain_engine, links, publish_addresses, bound_ports, publish_nodes):
         if read(task.service_labels) != read(service.spec.labels):
             return True
     if _routed_differently(service, task):

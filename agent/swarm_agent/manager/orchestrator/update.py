@@ -50,6 +50,7 @@ from swarm_agent.model.specs import UpdateConfig
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339
 
+from .attempts import has_done_its_work
 from .defaults import update_config
 from .dependencies import Wait
 from .service_plan import ServicePlan
@@ -89,7 +90,7 @@ def check_update_failures(plan: ServicePlan, slots: Callable[[], Slots], memory:
         return
     _remember(plan, status.started_at, memory)
     for task in plan.tasks.values():
-        if task.update != status.started_at or task.id in memory.failed:
+        if task.update != status.started_at or task.id in memory.failed or has_done_its_work(service, task):
             continue
         if _failed(task, config, memory):
             memory.failed[task.id] = f"due to failure or early termination of task {task.id}"

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from swarm_agent.model.addresses import is_ipv4, mac_of
 from swarm_agent.model.dualstack import DualStack
-from swarm_agent.model.rows import EndpointRow
+from swarm_agent.model.rows import EndpointRow, with_stand_ins
 
 from .drain import OwnedRow
 from .frontends import Backends, FrontendPort, TaskPort, Vip, grouped, ports_of, task_ports, vips_of
@@ -116,7 +116,8 @@ def _part(owned: Sequence[OwnedRow], context: PlanContext, checked: Mapping[Endp
         else:
             _add_remote(active if row.active else inactive, context, context.hosts[owner], row)
     ports = grouped(usable, lambda row: ports_of(row, context.ingress_id))
-    vips = {vip: backends for vip, backends in grouped(usable, vips_of).items() if vip.network_id in context.networks}
+    behind = grouped(with_stand_ins(usable), vips_of)
+    vips = {vip: backends for vip, backends in behind.items() if vip.network_id in context.networks}
     return ServicePart(owned, errors, problems, inactive, active, ports, vips, task_ports(own))
 
 

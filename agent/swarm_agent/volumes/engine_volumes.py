@@ -24,6 +24,7 @@ class EngineVolume(msgspec.Struct, frozen=True, rename="pascal"):
     driver: str = "local"
     mountpoint: str = ""
     options: dict[str, str] | None = None
+    labels: dict[str, str] | None = None
 
     @property
     def is_external(self) -> bool:

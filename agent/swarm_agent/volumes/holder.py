@@ -77,16 +77,21 @@ class Holder:
 
 
 def _container(names: set[str]) -> dict[str, Any]:
-    programs = [{"Type": "bind", "Source": path, "Target": path} for path in PROGRAMS if Path(path).is_dir()]
     volumes = [
         {"Type": "volume", "Source": name, "Target": f"/held/{name}", "VolumeOptions": {"NoCopy": True}}
         for name in sorted(names)
     ]
+    return sleeper(IMAGE, {HOLDER_LABEL: "true"}, volumes)
+
+
+def sleeper(image: str, labels: dict[str, str], volumes: list[dict[str, Any]]) -> dict[str, Any]:
+    """The body that creates a container which only keeps its image and its volumes in use."""
+    programs = [{"Type": "bind", "Source": path, "Target": path} for path in PROGRAMS if Path(path).is_dir()]
     return {
-        "Image": IMAGE,
+        "Image": image,
         "Cmd": [shutil.which("sleep", path="/usr/bin:/bin") or "sleep", "infinity"],
         "User": "65534:65534",
-        "Labels": {HOLDER_LABEL: "true"},
+        "Labels": labels,
         "StopSignal": "SIGKILL",
         "HostConfig": {
             "Mounts": [{**mount, "ReadOnly": True} for mount in programs + volumes],

@@ -45,6 +45,7 @@ class ContainerState(_Reply, frozen=True):
 
 class ContainerConfig(_Reply, frozen=True):
     hostname: str = ""
+    user: str = ""
     labels: dict[str, str] | None = None
     exposed_ports: dict[str, Any] | None = None
     healthcheck: Healthcheck | None = None
@@ -87,6 +88,7 @@ class Container(_Reply, frozen=True):
 
     id: str
     name: str = ""
+    created: str = ""
     state: ContainerState = ContainerState()
     config: ContainerConfig = ContainerConfig()
     host_config: HostConfig = HostConfig()

@@ -14,7 +14,7 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -28,13 +28,15 @@ from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
 from swarm_agent.model.extensions import follows_compose, start_within
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
+from swarm_agent.model.project_folders import content_mounts
 from swarm_agent.model.rows import EndpointRow, web_port
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
 from swarm_agent.volumes.keeper import VolumeKeeper
 
-from . import container_config, task_state, templates
+from . import container_config, owners, subpaths, task_state, templates
+from .content import ContentCopies, as_volume
 from .engine_calls import Container, Engine
 from .files import Confinement, FilesError, FileStore, MissingDependency, confinement, plan_files
 from .gotemplate import TemplateError
@@ -87,6 +89,7 @@ class RunnerContext:
     networks: TaskNetworks
     files: FileStore
     puller: Puller
+    contents: ContentCopies
     hostname: str
     node: Node
     resolvers: Callable[[Task], list[str]]
@@ -256,6 +259,10 @@ class Runner:
     async def _carry_out(self, decision: Decision) -> None:
         view = self.view
         match decision.step:
+            case Step.REPORT if decision.state.is_terminal and content_mounts(self.task.spec):
+                self._report(decision, await self.host.contents.written(self.task, view.id) if view else ())
+                if decision.state is TaskState.SHUTDOWN:  # a task that ended by itself will likely run again
+                    await self.host.contents.release()
             case Step.REPORT:
                 self._report(decision)
             case Step.PREPARE:
@@ -281,13 +288,14 @@ class Runner:
                 self.unhealthy = True
                 await self._stop(view)
 
-    def _report(self, decision: Decision) -> None:
+    def _report(self, decision: Decision, written: Sequence[str] = ()) -> None:
         status = TaskStatus(timestamp=times.now(), state=decision.state, message=decision.message, err=decision.err)
         if decision.state.rank >= TaskState.STARTING.rank:
             status = msgspec.structs.replace(
                 status,
                 container_status=self.view.status() if self.view else self.status.container_status,
                 port_status=PortStatus(ports=list(self.view.ports) if self.view else []),
+                written=list(written),
             )
         self.status = status
         if decision.state.rank >= TaskState.RUNNING.rank:
@@ -339,25 +347,16 @@ class Runner:
         """Prepare the image, networks and files, then create the container."""
         task, host = self.task, self.host
         files = plan_files(spec, host.secrets, host.configs, values)
-        reference = image_reference(spec.image)
-        image, networks = await self._interruptible(
-            _both(host.puller.fetch(reference, task.registry_auth, self._report_image), self._attach_networks())
-        )
+        (image, contents), networks = await self._interruptible(_both(self._fetch(spec), self._attach_networks()))
+        await host.contents.make(task, contents)
         confined = confinement(await host.engine.info()) if files else Confinement()
         mounts = (
             await asyncio.to_thread(host.files.write, task.id, files, (confined.uid, confined.gid)) if files else []
         )
-        body, later = container_config.plan(
-            task,
-            msgspec.structs.replace(spec, image=image, mounts=spec.mounts + mounts),
-            api_version=host.engine.api_version,
-            networks=networks,
-            resolvers=host.resolvers(task) if container_config.attaches(task) else (),
-        )
-        if host.agent_socket is not None and wants_agent({**task.service_labels, **spec.labels}):
-            body["HostConfig"] = redirected(body["HostConfig"], host.engine.socket, host.agent_socket)
         try:
             async with self._guarded(starting=False):
+                own = await subpaths.for_engine(host.engine, [as_volume(task, mount) for mount in spec.mounts])
+                body, later = self._body(msgspec.structs.replace(spec, image=image, mounts=own + mounts), networks)
                 created = await host.engine.create(task.name, body)
         except EngineRefusal as error:
             if error.status != 409:
@@ -373,10 +372,31 @@ class Runner:
                 await host.engine.connect(network, created, endpoint)
             if confined.selinux and (label := (await host.engine.inspect(created)).mount_label):
                 await asyncio.to_thread(host.files.label, task.id, label)
-        except EngineRefusal:
+            copies = [await host.contents.folder(task, mount) for mount in content_mounts(task.spec)]
+            await owners.hand_over(host.engine, created, spec.mounts, copies)
+        except (EngineRefusal, VolumeError, OSError):
             await host.engine.remove(created)
             raise
         self.set_view(ContainerView(created, Life.CREATED, hostname=spec.hostname))
+
+    async def _fetch(self, spec: ContainerSpec) -> tuple[str, dict[str, str]]:
+        """The engine's name for the task's image, and for each source of its content."""
+        fetch, report = self.host.puller.fetch, self._report_image
+        image = await fetch(image_reference(spec.image), self.task.registry_auth, report)
+        sources = dict.fromkeys(mount.source for mount in content_mounts(self.task.spec))
+        return image, {source: await fetch(image_reference(source), "", report) for source in sources}
+
+    def _body(
+        self, spec: ContainerSpec, networks: container_config.Endpoints
+    ) -> tuple[dict[str, Any], container_config.Endpoints]:
+        task, host = self.task, self.host
+        resolvers = host.resolvers(task) if container_config.attaches(task) else ()
+        body, later = container_config.plan(
+            task, spec, api_version=host.engine.api_version, networks=networks, resolvers=resolvers
+        )
+        if host.agent_socket is not None and wants_agent({**task.service_labels, **spec.labels}):
+            body["HostConfig"] = redirected(body["HostConfig"], host.engine.socket, host.agent_socket)
+        return body, later
 
     async def _attach_networks(self) -> container_config.Endpoints:
         # Put the ingress network last, because the first one becomes the container's primary network.
@@ -486,6 +506,9 @@ class Runner:
                 await asyncio.sleep(RETRY_SECONDS)
         if self.row is not None:
             await self._withdraw()
+        if content_mounts(self.task.spec) or self.task.spec.container_spec is None:  # a stray's spec is unknown
+            await self.host.contents.remove(self.task.id)
+            await self.host.contents.release()
         await asyncio.to_thread(self.host.files.remove, self.task.id)
 
     async def _engine_alive(self, error: EngineRefusal) -> None:

@@ -31,6 +31,7 @@ from swarm_agent.model.volumes import NeededImage
 from swarm_agent.volumes.keeper import VolumeKeeper
 
 from .container_config import NODE_ID_LABEL, TASK_ID_LABEL, TASK_LABEL
+from .content import ContentCopies
 from .engine_calls import Container, Engine, Event
 from .files import FileStore
 from .observe import ENGINE_LOST, STOPPED, Life, describe
@@ -80,6 +81,7 @@ class Worker:
             networks=self.networks,
             files=FileStore(self.run_dir / "tasks"),
             puller=Puller(self.engine, self.images, time.monotonic),
+            contents=ContentCopies(self.engine, self._needing_content),
             hostname=self.hostname,
             node=Node(id=self.node_id),
             resolvers=self.resolvers,
@@ -224,6 +226,10 @@ class Worker:
     def _is_wanted(self, task_id: str) -> bool:
         runner = self._runners.get(task_id)
         return runner is not None and not runner.unwanted and not runner.status.state.is_terminal
+
+    def _needing_content(self) -> list[Task]:
+        """A job's completed task counts, because the job may run again."""
+        return [runner.task for runner in self._runners.values() if not runner.unwanted]
 
     def _changed(self, runner: Runner) -> None:
         if not self._dirty:

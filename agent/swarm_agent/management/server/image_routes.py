@@ -28,6 +28,7 @@ from swarm_agent.manager.volumes.orders import images_for
 from swarm_agent.model.errors import FailedPrecondition, Forbidden
 from swarm_agent.model.images import SHARING, ImageOffer, ImageRequest
 from swarm_agent.model.objects import Cluster, Node, Task
+from swarm_agent.model.project_folders import images_of
 from swarm_agent.model.session import GetImage
 from swarm_agent.model.transfers import Source
 from swarm_agent.store.view import Reader
@@ -175,8 +176,8 @@ class ImageRoutes:
 
 
 def _is_needed(view: Reader, node_id: str, reference: str) -> bool:
-    specs = (task.spec.container_spec for task in view.find(Task, node_id=node_id) if not task.status.state.is_terminal)
-    images = [spec.image for spec in specs if spec is not None] + [it.image for it in images_for(view, node_id)]
+    specs = (task.spec for task in view.find(Task, node_id=node_id) if not task.status.state.is_terminal)
+    images = [image for spec in specs for image in images_of(spec)] + [it.image for it in images_for(view, node_id)]
     return reference in map(image_reference, images)
 
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model import specs
 from swarm_agent.model.errors import BadRequest
+from swarm_agent.model.project_folders import CONTENT
 
 from .names import random_name
 
@@ -22,7 +23,7 @@ ORDERS = ("", "stop-first", "start-first")
 PROTOCOLS = ("tcp", "udp", "sctp")
 PUBLISH_MODES = ("ingress", "host")
 ISOLATIONS = ("default", "process", "hyperv")
-MOUNT_TYPES = ("bind", "volume", "tmpfs", "npipe", "cluster")
+MOUNT_TYPES = ("bind", "volume", "tmpfs", "npipe", "cluster", CONTENT)
 PROPAGATIONS = ("", "rprivate", "private", "rshared", "shared", "rslave", "slave")
 SECCOMP_MODES = ("", "default", "unconfined", "custom")
 APPARMOR_MODES = ("", "default", "disabled")

@@ -8,6 +8,7 @@ from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import constraints, extensions, limits
 from swarm_agent.model.base import MAX_INT64
 from swarm_agent.model.errors import InvalidArgument, UnknownError
+from swarm_agent.model.project_folders import CONTENT
 from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
 
 from .names import validate_name
@@ -111,6 +112,8 @@ def _container(container: ContainerSpec) -> None:
     for mount in container.mounts:
         if mount.target in targets:
             raise InvalidArgument(f"ContainerSpec: duplicate mount point: {mount.target}")
+        if mount.type == CONTENT and not valid_image(mount.source):
+            raise InvalidArgument(f'ContainerSpec: the content "{mount.source}" is not a valid repository/tag')
         targets.add(mount.target)
     if container.healthcheck is not None:
         _health(container.healthcheck)

@@ -19,6 +19,7 @@ from swarm_agent.model.extensions import CRON, SINCE_V0_6, bound_ports, publish_
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Config, Endpoint, JobStatus, Network, Secret, Service, UpdateStatus, Version
+from swarm_agent.model.project_folders import content_mounts
 from swarm_agent.model.specs import NetworkAttachmentConfig, ServiceSpec
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
@@ -232,6 +233,8 @@ def _publishing(spec: ServiceSpec) -> object:
 def _check_level(view: Reader, spec: ServiceSpec) -> None:
     for name in (name for name in SINCE_V0_6 if name in spec.labels):
         levels.require(view, V0_6, f"the label {name}")
+    if content_mounts(spec.task_template):
+        levels.require(view, V0_6, "a mount of content")
 
 
 def _check_ports(view: Reader, spec: ServiceSpec, gossip_port: int, service_id: str = "") -> None:

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from swarm_agent.model import levels
 from swarm_agent.model.objects import AgentDescription, ContainerStatus, NodeDescription, TaskStatus
+from swarm_agent.model.project_folders import MAX_WRITTEN
 from swarm_agent.model.session import DataPath, Hello
 
 MAX_TEXT = 2000
@@ -58,7 +59,10 @@ def status(report: TaskStatus, stamp: str) -> TaskStatus:
     wrong = any(not 0 <= port.published_port < 65536 or not 0 < port.target_port < 65536 for port in ports)
     if wrong or len(ports) > MAX_PORTS or any(len(port.name) > MAX_TEXT for port in ports):
         raise ValueError("the task's status has invalid ports")
-    return replace(report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err))
+    written = list(map(_truncate, report.written[:MAX_WRITTEN]))
+    return replace(
+        report, timestamp=stamp, message=_truncate(report.message), err=_truncate(report.err), written=written
+    )
 
 
 def description(report: NodeDescription) -> NodeDescription:

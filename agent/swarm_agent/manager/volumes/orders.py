@@ -10,6 +10,7 @@ from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import FeatureLevel, Node, Service
+from swarm_agent.model.project_folders import images_of
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.volumes import (
     Disposal,
@@ -107,9 +108,10 @@ def _images(view: Reader, volume: Volume) -> list[NeededImage]:
     """The images of the services that run on the volume. A stopped service must not hold up a drain."""
     running = {it.service_id for it in active_tasks(view, [volume.name]) if it.status.state is TaskState.RUNNING}
     return [
-        NeededImage(container.image, service.registry_auth)
+        NeededImage(image, "" if place else service.registry_auth)  # the login is for the first one
         for service_id in sorted(running)
-        if (service := view.get(Service, service_id)) and (container := service.spec.task_template.container_spec)
+        if (service := view.get(Service, service_id))
+        for place, image in enumerate(images_of(service.spec.task_template))
     ]
 
 

@@ -1,13 +1,33 @@
-"""The engine's calls that delete volumes. They spare the managed ones."""
+"""The engines' own volumes: where they are, and the calls that delete them, which spare the managed ones."""
 
 from __future__ import annotations
 
 import contextlib
 
-from swarm_agent.model.errors import Conflict
+from swarm_agent.management.engine_streams import ask_engines
+from swarm_agent.model.errors import BadRequest, Conflict
+from swarm_agent.model.objects import Node
+from swarm_agent.model.volumes import NAME
+from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from .context import LocalContext
-from .message import Response
+from .message import Response, json_response
+
+
+async def hosts(context: LocalContext) -> Response:
+    """GET /swarm-agent/v1/volume-hosts/NAME: each host that has this `Volume`, or that cannot tell for an `Error`."""
+    nodes, name = context.node.manager().store.view().all(Node), context.term
+    if not NAME.fullmatch(name):
+        raise BadRequest(f"{name!r} is not a volume name")
+    ready = [node.id for node in nodes if node.status.state == "ready"]
+    answers = await ask_engines(ready, context.node.connect_engine, lambda engine: EngineVolumes(engine).find(name))
+    return json_response(
+        [
+            {"Hostname": node.description.hostname, "Error" if isinstance(answer, str) else "Volume": answer}
+            for node in nodes
+            if (answer := answers.get(node.id, f"the host is {node.status.state}")) is not None
+        ]
+    )
 
 
 async def prune(context: LocalContext) -> Response:

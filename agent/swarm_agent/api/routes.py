@@ -137,6 +137,8 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/snapshot"): Route(this_node.snapshot),
     ("GET", "/swarm-agent/v1/traffic/{id}"): Route(this_node.traffic),
     ("GET", "/swarm-agent/v1/ui/{path}"): Route(_page),
+    ("POST", "/swarm-agent/v1/validate"): Route(on_manager="validation.validate"),
+    ("GET", "/swarm-agent/v1/volume-hosts/{id}"): Route(engine_volumes.hosts),
     ("GET", "/swarm-agent/v1/volumes/{id}/backups"): Route(on_manager="backups.inspect"),
     ("POST", "/swarm-agent/v1/volumes/{id}/backups"): Route(on_manager="backups.back_up"),
     ("DELETE", "/swarm-agent/v1/volumes/{id}/backups"): Route(on_manager="backups.cancel"),

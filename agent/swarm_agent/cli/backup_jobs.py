@@ -33,7 +33,7 @@ def start(agent: Agent, console: Console, name: str, action: str, request: Json)
         try:
             started: Json = agent.json(path(name, action), request)
         except CommandError as error:
-            if BUSY not in str(error):
+            if error.kind != BUSY:
                 raise
             if not told:
                 console.print(f"waiting: {error}", soft_wrap=True)

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from rich.table import Column, Table
 
-from swarm_agent.model.errors import message_of, reason_of
+from swarm_agent.model.errors import kind_of, message_of, reason_of
 from swarm_agent.unix_http import UnixConnection
 
 PIECE = 1 << 20  # bytes per read of a long response
@@ -42,7 +42,11 @@ def plain_table(*columns: str | Column) -> Table:
 
 
 class CommandError(Exception):
-    """The command failed. The message says why and what to do."""
+    """The command failed. The message says why and what to do. `status` and `kind` are those of a refusal."""
+
+    def __init__(self, message: str, status: int = 0, kind: str = "") -> None:
+        super().__init__(message)
+        self.status, self.kind = status, kind
 
 
 class NoAnswer(CommandError):
@@ -70,7 +74,8 @@ class Agent:
                 connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
             response = connection.getresponse()
             if response.status >= 400:
-                raise CommandError(message_of(response.read()) or f"the agent answered {response.status}")
+                refusal, status = response.read(), response.status
+                raise CommandError(message_of(refusal) or f"the agent answered {status}", status, kind_of(refusal))
             while piece := response.read1(PIECE):
                 yield piece
             if response.length:

@@ -1,4 +1,4 @@
-"""The part of `swarmctl status` that lists the problems of routes and data, which its tables do not show."""
+"""The part of `swarmctl status` that lists the problems that its tables do not show."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from rich.console import Console
 
 from .client import Agent, CommandError, NoAnswer
 
-IN_TABLES = ("cluster", "node", "service")
+IN_TABLES = ("cluster", "node")
 
 
 def show_problems(agent: Agent, console: Console) -> None:

@@ -35,7 +35,7 @@ def follow(agent: Agent, name: str) -> Iterator[VolumeInfo | None]:
             yield read_info(agent.call("GET", path_of(name)))
             heard = time.monotonic()
         except CommandError as error:
-            if str(error) == f"managed volume {name} not found":
+            if error.status == 404:
                 yield None
             elif time.monotonic() - heard > PATIENCE:
                 raise CommandError(f"{error}; the cluster goes on, see: swarmctl volume inspect {name}") from None

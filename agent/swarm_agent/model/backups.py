@@ -58,8 +58,8 @@ MAX_PAUSE_DEFAULT = 5 * 60 * SECOND
 MAX_LISTED = 200
 """How many of a volume's newest backups the store lists. Older ones stay in the repository."""
 
-BUSY = "is busy with a"
-"""Part of the refusal while a volume has another job. Clients may wait and try again."""
+BUSY = "busy"
+"""The kind of the refusal while a volume has another job. Clients may wait and try again."""
 
 PERIODS = ("last", "hourly", "daily", "weekly", "monthly", "yearly")
 

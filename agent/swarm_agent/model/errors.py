@@ -6,6 +6,9 @@ follow moby's errdefs.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import msgspec
 
 
@@ -13,6 +16,18 @@ class ClusterError(Exception):
     """Base of all errors with an HTTP status. `str(error)` is the text for the user."""
 
     status = 500
+    kind = ""  # a word for programs, where the status does not tell enough; the response has it beside the message
+    part = ""  # the field of the spec that it is about, such as "Mounts"
+
+
+@contextmanager
+def concerning(part: str) -> Iterator[None]:
+    """Name the field that the errors of a block or function are about. The innermost name counts."""
+    try:
+        yield
+    except ClusterError as error:
+        error.part = error.part or part
+        raise
 
 
 class _RpcError(ClusterError):
@@ -154,6 +169,14 @@ def message_of(body: bytes) -> str:
         return str(msgspec.json.decode(body)["message"])
     except (msgspec.MsgspecError, KeyError, TypeError):
         return body.decode("utf-8", "replace")[:500]
+
+
+def kind_of(body: bytes) -> str:
+    """The `ClusterError.kind` in an error response; "" if it has none."""
+    try:
+        return str(msgspec.json.decode(body)["kind"])
+    except (msgspec.MsgspecError, KeyError, TypeError):
+        return ""
 
 
 def leave_warning(reachable: int, unreachable: int) -> str:

@@ -24,7 +24,7 @@ from swarm_agent.model import times
 from swarm_agent.model.base import encode
 from swarm_agent.model.errors import OutOfSequence, UnknownError
 from swarm_agent.model.kinds import KINDS
-from swarm_agent.model.objects import Task
+from swarm_agent.model.objects import Task, Version
 
 from . import snapshot
 from .tx import Batch, BatchFull, StoreEntry, TooLarge, Tx, decode_entry, encode_entry
@@ -122,6 +122,10 @@ class Store:
         return data
 
     # --- writes ------------------------------------------------------------------------------------------------------
+
+    def draft(self) -> Tx:
+        """A transaction that is never committed. It is valid until the caller awaits something."""
+        return Tx(self._tables, {}, Version(index=self._tables.index + 1), self._clock())
 
     async def update(self, fn: Callable[[Tx], R]) -> R:
         """Run `fn(tx)` on the leader's state and replicate its changes. Returns the result of `fn` once the changes are

@@ -1,7 +1,7 @@
 """Mounts of a path inside a volume, on every engine.
 
-Engines before 26 ignore a mount's subpath, and would give the task the whole volume in its place. There the path becomes
-a bind mount. The volume itself is mounted read-only beside it, so that prunes, moves and backups see it in use.
+Engines before 26 ignore a mount's subpath, and would give the task the whole volume. There the path becomes a bind
+mount. The volume itself is mounted read-only beside it, so that prunes, moves and backups see it in use.
 """
 
 from __future__ import annotations

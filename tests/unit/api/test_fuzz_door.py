@@ -56,6 +56,7 @@ ODD: list[Any] = [
 
 RIGHT: dict[str, Any] = {
     "/services/create": EVERYTHING,
+    "/swarm-agent/v1/validate": {"Changes": [{"Service": web()}, {"Network": {"Name": "n"}}, {"RemoveService": "web"}]},
     "/services/{id}/update": web(),
     "/nodes/{id}/update": {"Role": "manager", "Availability": "active", "Labels": {"a": "b"}, "Name": "n"},
     "/secrets/create": {"Name": "s", "Labels": {"a": "b"}, "Data": "YQ==", "Templating": {"Name": "golang"}},

@@ -39,6 +39,12 @@ class Busy(Conflict):
     """The volume has another job, or it moves. That ends by itself."""
 
 
+class HasJob(Busy):
+    """Commands wait for the other job."""
+
+    kind = BUSY
+
+
 def state_of(view: Reader, volume: Volume) -> BackupState:
     """Raises Conflict if no service has ever given the volume a repository."""
     state = view.get(BackupState, volume.id)
@@ -57,8 +63,8 @@ def begin(tx: Tx, volume: Volume, job: Job) -> None:
     if state.job is not None:
         host = records.hostname(tx, state.job.node_id)
         if not is_lost(tx, state.job.node_id):
-            raise Busy(
-                f"volume {volume.name} {BUSY} {state.job.action} on {host}; "
+            raise HasJob(
+                f"volume {volume.name} is busy with a {state.job.action} on {host}; "
                 f"wait, or end it with swarmctl volume backup {volume.name} --cancel"
             )
         state = ended(state, tx.now, f"{host} is down")

@@ -12,7 +12,7 @@ from swarm_agent.model import backups, volumes
 from swarm_agent.model.backup_keys import read_keys
 from swarm_agent.model.backups import Access, BackupPlan
 from swarm_agent.model.depends_on import STACK
-from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.kept_folders import is_inside, is_kept
 from swarm_agent.model.objects import Secret, Service, Task
 from swarm_agent.model.specs import Mount, ServiceSpec
@@ -94,6 +94,7 @@ def check_unused(view: Reader, secret: Secret) -> None:
             raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the backups of {service.spec.name}")
 
 
+@concerning("Labels")
 def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
     """Raise InvalidArgument unless the service's backup labels can work. Older releases stored labels unchecked, so an
     update of a service without managed volumes may leave them as they are."""

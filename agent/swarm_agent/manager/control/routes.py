@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import limits, predefined, routes
 from swarm_agent.model.depends_on import STACK
-from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Secret, Service
 from swarm_agent.model.routes import Certificate, RouterSettings, Routing
@@ -127,6 +127,7 @@ def _refusing(prefix: str = "") -> Iterator[None]:
         raise InvalidArgument(f"{prefix}{error}") from None
 
 
+@concerning("Labels")
 def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None) -> None:
     """Raise InvalidArgument, AlreadyExists or FailedPrecondition. `stored`: the service that the spec changes."""
     changed = _changes(tx, spec.labels, stored.spec.labels if stored is not None else {})

@@ -7,7 +7,7 @@ import re
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import constraints, extensions, limits
 from swarm_agent.model.base import MAX_INT64
-from swarm_agent.model.errors import InvalidArgument, UnknownError
+from swarm_agent.model.errors import InvalidArgument, UnknownError, concerning
 from swarm_agent.model.project_folders import CONTENT
 from swarm_agent.model.specs import ContainerSpec, EndpointSpec, HealthConfig, ServiceMode, ServiceSpec, TaskSpec
 
@@ -32,10 +32,7 @@ def validate(spec: ServiceSpec) -> None:
     """Check a normalized spec. Raises InvalidArgument, or UnknownError for constraints, with Swarm's texts."""
     validate_name(spec.name)
     job = mode_of(spec).is_job
-    try:
-        extensions.check(spec.labels, job=job)
-    except ValueError as error:
-        raise InvalidArgument(str(error)) from None
+    _labels(spec, job=job)
     _task(spec.task_template)
     _mode(spec.mode)
     if spec.update_config is not None:
@@ -62,6 +59,22 @@ def _bound_ports(spec: ServiceSpec) -> None:
         )
 
 
+@concerning("Labels")
+def _labels(spec: ServiceSpec, *, job: bool) -> None:
+    try:
+        extensions.check(spec.labels, job=job)
+    except ValueError as error:
+        raise InvalidArgument(str(error)) from None
+
+
+@concerning("Placement")
+def _placement(task: TaskSpec) -> None:
+    try:
+        constraints.parse(task.placement.constraints if task.placement is not None else ())
+    except constraints.ConstraintError as error:
+        raise UnknownError(str(error)) from None
+
+
 def _task(task: TaskSpec) -> None:
     for part in (task.resources.limits, task.resources.reservations) if task.resources is not None else ():
         if part is not None:
@@ -69,18 +82,19 @@ def _task(task: TaskSpec) -> None:
     if task.restart_policy is not None:
         _not_negative("restart-delay", task.restart_policy.delay)
         _not_negative("restart-window", task.restart_policy.window)
-    try:
-        constraints.parse(task.placement.constraints if task.placement is not None else ())
-    except constraints.ConstraintError as error:
-        raise UnknownError(str(error)) from None
+    _placement(task)
     container = task.container_spec
     if container is None:
         raise InvalidArgument("TaskSpec: missing runtime")
     _secrets(container)
     _configs(container)
-    _container(container)
+    _image(container)
+    _mounts(container)
+    if container.healthcheck is not None:
+        _health(container.healthcheck)
 
 
+@concerning("Resources")
 def _resources(nano_cpus: int, memory_bytes: int) -> None:
     if nano_cpus and nano_cpus < MIN_NANO_CPUS:
         raise InvalidArgument(f"invalid cpu value {nano_cpus / 1e9:g}: Must be at least 0.001")
@@ -93,6 +107,7 @@ def _not_negative(option: str, duration: int | None) -> None:
         raise InvalidArgument(f"TaskSpec: {option} cannot be negative")
 
 
+@concerning("Mode")
 def _mode(mode: ServiceMode) -> None:
     if mode.replicated is not None and not 0 <= (mode.replicated.replicas or 0) <= MAX_INT64:
         raise InvalidArgument("Number of replicas must be non-negative")
@@ -103,11 +118,16 @@ def _mode(mode: ServiceMode) -> None:
             raise InvalidArgument("Total completed jobs must not be negative")
 
 
-def _container(container: ContainerSpec) -> None:
+@concerning("Image")
+def _image(container: ContainerSpec) -> None:
     if not container.image:
         raise InvalidArgument("ContainerSpec: image reference must be provided")
     if not valid_image(container.image):
         raise InvalidArgument(f'ContainerSpec: "{container.image}" is not a valid repository/tag')
+
+
+@concerning("Mounts")
+def _mounts(container: ContainerSpec) -> None:
     targets = set()
     for mount in container.mounts:
         if mount.target in targets:
@@ -115,8 +135,6 @@ def _container(container: ContainerSpec) -> None:
         if mount.type == CONTENT and not valid_image(mount.source):
             raise InvalidArgument(f'ContainerSpec: the content "{mount.source}" is not a valid repository/tag')
         targets.add(mount.target)
-    if container.healthcheck is not None:
-        _health(container.healthcheck)
 
 
 def valid_image(image: str) -> bool:
@@ -124,6 +142,7 @@ def valid_image(image: str) -> bool:
     return len(image) <= MAX_IMAGE and _IMAGE.fullmatch(image) is not None and not _IMAGE_ID.fullmatch(image)
 
 
+@concerning("Healthcheck")
 def _health(health: HealthConfig) -> None:
     for name, value in (
         ("Interval", health.interval),
@@ -137,6 +156,7 @@ def _health(health: HealthConfig) -> None:
         raise InvalidArgument("ContainerSpec: Retries in HealthConfig cannot be negative")
 
 
+@concerning("Secrets")
 def _secrets(container: ContainerSpec) -> None:
     targets: dict[str, str] = {}
     for ref in container.secrets:
@@ -147,6 +167,7 @@ def _secrets(container: ContainerSpec) -> None:
         _target("secret", ref.file.name, ref.secret_name, targets)
 
 
+@concerning("Configs")
 def _configs(container: ContainerSpec) -> None:
     targets: dict[str, str] = {}
     runtime = set()
@@ -173,6 +194,7 @@ def _target(kind: str, file: str, name: str, targets: dict[str, str]) -> None:
     targets[file] = name
 
 
+@concerning("Ports")
 def _endpoint(spec: EndpointSpec) -> None:
     published = set()
     for port in spec.ports:

@@ -14,7 +14,7 @@ from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import ACTIVE, PAUSED_STATES, UpdatePhase, mode_of
 from swarm_agent.model import limits, predefined
 from swarm_agent.model.addresses import DEFAULT_GOSSIP_PORT
-from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented
+from swarm_agent.model.errors import BadRequest, FailedPrecondition, InvalidArgument, Unimplemented, concerning
 from swarm_agent.model.extensions import CRON, SINCE_V0_6, bound_ports, publish_addresses
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.levels import V0_6
@@ -189,6 +189,7 @@ def _kept_auth(service: Service, source: str) -> str:
 # --- references to other objects -------------------------------------------------------------------------------------
 
 
+@concerning("Networks")
 def _resolve_networks(view: Reader, spec: ServiceSpec) -> ServiceSpec:
     """Replace network names with ids, the form that services store. Raises NotFound."""
     resolved = [_resolve(view, network) for network in spec.task_template.networks]
@@ -210,6 +211,7 @@ def unknown_networks(view: Reader, spec: ServiceSpec) -> list[str]:
     ]
 
 
+@concerning("Networks")
 def _check_networks(view: Reader, spec: ServiceSpec) -> None:
     for config in spec.task_template.networks:
         network = view.get(Network, config.target)
@@ -237,12 +239,14 @@ def _check_level(view: Reader, spec: ServiceSpec) -> None:
         levels.require(view, V0_6, "a mount of content")
 
 
+@concerning("Ports")
 def _check_ports(view: Reader, spec: ServiceSpec, gossip_port: int, service_id: str = "") -> None:
     reason = ports.reserved_port(view, spec, gossip_port) or ports.port_conflict(view, spec, service_id)
     if reason:
         raise InvalidArgument(reason)
 
 
+@concerning("Ports")
 def _check_ingress(view: Reader, spec: ServiceSpec) -> None:
     if ports.needs_ingress(spec.endpoint_spec) and not any(item.spec.ingress for item in view.all(Network)):
         raise FailedPrecondition("service needs ingress network, but no ingress network is present")

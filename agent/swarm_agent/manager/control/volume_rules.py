@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import mode_of
-from swarm_agent.model.errors import FailedPrecondition, InvalidArgument
+from swarm_agent.model.errors import FailedPrecondition, InvalidArgument, concerning
 from swarm_agent.model.extensions import read_duration
 from swarm_agent.model.kept_folders import SCRATCH, cleaned, covers, kept_mounts
 from swarm_agent.model.levels import V0_5
@@ -59,6 +59,7 @@ def for_rollback(old: ServiceSpec, new: ServiceSpec) -> ServiceSpec:
     return replace(old, task_template=template, labels=labels)
 
 
+@concerning("Labels")
 def check_service(view: Reader, spec: ServiceSpec) -> None:
     """Raise InvalidArgument if the service's volumes cannot have one owner and one writer, and FailedPrecondition
     below the feature level."""

@@ -1,0 +1,105 @@
+"""POST /swarm-agent/v1/validate: tries a list of changes in their order, and stores nothing.
+
+Each change goes through the same control function as the real request, and sees the changes before it. A service that
+exists is updated. It may refer to networks, secrets and configs by name, because new ones have no ids yet.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.control import networks, secrets, services
+from swarm_agent.manager.control.lookup import find
+from swarm_agent.manager.orchestrator.tasks import new_task
+from swarm_agent.model import limits
+from swarm_agent.model.base import Object, always
+from swarm_agent.model.errors import BadRequest, ClusterError
+from swarm_agent.model.objects import Config, Endpoint, Node, Secret, Service
+from swarm_agent.model.requests import NetworkCreateRequest
+from swarm_agent.model.specs import ConfigSpec, SecretSpec, ServiceSpec
+from swarm_agent.store.tx import Tx
+from swarm_agent.worker.engine_rules import Objection, objections
+
+from .context import Context
+from .message import Response, json_response
+from .objects import RNG
+
+
+class Proposal(Object, frozen=True):
+    """One change. It has one of these fields."""
+
+    network: NetworkCreateRequest | None = None
+    secret: SecretSpec | None = None
+    config: ConfigSpec | None = None
+    service: ServiceSpec | None = None
+    remove_service: str = ""
+
+
+class Proposals(Object, frozen=True):
+    changes: list[Proposal] = []
+
+
+class Rejection(Object, frozen=True):
+    """`change` is a position in the request. `part` is the field of the spec, if the cause is one field."""
+
+    change: int = always(int)
+    part: str = always(str)
+    message: str = always(str)
+
+
+async def validate(context: Context) -> Response:
+    """The rejections; none if all changes would be accepted."""
+    changes = context.request.json(Proposals).changes
+    if len(changes) > limits.PROPOSALS.most:
+        raise BadRequest(limits.refusal(limits.PROPOSALS, len(changes)))
+    await context.store.read()
+    tx, found = context.store.draft(), []
+    for position, change in enumerate(changes):
+        try:
+            problems = _try(tx, change, context.manager.gossip_port)
+        except ClusterError as error:
+            problems = [(error.part, getattr(error, "description", str(error)))]
+        found += [Rejection(change=position, part=part, message=message) for part, message in problems]
+    return json_response(found)
+
+
+def _try(tx: Tx, change: Proposal, gossip_port: int) -> list[Objection]:
+    if change.network is not None:
+        networks.create_network(tx, change.network, RNG)
+    elif change.secret is not None:
+        secrets.create(tx, Secret, change.secret, RNG)
+    elif change.config is not None:
+        secrets.create(tx, Config, change.config, RNG)
+    elif change.remove_service:
+        services.remove_service(tx, change.remove_service)
+    elif change.service is not None:
+        service = _declare(tx, _with_ids(tx, change.service), gossip_port)
+        return list(objections(replace(new_task(service, "task", tx.now), slot=1), tx.all(Node)))
+    else:
+        raise BadRequest("a change needs one of Network, Secret, Config, Service and RemoveService")
+    return []
+
+
+def _declare(tx: Tx, spec: ServiceSpec, gossip_port: int) -> Service:
+    old = tx.by_name(Service, spec.name)
+    if old is None:
+        return services.create_service(tx, spec, RNG, gossip_port=gossip_port)
+    new = services.update_service(tx, old.id, old.version.index, spec, RNG, gossip_port=gossip_port)
+    # The allocator would free the ports that it no longer declares.
+    return new if new.spec.endpoint_spec == old.spec.endpoint_spec else tx.update(replace(new, endpoint=Endpoint()))
+
+
+def _with_ids(tx: Tx, spec: ServiceSpec) -> ServiceSpec:
+    container = spec.task_template.container_spec
+    if container is None:
+        return spec
+    container = replace(
+        container,
+        secrets=[
+            replace(it, secret_id=it.secret_id or find(tx, Secret, it.secret_name).id) for it in container.secrets
+        ],
+        configs=[
+            replace(it, config_id=it.config_id or find(tx, Config, it.config_name).id) for it in container.configs
+        ],
+    )
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import os
+import queue
 import select
 import shlex
 import socket
@@ -25,6 +26,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
 from .endpoint import ENGINE_SOCKETS, Endpoint
 
 TIMEOUT = 120  # seconds for one request; the first one may wait for an ssh passphrase
+BUSY_SECONDS = 5
 HOW = "Name a manager with --host ssh://USER@HOST, DOCKER_HOST or a Docker context."
 
 
@@ -78,31 +80,45 @@ def _open(endpoint: Endpoint) -> http.client.HTTPConnection:
     return http.client.HTTPSConnection(parts.hostname, parts.port or 2376, timeout=TIMEOUT, context=context)
 
 
+def _close(connection: http.client.HTTPConnection) -> None:
+    """The next request opens it again."""
+    connection.close()
+    if isinstance(connection, _SshConnection):
+        connection.end()
+
+
 class Connection(Client):
-    """A client that keeps its connection."""
+    """A client that keeps its connection. A thread opens a second one only if the first stays busy, as in a pull."""
 
     def __init__(self, endpoint: Endpoint, shown: str) -> None:
         super().__init__(shown, TIMEOUT)
         self.endpoint = endpoint
-        self._http = _open(endpoint)
+        self._all = [_open(endpoint)]
+        self._idle: queue.SimpleQueue[http.client.HTTPConnection] = queue.SimpleQueue()
+        self._idle.put(self._all[0])
 
     def exchange(self, method: str, target: str, payload: str | None, headers: dict[str, str]) -> tuple[int, bytes]:
         """Send one request. Reconnects if the other side has closed the connection, as it may during a build."""
-        if self._http.sock is None or select.select([self._http.sock], [], [], 0)[0]:
-            self.close()
         try:
-            self._http.request(method, target, payload, headers)
-            response = self._http.getresponse()
+            connection = self._idle.get(timeout=BUSY_SECONDS)
+        except queue.Empty:
+            self._all.append(connection := _open(self.endpoint))
+        try:
+            if connection.sock is None or select.select([connection.sock], [], [], 0)[0]:
+                _close(connection)
+            connection.request(method, target, payload, headers)
+            response = connection.getresponse()
             return response.status, response.read()
         except BaseException:
-            self.close()
+            _close(connection)
             raise
+        finally:
+            self._idle.put(connection)
 
     def close(self) -> None:
-        """Close the connection. The next request opens a new one."""
-        self._http.close()
-        if isinstance(self._http, _SshConnection):
-            self._http.end()
+        """Close the connections."""
+        for connection in self._all:
+            _close(connection)
 
 
 def _at_agent(endpoint: Endpoint) -> Endpoint:
@@ -126,8 +142,7 @@ def connect(endpoint: Endpoint) -> Iterator[Connection]:
             reason = error.reason if error.transient else "it is not a manager of a cluster"
             raise ClientError(f"cannot deploy to {endpoint.url}: {reason}. {HOW}") from None
         except ClientError as error:
-            reason = str(error).removeprefix(f"GET /swarm on {endpoint.url}: ")
-            raise ClientError(f"cannot reach {endpoint.url}: {reason}\n{HOW}") from None
+            raise ClientError(f"cannot reach {endpoint.url}: {error.reason}\n{HOW}") from None
         yield client
     finally:
         client.close()

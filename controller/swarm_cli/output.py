@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterable
 from typing import TextIO
 
-from ansible_collections.swarm.cluster.plugins.module_utils import stack_progress as progress
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import Status
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment import progress
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
 
 BOLD, DIM, RED, GREEN, YELLOW = "1", "2", "31", "32", "33"
 _SIGNS = {"+": GREEN, "-": RED, "~": YELLOW}

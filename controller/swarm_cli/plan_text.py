@@ -7,9 +7,21 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-Json = dict[str, Any]
-_ACTION = re.compile(r"(?P<verb>.* of|\w+) (?P<subject>(?:service|network|secret|config|image) \S.*)")
-_SIGNS = {"created": "+", "built": "+", "removed": "-"}
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import (
+    BuildImage,
+    Change,
+    CreateBlob,
+    CreateNetwork,
+    DeclareService,
+    Plan,
+    RelabelBlob,
+    Remove,
+    Repeat,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import COMPOSE_LABEL, Json
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import shown
+
+_REPEATS = {None: "", Repeat.PAUSED: " (try again)", Repeat.FAILED: " (try again)", Repeat.STOPPED: " (start again)"}
 _NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints")
 _OWN_LABELS = ("swarm.publish.", "swarm.task.", "swarm.http.", "swarm.backup.", "swarm.volumes")
 _WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
@@ -17,25 +29,34 @@ _MOST_PORTS = 20
 _URL_NOTES = {"pending": " (not ready yet; see swarmctl route ls)", "failing": " (DOES NOT WORK; see the warning)"}
 
 
-def plan_lines(actions: list[str], before: Json, after: Json) -> list[str]:
+def plan_lines(plan: Plan) -> list[str]:
     """Return one line for each object, and below a service its changes. Values of variables are never shown."""
-    lines = []
-    for action in actions:
-        match = _ACTION.fullmatch(action)
-        verb, subject = (match["verb"], match["subject"]) if match else ("", action)
-        sign = _SIGNS.get(verb, "~")
-        note = "build" if verb == "built" else "try again" if verb.startswith(("repeated", "resumed")) else ""
-        if verb == "created" and subject.startswith("service") and after[subject]["mode"] != "replicated":
-            note = after[subject]["mode"]
-        lines.append(f"{sign} {subject}" + (f" ({note})" if note else ""))
-        if subject.startswith("service") and verb == "created":
-            new = after[subject]
-            lines += [f"+     {key}: {_shown(new[key])}" for key in _NEW_SERVICE if new.get(key)]
-            lines += [f"+     {name}: {text}" for name, text in new["labels"].items() if name.startswith(_OWN_LABELS)]
-        elif verb.startswith("changed"):
-            for key, value in after[subject].items():
-                lines += _changes(key, before[subject].get(key), value)
-    return lines or ["  no changes"]
+    lines = [f"+ volume {it['volume']} keeps {shown(it['path'])}" for it in plan.new_data]
+    lines += [line for change in plan.changes for line in _lines(change)]
+    return [*(lines or ["  no changes"]), *(f"  {note}" for note in plan.notes)]
+
+
+def _lines(change: Change) -> Iterator[str]:
+    match change:
+        case BuildImage():
+            yield f"+ content {shown(change.folder)}" if change.folder else f"+ image {', '.join(change.tags)} (build)"
+        case CreateNetwork():
+            yield f"+ network {change.name}"
+        case CreateBlob():
+            yield f"+ {change.kind} {change.name}"
+        case RelabelBlob():
+            yield f"~ {change.kind} {change.name}"
+        case Remove():
+            yield f"- {change.kind} {change.name}"
+        case DeclareService(current=None, after=new):
+            yield f"+ service {change.name}" + ("" if new["mode"] == "replicated" else f" ({new['mode']})")
+            yield from (f"+     {key}: {_shown(new[key])}" for key in _NEW_SERVICE if new.get(key))
+            labels = [name for name in new["labels"] if name.startswith(_OWN_LABELS) and name != COMPOSE_LABEL]
+            yield from (f"+     {name}: {new['labels'][name]}" for name in labels)
+        case DeclareService():
+            yield f"~ service {change.name}{_REPEATS[change.repeat]}"
+            for key, value in change.after.items():
+                yield from _changes(key, change.before.get(key), value)
 
 
 def folder_lines(kept: list[Json]) -> list[str]:

@@ -16,6 +16,9 @@ from unittest.mock import patch
 import pytest
 from ansible.module_utils.testing import patch_module_args
 
+from swarm_agent.manager.control import levels
+from swarm_agent.model.levels import CURRENT, LevelReport
+from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import Door, http_engine, open_door
 
 Module = Callable[..., Awaitable[dict[str, Any]]]
@@ -69,3 +72,11 @@ def module(door: Door) -> Module:
         return await asyncio.to_thread(run_module, module, {"socket": str(door.path), **arguments}, check)
 
     return run
+
+
+@pytest.fixture
+async def upgraded(swarm: Door, monkeypatch: pytest.MonkeyPatch) -> Door:
+    """Like `swarm`, at this agent's feature level."""
+    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(CURRENT, CURRENT))
+    await swarm.store.update(lambda tx: levels.raise_to(tx, CURRENT))
+    return swarm

@@ -97,6 +97,7 @@ def test_variables(text, filled):
         ("80", [(None, 80, "tcp")]),
         ("53:53/UDP", [(53, 53, "udp")]),
         ("0.0.0.0:8080:80", [(8080, 80, "tcp")]),
+        ("8100-8102:80", [(8100, 80, "tcp"), (8101, 80, "tcp"), (8102, 80, "tcp")]),
         ("9000-9001:90-91", [(9000, 90, "tcp"), (9001, 91, "tcp")]),
     ],
 )
@@ -344,15 +345,48 @@ def test_the_host_network_has_no_aliases_and_no_ports(folder):
 @pytest.mark.parametrize("stack_file", [True, False])
 def test_a_port_on_loopback_never_opens_to_the_world(folder, stack_file):
     assert folder.web("ports: ['127.0.0.1:5432:5432']", stack_file)["labels"]["swarm.publish.addresses"] == "127.0.0.1"
-    with refusal("a.yml:6: services.web.ports: all ports of a service are open on the same addresses"):
-        folder.web("ports:\n- 80:80\n- 127.0.0.1:81:81", stack_file)
+    labels = folder.web("ports: ['80:80', '127.0.0.1:81:81', '127.0.0.1::53/udp']", stack_file)["labels"]
+    assert labels["swarm.publish.ports"] == "127.0.0.1:81:81/tcp,127.0.0.1::53/udp"
+    assert "swarm.publish.addresses" not in labels
+
+
+@pytest.mark.parametrize(
+    ("body", "port", "warns"),
+    [
+        ("expose: [3000]", "3000", False),
+        ("expose: [3000/tcp, 53/udp]", "3000", False),
+        ("expose: [443, 80]", "80", False),
+        ("expose: [3000, 9090]", None, True),
+        ("expose: [3000-3001]", None, True),
+        ("expose: [3000]\ndeploy: {labels: [swarm.http.port=1]}", "1", False),
+    ],
+)
+def test_expose_gives_a_route_its_port(folder, body, port, warns):
+    labels = folder.web(f"labels: [swarm.http.host=a.test]\n{body}")["labels"]
+    assert (labels.get("swarm.http.port"), bool(folder.warnings)) == (port, warns)
+
+
+@pytest.mark.parametrize(
+    "site",
+    [
+        "labels: ['traefik.http.routers.a.rule=Host(`a.test`)', traefik.http.services.a.loadbalancer.server.port=81]",
+        "labels: {caddy: a.test, caddy.reverse_proxy: '{{upstreams 81}}'}",
+        "environment: {VIRTUAL_HOST: a.test, VIRTUAL_PORT: 81}",
+    ],
+)
+def test_a_proxy_on_the_socket_gets_the_labels_to_write_instead(folder, site):
+    folder.compose(
+        f"services:\n  p: {{image: p, volumes: ['/var/run/docker.sock:/s:ro']}}\n  app: {{image: a, {site}}}"
+    )
+    [warning] = folder.warnings
+    assert warning.startswith("a.yml:2:") and warning.endswith("app: swarm.http.host=a.test, swarm.http.port=81")
 
 
 def test_all_lines_that_cannot_work_are_named_at_once(folder):
     with pytest.raises(ComposeError) as caught:
-        folder.web("pid: host\nvolumes: [.:/app]\nports: [{target: 1, host_ip: 127.0.0.1, mode: host}]")
+        folder.web("pid: host\nvolumes: [./app.conf:/c]\nports: [{target: 1, host_ip: 127.0.0.1, mode: host}]")
     places = [line.split(": ")[0] for line in str(caught.value).splitlines()]
-    assert places == ["a.yml:4", "a.yml:5", "a.yml:6"] and "use a named volume" in str(caught.value)
+    assert places == ["a.yml:4", "a.yml:5", "a.yml:6"] and "Create the file" in str(caught.value)
 
 
 def test_local_files_travel_as_configs(folder):
@@ -364,8 +398,8 @@ def test_local_files_travel_as_configs(folder):
     assert found["mounts"] == [{"type": "tmpfs", "target": "/etc/app", "tmpfs_mode": "755"}]
     for number in range(101):
         folder.write(f"conf/{number}", "x")
-    with refusal("exceeds the limit of 100 files"):
-        folder.web("volumes: ['./conf:/etc/app:ro']")
+    found = folder.web("volumes: ['./conf:/etc/app:ro']")
+    assert ([mount["type"] for mount in found["mounts"]], found["configs"]) == (["content"], [])
 
 
 @pytest.mark.parametrize(
@@ -397,7 +431,8 @@ def test_dependencies_become_a_label_and_jobs(folder):
               absent: {condition: service_started, required: false}
     """)["services"]
     assert found["web"]["labels"]["swarm.task.depends_on"] == "db:running,migrate:completed"
-    assert found["migrate"]["mode"] == "replicated-job" and found["db"]["networks"][0]["aliases"] == ["db", "database"]
+    assert found["migrate"]["mode"] == "replicated-job" and found["db"]["networks"][0]["aliases"] == ["db"]
+    assert folder.found.desired["steps"]["web"]["links"] == {"database": "db"}
     assert found["migrate"]["restart_config"] == {"condition": "on-failure", "max_attempts": 3}
     with refusal("the services wait for each other: "):
         folder.compose("services: {a: {image: x, depends_on: [b]}, b: {image: x, depends_on: [a]}}")
@@ -407,7 +442,7 @@ def test_a_name_with_a_dot_stays_an_alias(folder):
     found = folder.compose("services: {app.test: {image: a}, web: {image: w, depends_on: [app.test]}}")
     assert found["services"]["app-test"]["networks"][0]["aliases"] == ["app.test"]
     assert found["services"]["web"]["labels"]["swarm.task.depends_on"] == "app-test:running"
-    assert found["steps"]["web"]["after"] == ["app-test"]
+    assert found["steps"]["web"]["after"] == {"app-test": "running"}
 
 
 def test_a_build_changes_only_with_what_it_can_see(folder):
@@ -438,3 +473,29 @@ def test_a_build_changes_only_with_what_it_can_see(folder):
 def test_dockerignore(rules, kept):
     paths = ["a.md", "docs/b.md", "docs/keep/c.txt", "src/d.py"]
     assert [path for path in paths if not is_excluded(path, rules_of(rules))] == kept.split()
+
+
+@pytest.mark.parametrize(
+    ("recipe", "more"),
+    [
+        ("FROM shop-base", ""),
+        ("\ufefffrom --platform=linux/amd64 shop-base:latest AS one\r\nFROM one\r\n", ""),
+        ('ARG B="shop-base"\nFROM ${B}', ""),
+        ("ARG B=other\nFROM $B", "args: [B=shop-base]"),
+        ("FROM alpine\nCOPY --from=tools:1 /a /a", ""),
+        ("FROM b", "additional_contexts: {b: 'service:base'}"),
+    ],
+)
+def test_a_build_follows_its_base(folder, recipe, more):
+    def digests():
+        base = "services: {base: {build: {context: base, tags: ['tools:1']}}}"
+        found = folder.compose(f"services: {{app: {{build: {{context: app, {more}}}}}}}", base)
+        app, base = (found["steps"][name]["build"] for name in ("app", "base"))
+        assert (found["builds"][app]["bases"], found["builds"][base]["bases"]) == ([base], [])
+        return {app, base}
+
+    folder.write("app/Dockerfile", recipe)
+    folder.write("base/Dockerfile", "FROM alpine")
+    first = digests()
+    folder.write("base/new", "x")
+    assert first.isdisjoint(digests())

@@ -6,10 +6,13 @@ import io
 import json
 import runpy
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_progress import (
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import (
     FAILED,
     READY,
     UP,
@@ -21,12 +24,12 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
-from swarm_agent.model.levels import V0_6, LevelReport
-from swarm_agent.node.introspection import Introspection
 from swarm_cli.endpoint import find_endpoint
 from swarm_cli.main import main
 from swarm_cli.output import Output
 from swarm_cli.plan_text import plan_lines
+from tests.support.deploying import environment
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[3]
 NODES = [{"ID": "n1", "Status": {"State": "ready"}}]
@@ -202,7 +205,7 @@ def test_without_a_terminal_only_changes_are_printed_and_logs_stay_text():
 
 
 def test_an_empty_plan_says_so():
-    assert plan_lines([], {}, {}) == ["  no changes"]
+    assert plan_lines(Plan()) == ["  no changes"]
 
 
 def test_the_page_of_keys_is_current():
@@ -210,8 +213,7 @@ def test_the_page_of_keys_is_current():
     assert script["PAGE"].read_text() == script["page"](), "run make reference"
 
 
-async def test_an_image_whose_folders_cannot_be_read_gets_a_warning(swarm, stack, monkeypatch):
-    monkeypatch.setattr(Introspection, "level", lambda _self: LevelReport(V0_6, V0_6))
+async def test_an_image_whose_folders_cannot_be_read_gets_a_warning(upgraded, stack):
     assert "cannot read the image of service shop_web" in str((await stack())["warnings"])
 
 
@@ -224,3 +226,57 @@ async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_o
     for old, new in (("web", "site"), ("db", "base")):
         removed = result["actions"].index(f"removed service shop_{old}")
         assert result["actions"][removed + 1] == f"created service shop_{new}"
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("ports: ['2377:80']", "reserved for the cluster"),
+        ("ports: ['80:80']", "belongs to the router on first"),
+        ("ports: ['7000:80']", "already in use by service 'other'"),
+        ("labels: [swarm.http.host=not a name]", "swarm.http.host"),
+        ("labels: [swarm.task.start_within=soon]", "not a duration"),
+        ("deploy: {placement: {constraints: [disk]}}", "constraint expected one operator"),
+        ("healthcheck: {test: x, interval: 1us}", "less than 1ms"),
+        ("sysctls: [vm.max_map_count=1]", "belongs to the whole host"),
+        ("cpus: 64", "no host has more than 2"),
+        ("working_dir: app", "not an absolute path"),
+    ],
+)
+async def test_what_the_cluster_would_refuse_is_refused_with_its_line(upgraded, module, command, project, line, words):
+    await module("swarm_node", name="first", labels={"swarm.http.router": "true"}, wait_timeout=0)
+    await module(
+        "swarm_service", name="other", image="i", publish=[{"published_port": 7000, "target_port": 1}], wait=False
+    )
+    text = f"services:\n  db: {{image: d, secrets: [s]}}\n  web:\n    image: w\n    depends_on: [db]\n    {line}\n"
+    (project / "compose.yaml").write_text(text + "secrets: {s: {file: s}}")
+    code, output = await command()
+    assert code == 1 and "error: compose.yaml:6: services.web." in output and words in output, output
+    assert [len((await upgraded.call("GET", path))[1]) for path in ("/services", "/secrets", "/configs")] == [1, 0, 0]
+
+
+async def test_a_dry_run_writes_nothing_and_sees_a_port_change_hands(upgraded, stack, command, project):
+    await stack()
+    taken = PROJECT.replace("8080:80", "8081:80").replace("services:", "services:\n  a: {image: a, ports: ['8080:1']}")
+    (project / "compose.yaml").write_text(taken)
+    index = upgraded.store.view().index
+    code, output = await command("--dry-run")
+    assert code == 0 and output.index("~ service shop_web") < output.index("+ service shop_a"), output
+    assert upgraded.store.view().index == index
+
+
+async def test_a_deployment_that_another_client_overtakes_fails(upgraded, command, monkeypatch):
+    shown = []
+    monkeypatch.setattr(Output, "progress", lambda _self, statuses: shown.append(statuses))
+    deploying = asyncio.create_task(command("--timeout=60"))
+    await until(lambda: shown)
+    _status, web = await upgraded.call("GET", "/services/shop_web")
+    web["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2"
+    await upgraded.call("POST", f"/services/shop_web/update?version={web['Version']['Index']}", web["Spec"])
+    code, output = await deploying
+    assert code == 1 and "another client changed service shop_web" in output
+
+
+def test_the_deployment_does_not_import_ansible():
+    script = "import sys, swarm_cli.main; sys.exit('ansible' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", script], env=environment()).returncode == 0

@@ -3,9 +3,14 @@
 import re
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import FOLDER, Folders, left_over, volume_name
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.kept_folders import (
+    FOLDER,
+    Folders,
+    left_over,
+    volume_name,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import User, with_folders
 from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import inherited_data, is_in_the_way
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, with_folders
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
 
 from swarm_agent.model.volumes import NAME

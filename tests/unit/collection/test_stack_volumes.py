@@ -1,7 +1,7 @@
 """Which services of a Compose project get managed volumes, a fixed host, and the labels of routes and backups."""
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_volumes import User, adoptions, decide
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import User, adoptions, decide
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate

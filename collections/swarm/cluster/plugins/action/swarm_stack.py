@@ -55,7 +55,15 @@ class ActionModule(Declaring):
             is_stack_file,
             self._bytes if compose is None else lambda path: self._on_host(path, task_vars),
         )
-        return {**options, **self._translated(request, self._found(options.get("env_files")))}
+        env_files = self._found(options.get("env_files"))
+        return {**options, **self._translated(request, env_files, lambda: self._recalled(options, task_vars))}
+
+    def _recalled(self, options, task_vars):
+        """Ask the cluster which kinds the stack's folders have."""
+        answer = super().execute({**options, "recall": True}, task_vars)
+        if "deployed_folders" not in answer:
+            raise AnsibleActionFail(f"stack {options.get('name')}: {answer.get('msg')}")
+        return answer["deployed_folders"]
 
     def images(self, options):
         """Return the images of the stack's services."""
@@ -68,9 +76,12 @@ class ActionModule(Declaring):
             return result
         folder = self._connection._shell.tmpdir or self._make_tmp_path()
         try:
-            contexts = {digest: self._sent(digest, folder) for digest in result["missing_contexts"]}
-            self._fixup_perms2([folder, *filter(None, contexts.values())])
-            return super().execute({**options, "contexts": contexts}, task_vars)
+            contexts = {}
+            while result.get("missing_contexts"):  # another deployment may remove images between two calls
+                contexts.update({digest: self._sent(digest, folder) for digest in result["missing_contexts"]})
+                self._fixup_perms2([folder, *filter(None, contexts.values())])
+                result = super().execute({**options, "contexts": contexts}, task_vars)
+            return result
         finally:
             self._remove_tmp_path(folder)
 
@@ -91,12 +102,12 @@ class ActionModule(Declaring):
     def _found(self, names):
         return [self._find_needle("files", name) for name in ([names] if isinstance(names, str) else names or [])]
 
-    def _translated(self, request, env_files):
+    def _translated(self, request, env_files, recall):
         findings = Findings()
         try:
             if not request.stack_file:
                 request = completed(request, request.folder, env_files, findings)
-            found = translate(load(request, findings))
+            found = translate(load(request, findings), recall)
             for build in found.builds.values():
                 if build.local:
                     raise build.local.error("a build by Ansible cannot reach the controller; use swarm deploy")

@@ -94,6 +94,29 @@ class Wanted:
     templating: str = ""
 
 
+def create_request(kind, name, wanted):
+    """The body that creates a secret or config under this name."""
+    labels = {**texts(wanted.labels or {}), **({CONTENT_LABEL: fingerprint(wanted.data)} if kind == "secret" else {})}
+    body = {"Name": name, "Labels": labels, "Data": base64.b64encode(wanted.data).decode()}
+    return {**body, "Templating": {"Name": wanted.templating}} if wanted.templating else body
+
+
+def relabelled(found, labels):
+    """An object's spec with these labels of the user."""
+    kept = {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key == CONTENT_LABEL}
+    return {**found["Spec"], "Labels": {**texts(labels), **kept}}
+
+
+def shown_content(kind, data):
+    """Format content for the diff: a config's text, or a placeholder for a secret."""
+    if kind == "secret":
+        return "(secret)"
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return f"({len(data)} bytes, SHA-256 {hashlib.sha256(data).hexdigest()[:16]}…)"
+
+
 class Blobs:
     """The secrets or configs of a cluster. `declaration` records the changes."""
 
@@ -157,16 +180,11 @@ class Blobs:
 
     def _create(self, name, wanted, verb):
         labels = texts(wanted.labels or {})
-        shown = {f"{self.kind} {name}": {"labels": dict(labels), "content": self._shown(wanted.data)}}
+        shown = {f"{self.kind} {name}": {"labels": dict(labels), "content": shown_content(self.kind, wanted.data)}}
         self.declaration.note(f"{verb} {self.kind} {name}", {}, shown)
         if self.declaration.check:
             return
-        if self.kind == "secret":
-            labels[CONTENT_LABEL] = fingerprint(wanted.data)
-        body = {"Name": name, "Labels": labels, "Data": base64.b64encode(wanted.data).decode()}
-        if wanted.templating:
-            body["Templating"] = {"Name": wanted.templating}
-        self.declaration.client.post(f"{self.path}/create", body)
+        self.declaration.client.post(f"{self.path}/create", create_request(self.kind, name, wanted))
 
     def _remove_for_replacement(self, found):
         name = found["Spec"]["Name"]
@@ -194,8 +212,7 @@ class Blobs:
         )  # fmt: skip
         if self.declaration.check:
             return
-        kept = {key: value for key, value in (read(found, "Spec.Labels") or {}).items() if key == CONTENT_LABEL}
-        spec = {**found["Spec"], "Labels": {**texts(labels), **kept}}
+        spec = relabelled(found, labels)
         self.declaration.client.post(f"{self.path}/{found['ID']}/update", spec, version=found["Version"]["Index"])
 
     def _remove(self, found):
@@ -208,16 +225,7 @@ class Blobs:
 
     def _shown_of(self, found):
         return (
-            self._shown(base64.b64decode(read(found, "Spec.Data") or ""))
+            shown_content(self.kind, base64.b64decode(read(found, "Spec.Data") or ""))
             if self.kind == "config"
             else "(another secret)"
         )
-
-    def _shown(self, data):
-        """Format content for the diff: a config's text, or a placeholder for a secret."""
-        if self.kind == "secret":
-            return "(secret)"
-        try:
-            return data.decode()
-        except UnicodeDecodeError:
-            return f"({len(data)} bytes, SHA-256 {hashlib.sha256(data).hexdigest()[:16]}…)"

@@ -28,7 +28,11 @@ CONNECTION_SPEC = {
 
 
 class ClientError(Exception):
-    """A request failed. The message names the request and the response."""
+    """A request failed. The message names the request (`call`), if there is one, and the `reason`."""
+
+    def __init__(self, reason, call=""):
+        super().__init__(f"{call}: {reason}" if call else reason)
+        self.reason = reason
 
 
 class Unreachable(ClientError):
@@ -122,14 +126,14 @@ class Client:
         try:
             status, data = self.exchange(method, target, payload, headers)
         except (FileNotFoundError, ConnectionRefusedError) as error:
-            raise Unreachable(f"{call}: nothing listens there ({error.strerror}); is swarm-agent running?") from None
+            raise Unreachable(f"nothing listens there ({error.strerror}); is swarm-agent running?", call) from None
         except (ConnectionResetError, BrokenPipeError) as error:
             kind = Unreachable if method == "GET" else ClientError  # another request may have had its effect
-            raise kind(f"{call}: the connection was closed ({error}); is swarm-agent running?") from None
+            raise kind(f"the connection was closed ({error}); is swarm-agent running?", call) from None
         except TimeoutError:
-            raise ClientError(f"{call}: no answer within {self.timeout} s") from None
+            raise ClientError(f"no answer within {self.timeout} s", call) from None
         except (OSError, http.client.HTTPException) as error:
-            raise ClientError(f"{call}: {error or type(error).__name__}") from None
+            raise ClientError(str(error) or type(error).__name__, call) from None
         return data if raw and status < 400 else _decode(call, status, data)
 
     def exchange(self, method, target, payload, headers):

@@ -21,18 +21,13 @@ from ansible_collections.swarm.cluster.plugins.module_utils.polling import Timed
 ATTEMPTS = 10
 
 
-class Declaration:
-    """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
+class Access:
+    """Reads a cluster and waits for it. With `check`, the cluster need not exist yet."""
 
-    def __init__(self, module, client=None):
-        self.module = module
-        self.params = module.params
-        self.check = module.check_mode
-        self.client = client or Client(module.params["socket"], module.params["timeout"])
-        self.actions = []
-        self.before = {}
-        self.after = {}
-        self.warnings = []
+    def __init__(self, client, check, wait_timeout):
+        self.client = client
+        self.check = check
+        self.wait_timeout = wait_timeout
 
     def ask(self, path, nothing=None, **query):
         """Send a GET request. In check mode, return `nothing` if there is no agent or no cluster yet."""
@@ -47,6 +42,28 @@ class Declaration:
         """Return the object with exactly this name from the list at `path`, or None."""
         found = self.ask(path, [], filters={"name": {name: True}})
         return next((item for item in found if (item.get("Spec") or item).get("Name") == name), None)
+
+    def wait_until(self, ask, subject):
+        """Poll until `ask` returns (True, observation). On timeout, the error includes the last observation."""
+        try:
+            return until(ask, self.wait_timeout)
+        except TimedOut as error:
+            last = error.last if isinstance(error.last, str) else "; ".join(map(str, error.last)) or "nothing"
+            raise ClientError(f"{subject} after {self.wait_timeout} s; last seen: {last}") from None
+
+
+class Declaration(Access):
+    """Holds the parameters, the client and the recorded changes: `actions`, and `before` and `after` for the diff."""
+
+    def __init__(self, module):
+        client = Client(module.params["socket"], module.params["timeout"])
+        super().__init__(client, module.check_mode, module.params.get("wait_timeout"))
+        self.module = module
+        self.params = module.params
+        self.actions = []
+        self.before = {}
+        self.after = {}
+        self.warnings = []
 
     def note(self, action, before=None, after=None):
         """Record a change. In check mode, record the change that would be made."""
@@ -65,14 +82,6 @@ class Declaration:
                     raise
                 self.actions, self.before, self.after = noted
         raise AssertionError("not reached")
-
-    def wait_until(self, ask, subject):
-        """Poll until `ask` returns (True, observation). On timeout, the error includes the last observation."""
-        try:
-            return until(ask, self.params["wait_timeout"])
-        except TimedOut as error:
-            last = error.last if isinstance(error.last, str) else "; ".join(map(str, error.last)) or "nothing"
-            raise ClientError(f"{subject} after {self.params['wait_timeout']} s; last seen: {last}") from None
 
     def wait_for_level(self):
         """Wait until the cluster has this agent's feature level, if all nodes allow it. The leader raises it a moment

@@ -13,16 +13,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import (
     ClientError,
     Unreachable,
 )
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
 
 LISTING_SPEC = {
     "name": {"type": "list", "elements": "str"},
     "labels": {"type": "dict"},
 }
-
-
-def labels_of(item):
-    """Return an object's labels, from its spec or its top level."""
-    return (item.get("Spec") or item).get("Labels") or {}
 
 
 def has_labels(labels, wanted):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
 
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"

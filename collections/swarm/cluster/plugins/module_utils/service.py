@@ -93,6 +93,15 @@ def _keep_platforms(change, spec):
         write(change.wanted, PLATFORMS, read(spec, PLATFORMS))
 
 
+def reference_to(entry, kind, object_id, prefix):
+    """Convert a service's secret or config to the API format. `kind` and `prefix` are those of REFERENCES."""
+    reference = {f"{kind}ID": object_id, f"{kind}Name": entry["name"]}
+    if entry.get("runtime"):
+        return {**reference, "Runtime": {}}
+    file = {"Name": entry["target"] or prefix + entry["name"], "UID": entry["uid"], "GID": entry["gid"]}
+    return {**reference, "File": {**file, "Mode": octal(entry["mode"])}}
+
+
 def force(change):
     """Force the replacement of all tasks, even if nothing else changed."""
     count = read(change.wanted, "TaskTemplate.ForceUpdate") or 0
@@ -238,11 +247,7 @@ class Services:
         found = [item for item in listed if item["Spec"]["Name"] == entry["name"]]
         if not found and not self.check:
             raise ClientError(f"service {service}: there is no {kind.lower()} {entry['name']}; create it first")
-        reference = {f"{kind}ID": found[0]["ID"] if found else "", f"{kind}Name": entry["name"]}
-        if entry.get("runtime"):
-            return {**reference, "Runtime": {}}
-        file = {"Name": entry["target"] or prefix + entry["name"], "UID": entry["uid"], "GID": entry["gid"]}
-        return {**reference, "File": {**file, "Mode": octal(entry["mode"])}}
+        return reference_to(entry, kind, found[0]["ID"] if found else "", prefix)
 
     def remove(self, service, wait, timeout):
         """Remove the service. With `wait`, wait until its tasks are gone."""

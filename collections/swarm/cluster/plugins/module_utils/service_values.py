@@ -140,9 +140,11 @@ def same_mounts(found):
 
 def show_mounts(found):
     """Format mounts for the diff."""
-    return sorted(
-        f"{mount.get('Type', 'bind')} {mount.get('Source', '')}:{mount.get('Target')}" for mount in found or []
-    )
+    return sorted(f"{mount.get('Type', 'bind')} {_source_of(mount)}:{mount.get('Target')}" for mount in found or [])
+
+
+def _source_of(mount):
+    return "/".join(filter(None, (mount.get("Source"), read(mount, "VolumeOptions.Subpath"))))
 
 
 def octal(text):

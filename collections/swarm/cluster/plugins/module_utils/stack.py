@@ -24,15 +24,19 @@ from ansible_collections.swarm.cluster.plugins.module_utils.blobs import (
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
 from ansible_collections.swarm.cluster.plugins.module_utils.fields import defaults
-from ansible_collections.swarm.cluster.plugins.module_utils.info_module import labels_of
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services, force, service_plan
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import FIELDS
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import inherited_data, is_in_the_way
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import (
+    inherited_data,
+    is_in_the_way,
+    second_writer,
+)
 
 NAMESPACE = "com.docker.stack.namespace"
 IMAGE_LABEL = "com.docker.stack.image"
 KINDS = ("secret", "config")
+PAUSED = ("paused", "rollback_paused")
 
 
 def full_params(service, given, names):
@@ -54,11 +58,21 @@ def full_params(service, given, names):
         raise ClientError(f"service {service}: {error}") from None
 
 
+def password_warnings(name, current, wanted):
+    """Warn if a service's new spec names another backup password than its current one."""
+    old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, wanted))
+    warning = (
+        f"service {name} gets another backup password, which opens its existing backups only after "
+        f"`restic key add`. Keep the old password."
+    )
+    return [warning] if old and new and old != new else []
+
+
 class Stack(Declaration):
     """One stack on a manager."""
 
-    def __init__(self, module, client=None):
-        super().__init__(module, client)
+    def __init__(self, module):
+        super().__init__(module)
         self.versioned = module.params.get("versioned")
         self.name = module.params["name"]
         self.services = Services(self.client, self.check, self.params, self.warnings)
@@ -137,13 +151,10 @@ class Stack(Declaration):
         service = self.services.find(name)
         current = service["Spec"] if service else None
         change = service_plan(name, self.services.with_default_label(params, current), current, whole=True)
-        old, new = ((read(spec, "Labels") or {}).get(BACKUP_PASSWORD) for spec in (current, change.wanted))
-        if old and new and old != new:
-            self.warnings.append(
-                f"service {name} gets another backup password, which opens its existing backups only after "
-                f"`restic key add`. Keep the old password."
-            )
-        self._pin(name, change, current, params)
+        self.warnings += password_warnings(name, current, change.wanted)
+        platforms = read(params, "placement.platforms")
+        self.services.pin(change, current, params["image"], self.params["resolve_image"], platforms)
+        self.services.log_in(change)
         self._make_way(name, change.wanted, is_new=service is None)
         if service is None:
             self.note(f"created service {name}", {}, {f"service {name}": change.after})
@@ -153,9 +164,9 @@ class Stack(Declaration):
                 {f"service {name}": change.before},
                 {f"service {name}": change.after},
             )
-        elif action := self._repeat(service):
+        elif (state := read(service, "UpdateStatus.State")) in PAUSED:
             force(change)
-            self.note(f"{action} of service {name}", {f"service {name}": read(service, "UpdateStatus.State")}, {})
+            self.note(f"resumed the paused update of service {name}", {f"service {name}": state}, {})
         else:
             return
         self.changed_services.append(name)
@@ -167,23 +178,7 @@ class Stack(Declaration):
             if self.params["prune"] and is_in_the_way(orphan["Spec"], spec):
                 self._remove_service(orphan, wait=True)
             elif is_new and (source := inherited_data(orphan["Spec"], spec)):
-                self._second_writer(
-                    f"service {name} would write to {source} while {orphan['Spec']['Name']}, which is not in the "
-                    f"files, still does. If you renamed the service, deploy with prune, which ends the old one first."
-                )
-
-    def _second_writer(self, text):
-        self.warnings.append(text)
-
-    def _pin(self, name, change, current, params):
-        platforms = read(params, "placement.platforms")
-        self.services.pin(change, current, params["image"], self.params["resolve_image"], platforms)
-        self.services.log_in(change)
-
-    def _repeat(self, service):
-        """Return the action for a service that needs an update although its spec is right, or ""."""
-        paused = read(service, "UpdateStatus.State") in ("paused", "rollback_paused")
-        return "resumed the paused update" if paused else ""
+                self.warnings.append(second_writer(name, orphan["Spec"]["Name"], source))
 
     def _prune(self, desired, names):
         wanted = {f"{self.name}_{short}" for short in desired["services"]}

@@ -20,6 +20,7 @@ def _written(spec: Json) -> set[tuple[str, str]]:
         (mount["Source"], mount["Target"].rstrip("/"))
         for mount in read(spec, "TaskTemplate.ContainerSpec.Mounts") or []
         if mount.get("Source") and not mount.get("ReadOnly") and ".Service." not in mount["Source"]
+        if mount.get("Type") != "content"  # each task has its own copy
         if not f"{mount['Source']}/".startswith(_OF_THE_SYSTEM)
     }
 
@@ -44,3 +45,16 @@ def inherited_data(old: Json, new: Json) -> str:
     """A source that both specs write to at the same path, as one program under two names does; "" if there is none."""
     is_stopped = read(old, "Mode.Replicated.Replicas") == 0 or "ReplicatedJob" in (old.get("Mode") or {})
     return "" if is_stopped else min((source for source, _target in _written(old) & _written(new)), default="")
+
+
+def second_writer(new: str, old: str, source: str) -> str:
+    """The message about a new service with `inherited_data`."""
+    return (
+        f"service {new} would write to {source} while {old}, which is not in the files, still does. If you renamed "
+        f"the service, deploy with prune, which ends the old one first."
+    )
+
+
+def hands_over(before: Json, after: Json, taker: Json) -> bool:
+    """Whether a change of one service frees a port or a route that another one asks for."""
+    return any(claim[0] != "data" for claim in (_exclusive(before) - _exclusive(after)) & _exclusive(taker))

@@ -40,7 +40,7 @@ options:
     description:
       - What the files mean. With V(stack), they mean what they mean to C(docker stack deploy).
       - With V(compose), they mean what they mean to C(docker compose up), and the module does what C(swarm deploy)
-        does. It reads C(.env), builds images, carries local files as configs, and runs jobs before the services that
+        does. It reads C(.env), builds images, brings the project's files, and runs jobs before the services that
         need them. Changed secrets and configs always get a new name, and unused old ones are removed.
     type: str
     choices: [stack, compose]
@@ -120,6 +120,11 @@ options:
       - Build contexts on the host. For internal use only; the controller sets this option.
     type: dict
     version_added: 0.5.0
+  recall:
+    description:
+      - Only return the kinds of the deployed folders. For internal use only; the controller sets this option.
+    type: bool
+    version_added: 0.6.0
 seealso:
   - module: swarm.cluster.swarm_service
   - module: swarm.cluster.swarm_secret
@@ -193,6 +198,14 @@ kept_folders:
   version_added: 0.6.0
   sample:
     - {service: shop_db, folder: /data, volume: shop_db.1.data, new: true}
+folders:
+  description: The project's folders that became V(data) in a volume, or V(content) in an image.
+  type: list
+  elements: dict
+  returned: with O(mode=compose)
+  version_added: 0.6.0
+  sample:
+    - {path: ./data, kind: data, volume: shop.data}
 actions:
   description: One message for each change. In check mode, the changes that would be made.
   type: list
@@ -202,38 +215,12 @@ actions:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.client import CONNECTION_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import run_and_exit
 from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import REGISTRY_SPEC
 from ansible_collections.swarm.cluster.plugins.module_utils.service import RESOLVE
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import Stack
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_deployment import Deployment
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_images import BUILD_ENVIRONMENT
-
-BUILD_LINES = 30
-
-
-def deploy(module, deployment):
-    """Plan, ask the controller for the contexts of missing images, and apply."""
-    deployment.plan(externals_exist=not module.check_mode)
-    if module.check_mode:
-        return
-    contexts = module.params["contexts"] or {}
-    if any(digest not in contexts for digest in deployment.images.missing()):
-        module.exit_json(changed=False, missing_contexts=deployment.images.missing())
-
-    def build(digest, arguments):
-        command = [module.get_bin_path("docker", required=True), f"--host=unix://{module.params['socket']}", *arguments]
-        # The shell only connects the archive, which may be too large for memory, to standard input.
-        command = ["sh", "-c", 'exec "$@" < "$0" 2>&1', contexts[digest] or "/dev/null", *command]
-        code, output, _errors = module.run_command(
-            command, environ_update=BUILD_ENVIRONMENT, expand_user_and_vars=False
-        )
-        if code:
-            image = deployment.desired["builds"][digest]["tags"][0]
-            raise ClientError("\n".join([f"the build of {image} failed:", *output.splitlines()[-BUILD_LINES:]]))
-
-    deployment.apply(build)
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_project import ComposeProject, Recall
 
 
 def main():
@@ -247,6 +234,7 @@ def main():
             "profiles": {"type": "list", "elements": "str"},
             "env_files": {"type": "list", "elements": "path"},
             "contexts": {"type": "dict"},
+            "recall": {"type": "bool"},
             "file": {"type": "list", "elements": "path"},
             "definition": {"type": "dict"},
             "env": {"type": "dict"},
@@ -261,11 +249,13 @@ def main():
         required_if=[("state", "present", ("file", "definition"), True)],
         supports_check_mode=True,
     )
+    if module.params["recall"]:
+        run_and_exit(module, Recall(module), lambda: None)
     if module.params["state"] == "present" and module.params["desired"] is None:
         module.fail_json(msg="swarm_stack must run through its action plugin, which reads the file on the controller")
     if module.params["state"] == "present" and module.params["mode"] == "compose":
-        deployment = Deployment(module)
-        run_and_exit(module, deployment, lambda: deploy(module, deployment))
+        project = ComposeProject(module)
+        run_and_exit(module, project, project.present)
     stack = Stack(module)
     run_and_exit(module, stack, getattr(stack, module.params["state"]))
 

@@ -61,6 +61,31 @@ def _may_return(folder: str, rules: Sequence[Rule]) -> bool:
     return any(start.startswith(f"{folder}/") or f"{folder}/".startswith(start) for start in starts)
 
 
+def walk(folder: str, rules: Sequence[Rule], prefix: str = "") -> Iterator[str]:
+    """The files, links and folders that the rules leave, relative to the folder. Raises OSError."""
+    for entry in sorted(os.scandir(os.path.join(folder, prefix)), key=lambda entry: entry.name):
+        path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
+        excluded = is_excluded(path, rules) and path != ".dockerignore"
+        if not excluded and (is_folder or entry.is_symlink() or entry.is_file()):
+            yield path
+        if is_folder and (not excluded or _may_return(path, rules)):
+            yield from walk(folder, rules, f"{path}/")
+
+
+def digest_of(folder: str, paths: Sequence[str], more: bytes) -> str:
+    """Hash the names, modes and contents of these paths. Raises OSError."""
+    total = hashlib.sha256(more)
+    for path in paths:
+        full = os.path.join(folder, path)
+        mode = os.lstat(full).st_mode
+        content = os.readlink(full) if stat.S_ISLNK(mode) else ""
+        if stat.S_ISREG(mode):
+            with open(full, "rb") as file:
+                content = hashlib.file_digest(file, "sha256").hexdigest()
+        total.update(os.fsencode(f"\0{path}\0{mode}\0{content}"))
+    return total.hexdigest()
+
+
 @dataclass(frozen=True)
 class Context:
     """A folder, and the content of its Dockerfile, which the archive has as `dockerfile`. Methods raise OSError."""
@@ -73,40 +98,23 @@ class Context:
     @cached_property
     def paths(self) -> list[str]:
         """The files, links and folders to send, relative to the folder."""
-        return [path for path in self._walk("") if path != self.dockerfile]
-
-    def _walk(self, prefix: str) -> Iterator[str]:
-        for entry in sorted(os.scandir(os.path.join(self.folder, prefix)), key=lambda entry: entry.name):
-            path, is_folder = prefix + entry.name, entry.is_dir(follow_symlinks=False)
-            excluded = is_excluded(path, self.rules) and path != ".dockerignore"
-            if not excluded and (is_folder or entry.is_symlink() or entry.is_file()):
-                yield path
-            if is_folder and (not excluded or _may_return(path, self.rules)):
-                yield from self._walk(f"{path}/")
+        return [path for path in walk(self.folder, self.rules) if path != self.dockerfile]
 
     def digest(self) -> str:
-        """Hash everything that a build can see: names, modes and contents."""
-        total = hashlib.sha256(self.recipe)
-        for path in self.paths:
-            full = os.path.join(self.folder, path)
-            mode = os.lstat(full).st_mode
-            content = os.readlink(full) if stat.S_ISLNK(mode) else ""
-            if stat.S_ISREG(mode):
-                with open(full, "rb") as file:
-                    content = hashlib.file_digest(file, "sha256").hexdigest()
-            total.update(os.fsencode(f"\0{path}\0{mode}\0{content}"))
-        return total.hexdigest()
+        """Hash everything that a build can see."""
+        return digest_of(self.folder, self.paths, self.recipe)
 
     def pack(self, target: IO[bytes]) -> None:
         """Write the context as a compressed tar archive."""
         with tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as archive:
             for path in self.paths:
-                archive.add(os.path.join(self.folder, path), path, recursive=False, filter=_owned_by_root)
+                archive.add(os.path.join(self.folder, path), path, recursive=False, filter=owned_by_root)
             entry = tarfile.TarInfo(self.dockerfile)
             entry.size = len(self.recipe)
             archive.addfile(entry, io.BytesIO(self.recipe))
 
 
-def _owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+def owned_by_root(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    """The ids of the user's machine mean nothing in an image."""
     entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, "", ""
     return entry

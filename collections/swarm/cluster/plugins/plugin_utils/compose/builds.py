@@ -5,21 +5,26 @@
 
 from __future__ import annotations
 
+import contextlib
+import graphlib
 import hashlib
 import json
 import os
 import re
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_context import (
     OWN_DOCKERFILE,
     Context,
     rules_of,
 )
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.content import Content
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import with_context
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Project, with_context
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.shapes import is_url
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.variables import substitute
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.yaml_text import decode
 
 _OPTIONS = {"target": "--target", "network": "--network", "shm_size": "--shm-size"}
@@ -35,9 +40,10 @@ class Build:
 
     digest: str
     arguments: list[str]
-    context: Context | None
-    local: Node | None
-    environment: dict[str, str] = field(repr=False)
+    context: Context | Content | None
+    local: Node | None = field(default=None, compare=False)
+    environment: dict[str, str] = field(default_factory=dict, repr=False)
+    needs: tuple[str, ...] = ()  # the images that it starts from or copies from
 
 
 def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
@@ -60,7 +66,48 @@ def build_of(service: Node, objects: Objects, digests: dict[str, str]) -> Build:
             raise build.error(f".dockerignore has an invalid pattern: {error}") from None
         arguments += [f"--file={context.dockerfile}", "-"]
     digest = hashlib.sha256(json.dumps([content, arguments]).encode()).hexdigest()[:16]
-    return Build(digest, arguments, context, build["secrets"] or build["ssh"] or None, environment)
+    return Build(
+        digest, arguments, context, build["secrets"] or build["ssh"] or None, environment, _needs(context, arguments)
+    )
+
+
+def _needs(context: Context | None, arguments: list[str]) -> tuple[str, ...]:
+    text = context.recipe.decode("utf-8-sig", "replace") if context else ""
+    values = {name: value.strip("\"'") for name, value in reversed(re.findall(r"(?im)^\s*ARG\s+(\w+)=(\S*)", text))}
+    values.update(
+        it.removeprefix("--build-arg=").partition("=")[::2] for it in arguments if it.startswith("--build-arg=")
+    )
+    stages = re.findall(r"(?im)^\s*FROM\s.*\sAS\s+(\S+)", text)
+    names = [it.partition("=docker-image://")[2] for it in arguments if it.startswith("--build-context=")]
+    for word in re.findall(r"(?im)(?:^\s*FROM\s+(?:--\S+\s+)*|^[^#\n]*[-,=]from=)([^\s,]+)", text):
+        with contextlib.suppress(ValueError):  # the build reports it
+            names.append(substitute(word.strip("\"'"), values, lambda _name: None))
+    return tuple(image_name(name) for name in names if name and name not in stages)
+
+
+def with_bases(builds: dict[str, Build], services: Node) -> dict[str, Build]:
+    """Make the digest of each build follow those of its bases in the project. `builds` is by image name."""
+    bases = {name: [it for it in build.needs if builds.get(it, build) != build] for name, build in builds.items()}
+    try:
+        order = list(graphlib.TopologicalSorter(bases).static_order())
+    except graphlib.CycleError as error:
+        raise services.error(f"the images are built from each other: {' -> '.join(error.args[1])}") from None
+    found: dict[str, Build] = {}
+    for name in order:
+        digests = [builds[name].digest, *(found[base].digest for base in bases[name])]
+        digest = hashlib.sha256(json.dumps(digests).encode()).hexdigest()[:16] if bases[name] else digests[0]
+        found[name] = replace(builds[name], digest=digest, needs=tuple(bases[name]))
+    return found
+
+
+def image_of(name: str, service: Node, project: Project) -> str:
+    """The name of a service's image. Raises ComposeError."""
+    if service["image"]:
+        return str(service.get("image"))
+    if service["build"].value is not None:
+        return f"{project.name}-{name}".lower()
+    hint = "; a stack file builds no images, but mode: compose does" if project.request.stack_file else " or a build"
+    raise service.error(f"the service needs an image{hint}")
 
 
 def _context(build: Node) -> Context:
@@ -96,9 +143,12 @@ def _arguments(build: Node, objects: Objects) -> list[str]:
         path = os.path.join(objects.project.request.folder, os.path.expanduser(node.value or ""))
         found.append(f"--ssh={name}={path}" if node else f"--ssh={name}")
     for name, node in build["additional_contexts"].items():
-        if not is_url(node.value or ""):
-            raise node.error("only images and URLs can be further contexts; move the files into the build's context")
-        found.append(f"--build-context={name}={node.value}")
+        source, services = node.value or "", objects.project.document["services"]
+        if source.startswith("service:") and services.has(other := source.removeprefix("service:")):
+            source = f"docker-image://{image_of(other, services[other], objects.project)}"
+        if not is_url(source):
+            raise node.error("a further context is an image, a URL or an active service; move files into the context")
+        found.append(f"--build-context={name}={source}")
     return found
 
 

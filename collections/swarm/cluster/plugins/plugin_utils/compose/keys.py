@@ -129,7 +129,7 @@ _BUILD = _fields(
     pull=Key(FLAG, "applies when the image is built"),
     secrets=Key(_references("/"), "only with `swarm deploy`"),
     ssh=Key(Names(TEXT, short.pairs), "only with `swarm deploy`"),
-    additional_contexts=Key(PAIRS, "images and URLs; folders and `service:` are refused"),
+    additional_contexts=Key(PAIRS, "images, URLs and `service:`; folders are refused"),
     platforms=_ignored(TEXTS, "the image is built for the manager's platform, or for the service's `platform`"),
     cache_to=_ignored(TEXTS, "the build cache stays on the manager"),
     provenance=_ignored(TEXT, _NO_REGISTRY),
@@ -162,8 +162,8 @@ _DEPLOY = _fields(
 )
 _PORT = _group(
     target=COUNT,
-    published=Key(Scalar(short.published), "of a range for one target, the first port is used"),
-    host_ip=Key(Scalar(short.address), "becomes the label `swarm.publish.addresses`; one for all ports of a service"),
+    published=Key(Scalar(short.published), "each port of a range leads to the target"),
+    host_ip=Key(Scalar(short.address), "becomes the label `swarm.publish.addresses` or `swarm.publish.ports`"),
     protocol=_choice("tcp", "udp", "sctp"),
     mode=_choice("ingress", "host"),
     name=TEXT,
@@ -251,7 +251,7 @@ SERVICE = Fields(
         entrypoint=COMMAND,
         env_file=Items(_ENV_FILE, identity=lambda item: item.get("path"), short=short.single),
         environment=Key(PAIRS, "Swarm's templates, such as `{{.Task.Slot}}`, are expanded; other braces stay"),
-        expose=_needless(TEXTS, "services on one network reach all of each other's ports"),
+        expose=Key(TEXTS, "gives a route its port; services on one network reach all of each other's ports"),
         extends=Fields(_fields(service=TEXT, file=PATH), short.under("service")),
         external_links=_ignored(TEXTS, "put both services on one external network, and use `aliases`"),
         extra_hosts=HOSTS,
@@ -265,7 +265,7 @@ SERVICE = Fields(
         isolation=TEXT,
         label_file=PATHS,
         labels=Key(PAIRS, "labels of the containers"),
-        links=_compose(TEXTS, "becomes a dependency and an alias"),
+        links=_compose(TEXTS, "becomes a dependency, and an alias that only this service sees"),
         logging=Fields(_fields(driver=TEXT, options=PAIRS), replaced=_other_driver),
         mac_address=_ignored(TEXT, _NO_FIXED_ADDRESS),
         mem_limit=Key(SIZE, "becomes the memory limit"),
@@ -341,7 +341,11 @@ _NETWORK = _group(
     ),
 )
 _VOLUME = _group(
-    name=TEXT, external=Key(_EXTERNAL.shape, "keeps its name"), driver=TEXT, driver_opts=PAIRS, labels=PAIRS
+    name=TEXT,
+    external=Key(_EXTERNAL.shape, "must exist on a host, and is used there"),
+    driver=TEXT,
+    driver_opts=PAIRS,
+    labels=PAIRS,
 )
 _BLOB = _fields(name=TEXT, external=_EXTERNAL, file=PATH, environment=TEXT, labels=PAIRS, template_driver=TEXT)
 _NO_DRIVER = "the cluster stores secrets itself; set `file` or `environment`"

@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import SECRET_LABELS
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import SCRATCH
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings, Node
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.kept_folders import SCRATCH
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import KIND_LABELS
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings, Node, suggestion
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
 
-_OF_THE_SERVICE = ("swarm.http.", "swarm.backup.", "swarm.volumes.")
+_OF_THE_SERVICE = ("swarm.http.", "swarm.backup.", "swarm.volumes.", "swarm.task.start_within.", "swarm.task.compose.")
 
 
 def _is_for_the_service(name: str) -> bool:
@@ -29,8 +30,8 @@ def _check_volume_labels(labels: dict[str, Node], findings: Findings) -> None:
         words = [word.strip() for word in (node.value or "").split(",")]
         if name == SCRATCH and not all(word == "all" or word.startswith("/") for word in words):
             findings.refuse(node, "write all, or absolute paths in the container with commas between them")
-        elif name != SCRATCH and name.startswith(("swarm.volumes.", "swarm.volume.")):
-            findings.warn(node, f"the label has no effect; did you mean {SCRATCH}?")
+        elif name not in (SCRATCH, *KIND_LABELS) and name.startswith(("swarm.volumes.", "swarm.volume.")):
+            findings.warn(node, f"the label has no effect{suggestion(name, (SCRATCH, *KIND_LABELS))}")
 
 
 def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str, str]]:

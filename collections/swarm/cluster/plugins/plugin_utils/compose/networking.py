@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.short_syntax import port_range
 
-ADDRESSES = "swarm.publish.addresses"
+ADDRESSES, BOUND_PORTS, ROUTED_PORT = "swarm.publish.addresses", "swarm.publish.ports", "swarm.http.port"
 _EVERYWHERE = (None, "0.0.0.0", "::")
 Entry = dict[str, Any]
 
@@ -27,7 +29,7 @@ def networks_of(name: str, service: Node, objects: Objects) -> list[Entry]:
         if service["networks"]:
             raise mode.error("a service cannot have both network_mode and networks; remove one")
         return [] if mode.value == "bridge" else [{"name": mode.value, "aliases": [], "driver_opts": None}]
-    others = [] if objects.stack_file else _other_names(name, service, objects)
+    others = [] if objects.stack_file else _other_names(service)
     found = []
     for key, entry in service["networks"].items() or [("default", service["networks"])]:
         aliases = [*entry.get("aliases", []), name]
@@ -36,15 +38,22 @@ def networks_of(name: str, service: Node, objects: Objects) -> list[Entry]:
     return sorted(found, key=lambda entry: entry["name"])
 
 
-def _other_names(name: str, service: Node, objects: Objects) -> list[str]:
+def _other_names(service: Node) -> list[str]:
     """Return the further names under which Compose's containers find this one."""
-    links = [
-        link.value.split(":")
-        for _name, other in objects.project.document["services"].items()
-        for link in other["links"]
-    ]
-    names = [service.get("container_name"), service.get("hostname"), *(link[-1] for link in links if link[0] == name)]
-    return [name for name in names if name and "{{" not in name]
+    return [name for name in (service.get("container_name"), service.get("hostname")) if name and "{{" not in name]
+
+
+def routed_port(service: Node, labels: dict[str, str], objects: Objects) -> dict[str, str]:
+    """Return the label that sends a route's requests to the port under `expose`."""
+    if HOST_LABEL not in labels or ROUTED_PORT in labels:
+        return {}
+    ports = {it.removesuffix("/tcp") for it in service.get("expose", []) if not it.endswith(("/udp", "/sctp"))}
+    ports = {"80"} & ports or ports
+    if len(ports) == 1 and min(ports).isdecimal() and not objects.stack_file:
+        return {ROUTED_PORT: min(ports)}
+    if ports:
+        objects.findings.warn(service["expose"], f"the routers choose the port by the image; set {ROUTED_PORT}")
+    return {}
 
 
 def ports_of(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, str]]:
@@ -55,27 +64,22 @@ def ports_of(service: Node, objects: Objects) -> tuple[list[Entry], dict[str, st
     ports: dict[tuple[Any, ...], Entry] = {}
     addresses: dict[tuple[Any, ...], set[str]] = {}
     for item in service["ports"]:
-        port = _port(item, objects)
-        key = port["published_port"], port["target_port"], port["protocol"], port["mode"]
-        ports[key] = port
-        addresses.setdefault(key, set()).add(_address(item, objects))
-    label = _addresses_label(service, list(addresses.values()), objects)
+        address = _address(item, objects)
+        for port in _ports(item):
+            key = port["published_port"], port["target_port"], port["protocol"], port["mode"]
+            ports[key] = port
+            addresses.setdefault(key, set()).add(address)
+    label = _addresses_label(service, addresses, objects)
     return sorted(ports.values(), key=lambda port: (port["published_port"] or 0, port["target_port"])), label
 
 
-def _port(item: Node, objects: Objects) -> Entry:
+def _ports(item: Node) -> list[Entry]:
+    """As with the docker CLI, each port of a published range leads to the target."""
     if not 0 < item.get("target", 0) <= 65535:
         raise item.error("the entry needs a target port from 1 to 65535")
-    first, dash, _last = item.get("published", "0").partition("-")
-    if dash:
-        objects.findings.warn(item, f"all tasks share one published port, so the range becomes {first}")
-    return {
-        "target_port": item.get("target"),
-        "published_port": int(first) or None,
-        "protocol": item.get("protocol", "tcp"),
-        "mode": item.get("mode", "ingress"),
-        "name": item.get("name"),
-    }
+    common = {"protocol": item.get("protocol", "tcp"), "mode": item.get("mode", "ingress"), "name": item.get("name")}
+    numbers = port_range(item.get("published", "0"))
+    return [{"target_port": item.get("target"), "published_port": number or None, **common} for number in numbers]
 
 
 def _address(item: Node, objects: Objects) -> str:
@@ -89,22 +93,28 @@ def _address(item: Node, objects: Objects) -> str:
     return str(address)
 
 
-def _addresses_label(service: Node, addresses: list[set[str]], objects: Objects) -> dict[str, str]:
+def _addresses_label(service: Node, by_port: dict[tuple[Any, ...], set[str]], objects: Objects) -> dict[str, str]:
+    addresses = list(by_port.values())
     limited = [item for item in service["ports"] if item.get("host_ip") not in _EVERYWHERE]
     if not limited or all("" in one for one in addresses):
         return {}
+    is_lenient = objects.stack_file and not any(item.text for item in limited)  # as docker stack deploy accepts it
     if any(item.get("mode") == "host" for item in limited):
         problem = "a port with mode: host is open on all addresses; remove the mode or the address"
     elif any(":" in address for one in addresses for address in one):
         problem = "a port can be limited only to IPv4 addresses; write one, or remove the address"
-    elif any(one != addresses[0] for one in addresses):
-        problem = (
-            "all ports of a service are open on the same addresses; give them all this address, or remove this port, "
-            "which other services reach without it"
-        )
-    else:
+    elif all(one == addresses[0] for one in addresses):
         return {ADDRESSES: ",".join(sorted(addresses[0]))}
-    if objects.stack_file and not any(item.text for item in limited):  # as docker stack deploy accepts it
+    elif is_lenient:
+        problem = "for ports with different addresses, write ADDRESS:PUBLISHED:TARGET"
+    else:
+        entries = [
+            f"{address}:{published or ''}:{target}/{protocol}"
+            for (published, target, protocol, _mode), own in by_port.items()
+            for address in (own if "" not in own else ())
+        ]
+        return {BOUND_PORTS: ",".join(sorted(entries))}
+    if is_lenient:
         objects.findings.warn(limited[0], f"host_ip has no effect, and the port is open on ALL addresses: {problem}")
         return {}
     raise limited[0].error(problem)

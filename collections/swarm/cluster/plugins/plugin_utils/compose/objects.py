@@ -29,6 +29,7 @@ class Objects:
         self.networks: dict[str, dict[str, Any]] = {}
         self.blobs: dict[str, dict[str, dict[str, Any]]] = {"secrets": {}, "configs": {}}
         self.contents: dict[str, str] = {}
+        self.places: dict[str, str] = {}
 
     def labels(self, given: Node | None = None) -> dict[str, str]:
         """Return the given labels plus the stack's label."""
@@ -41,6 +42,7 @@ class Objects:
         if not entries.has(key) and (kind, key) != ("networks", "default"):
             near = suggestion(key, dict(entries.items()))
             raise user.error(f"{kind[:-1]} {key} is used, but not declared under the top-level key {kind}{near}")
+        self.places[f"{kind}/{key}"] = entries[key].says("")
         return entries[key]
 
     def name(self, key: str, entry: Node) -> str:
@@ -107,6 +109,7 @@ class Objects:
         if key in self.blobs[kind]:
             return
         if entry["external"]:
+            self.places[f"{kind}/{key}"] = entry.says("")
             self.blobs[kind][key] = {"name": self.name(key, entry), "external": True}
             return
         template = entry.get("template_driver") == "golang"
@@ -130,6 +133,7 @@ class Objects:
         labels = self.labels(entry["labels"])
         self.blobs[kind][key] = {"name": name, "external": False, "labels": labels, "template": template}
         self.contents[f"{kind}/{key}"] = base64.b64encode(data).decode()
+        self.places[f"{kind}/{key}"] = entry.says("")
 
     def _content(self, kind: str, entry: Node) -> bytes:
         if entry["file"]:

@@ -62,8 +62,18 @@ def jobs_in(needs: Needs) -> set[str]:
     return {name for awaited in needs.values() for name, condition in awaited.items() if condition == "completed"}
 
 
-def label_of(awaited: dict[str, str], jobs: set[str]) -> dict[str, str]:
-    """Return the label that makes the cluster enforce one service's dependencies. A job does not stay running, so a
-    service always waits for it to complete."""
-    text = ",".join(f"{in_cluster(name)}:{'completed' if name in jobs else state}" for name, state in awaited.items())
+def conditions_of(awaited: dict[str, str], jobs: set[str]) -> dict[str, str]:
+    """Return one service's dependencies. A job does not stay running, so a service always waits for it to complete."""
+    return {in_cluster(name): "completed" if name in jobs else state for name, state in awaited.items()}
+
+
+def links_of(service: Node) -> dict[str, str]:
+    """Return the service that each alias under `links` stands for."""
+    pairs = (link.value.partition(":") for link in service["links"])
+    return {alias: in_cluster(name) for name, _colon, alias in pairs if alias not in ("", name)}
+
+
+def label_of(conditions: dict[str, str]) -> dict[str, str]:
+    """Return the label that makes the cluster enforce one service's dependencies."""
+    text = ",".join(f"{name}:{state}" for name, state in conditions.items())
     return {DEPENDS_ON: text} if text else {}

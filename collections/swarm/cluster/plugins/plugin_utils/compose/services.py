@@ -11,8 +11,9 @@ from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import IMAGE_LABEL
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.labels import labels_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.local_paths import LocalPaths
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.mounts import mounts_of
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.networking import networks_of, ports_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.networking import networks_of, ports_of, routed_port
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.resources import either, resources_of
@@ -28,10 +29,10 @@ _CONDITIONS = {"no": "none", "none": "none", "always": "any", "unless-stopped": 
 Entry = dict[str, Any]
 
 
-def service_of(name: str, service: Node, image: str, is_job: bool, objects: Objects) -> Entry:
+def service_of(name: str, service: Node, image: str, is_job: bool, objects: Objects, local: LocalPaths) -> Entry:
     """Return the options for a service. Raises ComposeError, and adds further errors to the findings."""
     deploy = service["deploy"]
-    mounts, files = mounts_of(service, objects)
+    mounts, files = mounts_of(service, objects, local)
     ports, port_labels = ports_of(service, objects)
     labels, container_labels = labels_of(service, objects)
     params = {
@@ -42,7 +43,7 @@ def service_of(name: str, service: Node, image: str, is_job: bool, objects: Obje
         "env": _environment(service["environment"], objects),
         "sysctls": service.get("sysctls") or None,
         "container_labels": container_labels,
-        "labels": {**labels, **port_labels, IMAGE_LABEL: image},
+        "labels": {**routed_port(service, labels, objects), **labels, **port_labels, IMAGE_LABEL: image},
         "hosts": _hosts(service["extra_hosts"], objects),
         "networks": networks_of(name, service, objects),
         "publish": ports,
@@ -68,7 +69,8 @@ def _safe_rollout(key: str, params: Entry) -> Entry:
     """Start the new task first, unless two tasks must not run side by side. Roll a failed update back."""
     exclusive = (
         any(
-            mount["type"] != "tmpfs" and mount.get("source") and not mount.get("readonly") for mount in params["mounts"]
+            mount["type"] not in ("tmpfs", "content") and mount.get("source") and not mount.get("readonly")
+            for mount in params["mounts"]
         )
         or any(port["mode"] == "host" for port in params["publish"])
         or any(network["name"] == "host" for network in params["networks"])

@@ -1,7 +1,7 @@
 # Copyright: swarm.cluster contributors
 # GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
 # SPDX-License-Identifier: GPL-3.0-or-later
-"""Translates a loaded project into the objects of a stack: the input of module_utils/stack.py."""
+"""Translates a loaded project into the objects of a stack: the input of module_utils/stack.py and deployment/."""
 
 from __future__ import annotations
 
@@ -9,17 +9,32 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Recipe, Step
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import Build, build_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import Build, build_of, image_of, with_bases
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.folder_kinds import Recall
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.keys import FILE
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.mounts import is_plain_volume, ties_to_a_host
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.local_paths import LocalPaths
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.networking import check_published_once
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Node
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.objects import Objects
-from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.order import in_cluster, jobs_in, label_of, needs_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.one_machine import (
+    local_things,
+    warn_about_sockets,
+    without_loners,
+)
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.order import (
+    Needs,
+    conditions_of,
+    in_cluster,
+    jobs_in,
+    label_of,
+    needs_of,
+)
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Project
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.services import service_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.shapes import Fate, keys_in
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.steps import step_of
 
 _SERVICE_NAME = re.compile(r"[a-zA-Z0-9]([-_]*[a-zA-Z0-9])*")
 _LONGEST_NAME = 63
@@ -34,7 +49,7 @@ class Translation:
     builds: dict[str, Build]
 
 
-def translate(project: Project) -> Translation:
+def translate(project: Project, recall: Recall = dict) -> Translation:
     """Translate a project. Raises ComposeError with all errors that it found."""
     objects, findings, services = Objects(project), project.findings, project.document["services"]
     if not services:
@@ -46,15 +61,14 @@ def translate(project: Project) -> Translation:
     check_published_once(services, objects)
     needs = needs_of(project)
     jobs = jobs_in(needs) | {name for name, node in services.items() if node["deploy"].get("mode", "").endswith("-job")}
-    builds, built = _builds(services, objects)
-    found, steps = {}, {}
+    after = {name: conditions_of(awaited, jobs) for name, awaited in needs.items()}
+    built, local, found = _builds(services, objects), LocalPaths(objects, recall), {}
     for name, service in services.items():
         with findings.collecting():
             _check_name(name, service, project)
-            params = service_of(name, service, _image(name, service, project), name in jobs, objects)
-            params["labels"].update(label_of(needs[name], jobs))
-            after, build = list(map(in_cluster, needs[name])), built.get(image_name(params["image"]))
-            found[in_cluster(name)], steps[in_cluster(name)] = params, _step(service, params, after, build)
+            params = service_of(name, service, image_of(name, service, project), name in jobs, objects, local)
+            params["labels"].update(label_of(after[name]))
+            found[in_cluster(name)] = params
     for kind in objects.blobs if objects.stack_file else ():  # a stack also has those that no service uses
         for key, entry in project.document[kind].items():
             with findings.collecting():
@@ -62,8 +76,16 @@ def translate(project: Project) -> Translation:
     findings.stop_if_refused()
     desired: dict[str, Any] = {"services": found, "networks": dict(sorted(objects.networks.items())), **objects.blobs}
     if not objects.stack_file:
-        inactive = list(map(in_cluster, project.inactive))
-        desired.update(steps=steps, inactive=inactive, builds=_described(builds, built, services, project))
+        warn_about_sockets(services, findings)
+        desired.update(
+            steps=_steps(services, found, after, built),
+            inactive=list(map(in_cluster, project.inactive)),
+            builds=_recipes(built, local, project),
+            folders=local.folders.described(set(local.images)),
+            places=objects.places,
+        )
+    builds = {build.digest: build for build in built.values()}
+    builds.update({digest: Build(digest, [], content) for digest, content in local.images.values()})
     return Translation(desired, objects.contents, builds)
 
 
@@ -91,55 +113,49 @@ def _check_name(name: str, service: Node, project: Project) -> None:
         )
 
 
-def _image(name: str, service: Node, project: Project) -> str:
-    if service["image"]:
-        return str(service.get("image"))
-    if service["build"].value is not None:
-        return f"{project.name}-{name}".lower()
-    hint = "; a stack file builds no images, but mode: compose does" if project.request.stack_file else " or a build"
-    raise service.error(f"the service needs an image{hint}")
+def _names(name: str, service: Node, project: Project) -> list[str]:
+    """The names that a service's build gets."""
+    return [image_name(image_of(name, service, project)), *service["build"].get("tags", [])]
 
 
-def _builds(services: Node, objects: Objects) -> tuple[dict[str, Build], dict[str, str]]:
-    """Return the builds by digest, and the digest for each image name. Services with the same build share it."""
+def _builds(services: Node, objects: Objects) -> dict[str, Build]:
+    """Return the build for each image name. Services with the same build share it."""
     builds: dict[str, Build] = {}
-    built: dict[str, str] = {}
+    further: dict[str, Build] = {}
     hashed: dict[str, str] = {}
     for name, service in services.items():
         if service["build"].value is None:
             continue
         with objects.findings.collecting():
-            build, image = build_of(service, objects, hashed), image_name(_image(name, service, objects.project))
-            if built.setdefault(image, build.digest) != build.digest:
+            build, (image, *tags) = build_of(service, objects, hashed), _names(name, service, objects.project)
+            if builds.setdefault(image, build).digest != build.digest:
                 raise service["image"].error(f"another service builds {image} differently; give them different names")
-            builds[build.digest] = build
-    return builds, built
+            further.update(dict.fromkeys(map(image_name, tags), build))
+    return with_bases(further | builds, services)
 
 
-def _described(builds: dict[str, Build], built: dict[str, str], services: Node, project: Project) -> dict[str, Any]:
-    found: dict[str, Any] = {
-        digest: {"arguments": build.arguments, "tags": [], "always": False} for digest, build in builds.items()
-    }
-    for name, service in services.items():
+def _recipes(built: dict[str, Build], local: LocalPaths, project: Project) -> dict[str, Recipe]:
+    found: dict[str, Recipe] = {}
+    for name, service in project.document["services"].items():
         if service["build"].value is not None:
-            image = image_name(_image(name, service, project))
-            entry = found[built[image]]
-            entry["tags"] = list(dict.fromkeys([*entry["tags"], image, *service["build"].get("tags", [])]))
+            names = _names(name, service, project)
+            build = built[names[0]]
+            bases = [built[base].digest for base in build.needs]
+            entry = found.setdefault(
+                build.digest, Recipe(arguments=build.arguments, tags=[], always=False, bases=bases, folder="")
+            )
+            entry["tags"] = list(dict.fromkeys([*entry["tags"], *names]))
             entry["always"] = entry["always"] or service.get("pull_policy") == "build"
+    for path, (digest, _content) in local.images.items():
+        found[digest] = Recipe(arguments=[], tags=[], always=False, bases=[], folder=path)
     return found
 
 
-def _step(service: Node, params: dict[str, Any], after: list[str], build: str | None) -> dict[str, Any]:
-    """Return what a deployment needs to know about a service, beyond its spec."""
-    is_placed = params["placement"]["constraints"] or params.get("mode", "").startswith("global")
-    plain = [mount for mount in params["mounts"] if is_plain_volume(mount)]
-    tied = bool(params.get("devices")) or any(ties_to_a_host(it) for it in params["mounts"] if it not in plain)
-    return {
-        "after": after,
-        "build": build,
-        "pull": service.get("pull_policy", "").startswith(("always", "daily", "weekly", "every_", "refresh")),
-        "stays": not is_placed and (tied or bool(plain)),
-        "tied": tied and not is_placed,
-        "volumes": [mount["source"] for mount in plain],
-        "external": any("labels" not in mount for mount in plain),  # the project's own have the stack's label
-    }
+def _steps(services: Node, found: dict[str, Any], after: Needs, built: dict[str, Build]) -> dict[str, Step]:
+    local = without_loners({short: local_things(params) for short, params in found.items()}, found)
+    steps = {}
+    for name, service in services.items():
+        short = in_cluster(name)
+        build = built.get(image_name(found[short]["image"]))
+        steps[short] = step_of(service, found[short], after[name], build.digest if build else None, local[short])
+    return steps

@@ -14,16 +14,16 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import NAMESPACE
 from ansible_collections.swarm.cluster.plugins.module_utils.volumes import LABEL, MANAGED
 
-Json = dict[str, Any]
+from .desired import Json
+from .state import LEVEL
+
 FOLDER = "swarm.volumes.folder"
 SCRATCH = "swarm.volumes.scratch"
-LEVEL = 4
 _SLOT = "{{.Task.Slot}}"
 _PLAIN_PATH = re.compile(r"(/[a-zA-Z0-9_-]+)+")
 _LONGEST_PATH = 120

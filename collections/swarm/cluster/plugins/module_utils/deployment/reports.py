@@ -5,14 +5,15 @@
 
 from __future__ import annotations
 
+import shlex
 import struct
-from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+
+from .desired import Json
 
 LOG_LINES = 20
-Json = dict[str, Any]
 
 
 def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> list[Json]:
@@ -20,9 +21,13 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
     up = {node["ID"]: read(node, "Status.Addr") for node in nodes if read(node, "Status.State") == "ready"}
     found = []
     for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
-        limited = (service["Spec"].get("Labels") or {}).get("swarm.publish.addresses")
-        hosts = limited.split(",") if limited else sorted(up.values())
-        ports = [(port, hosts) for port in read(service, "Endpoint.Ports") or [] if port.get("PublishMode") != "host"]
+        # The cluster keeps the order of the ports when it fills in their numbers.
+        pairs = zip(read(service, "Spec.EndpointSpec.Ports") or [], read(service, "Endpoint.Ports") or [], strict=False)
+        ports = [
+            (port, _limited_to(service, declared) or sorted(up.values()))
+            for declared, port in pairs
+            if port.get("PublishMode") != "host"
+        ]
         for task in tasks:
             if task["ServiceID"] == service["ID"] and task["Status"]["State"] == "running" and task["NodeID"] in up:
                 ports += [(port, [up[task["NodeID"]]]) for port in read(task, "Status.PortStatus.Ports") or []]
@@ -36,6 +41,27 @@ def addresses_of(services: list[Json], tasks: list[Json], nodes: list[Json]) -> 
             }
             for port, answering in ports
         ]
+    return found
+
+
+def _limited_to(service: Json, port: Json) -> list[str]:
+    labels, ending = labels_of(service), f":{port.get('PublishedPort') or ''}:{port['TargetPort']}/{port['Protocol']}"
+    own = [it.removesuffix(ending) for it in labels.get("swarm.publish.ports", "").split(",") if it.endswith(ending)]
+    return own or list(filter(None, labels.get("swarm.publish.addresses", "").split(",")))
+
+
+def lost_writes(services: list[Json], tasks: list[Json]) -> list[str]:
+    """Warn about each service with an ended task that wrote to its copy of a project's folder."""
+    found = []
+    for service in services:
+        own = [task for task in tasks if task["ServiceID"] == service["ID"] and task["Status"].get("Written")]
+        if last := max(own, key=lambda task: task["Version"]["Index"], default=None):
+            files = last["Status"]["Written"]
+            found.append(
+                f"an ended task of service {service['Spec']['Name']} wrote files that no other task has, such as "
+                f"{', '.join(files)}. Mount a volume there if they must last. While the task is in the service's "
+                f"history, `docker cp {shlex.quote(last['ID'] + ':' + files[0])} .` saves one."
+            )
     return found
 
 
@@ -65,8 +91,28 @@ def failure_of(client: Client, service: Json, earlier: frozenset[str]) -> list[s
     hosts = {node["ID"]: read(node, "Description.Hostname") for node in client.get("/nodes")}
     where = f" on {hosts[task['NodeID']]}" if task.get("NodeID") in hosts else ""
     lines = [f"task {task['ID'][:12]}{where}: {status['State']}: {status.get('Err') or status.get('Message')}"]
-    log = _log(client, task) if read(status, "ContainerStatus.ContainerID") else []
+    if not (container := read(status, "ContainerStatus.ContainerID")):
+        return lines
+    lines += _probe(client, container)
+    log = _log(client, task)
     return [*lines, *(["its last log lines:"] if log else []), *(f"  {line}" for line in log)]
+
+
+def _probe(client: Client, container: str) -> list[str]:
+    try:
+        probes = read(client.get(f"/containers/{container}/json"), "State.Health.Log") or []
+    except ClientError:  # the log's error says why
+        return []
+    if not probes or not probes[-1]["ExitCode"]:
+        return []
+    last = next(
+        (it for it in reversed(probes) if it["ExitCode"] > 0 and it["Output"]), probes[-1]
+    )  # a stop ends one too
+    return [
+        f"its health check failed with exit code {last['ExitCode']}{':' if last['Output'] else ''}",
+        *(f"  {line}" for line in last["Output"].splitlines()[-LOG_LINES:]),
+        "if it only needs more time to start, raise healthcheck.start_period and the deployment's timeout",
+    ]
 
 
 def _log(client: Client, task: Json) -> list[str]:

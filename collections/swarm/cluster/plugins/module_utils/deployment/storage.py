@@ -11,13 +11,14 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.stack_folders import Folders
 from ansible_collections.swarm.cluster.plugins.module_utils.volumes import LABEL, LOCAL, MANAGED, SHARED
 
-Json = dict[str, Any]
+from .desired import Json, Step
+from .kept_folders import Folders
+from .project_folders import is_data
+
 ON_HOST = "node.hostname=="
 _SLOT = re.compile(r"\{\{\s*\.Task\.Slot\s*\}\}")
 _SERVICE = re.compile(r"\{\{\s*\.Service\.Name\s*\}\}")
@@ -36,9 +37,10 @@ class User:
     stays: bool  # it needs a fixed host unless its volumes are managed
     tied: bool  # it has local data or devices that the cluster cannot move
     external: bool  # it mounts a volume that the project does not define
+    has_data_folder: bool
 
     @classmethod
-    def of(cls, name: str, full_name: str, params: Json, step: Json) -> User:
+    def of(cls, name: str, full_name: str, params: Json, step: Step) -> User:
         """Read a translated service."""
         return cls(
             name=name,
@@ -49,7 +51,8 @@ class User:
             constraints=frozenset(text.replace(" ", "") for text in params["placement"]["constraints"] or ()),
             stays=step["stays"],
             tied=step["tied"],
-            external=step["external"],
+            external=bool(step["external"]),
+            has_data_folder=any(map(is_data, params["mounts"])),
         )
 
     @property
@@ -73,7 +76,7 @@ class User:
     @property
     def suits_default(self) -> bool:
         """Whether it is a reason to manage its group's volumes."""
-        return self.may_be_managed and self.mode == "replicated" and self.is_only_writer
+        return self.may_be_managed and (self.has_data_folder or (self.mode == "replicated" and self.is_only_writer))
 
 
 @dataclass
@@ -128,7 +131,12 @@ def with_folders(
 
 def former_host(spec: Json) -> str:
     """The fixed host in a service's spec; "" if it has none."""
-    for constraint in read(spec, "TaskTemplate.Placement.Constraints") or []:
+    return named_host(read(spec, "TaskTemplate.Placement.Constraints"))
+
+
+def named_host(constraints: list[str] | None) -> str:
+    """The host that constraints ask for by its name; "" if they do not."""
+    for constraint in constraints or []:
         if constraint.replace(" ", "").startswith(ON_HOST):
             return str(constraint.partition("==")[2].strip())
     return ""

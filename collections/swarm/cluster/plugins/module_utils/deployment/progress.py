@@ -10,8 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils import rollout
-from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of
+
+from .desired import Json
 
 WAITING, WORKING, UP, READY, FAILED = "waiting", "working", "up", "ready", "failed"
 """A service that is UP has all its tasks. It is READY when they have lasted."""
@@ -20,17 +23,18 @@ HOLD = 2.0
 GIVEN_UP = 1.0  # seconds without a replacement after which a failed task counts as final
 ATTEMPTS = 3  # ended tasks in one slot that fail the deployment
 _ENDED = ("complete", "failed", "rejected", "shutdown", "orphaned", "remove")
-Json = dict[str, Any]
+CRON_LABEL = "swarm.job.cron"
 
 
 @dataclass(frozen=True)
 class Status:
-    """A service's state, a line that describes it, and its task counts."""
+    """A service's state, a line that describes it, and its task counts. `started`: others can reach its new version."""
 
     state: str
     text: str
     running: int = 0
     desired: int = 0
+    started: bool = False
 
 
 def current_run(service: Json, tasks: list[Json]) -> list[Json]:
@@ -46,15 +50,56 @@ def is_finite(service: Json) -> bool:
     return bool(mode_of(service["Spec"]).endswith("-job") or condition != "any" or attempts)
 
 
+def serves(service: Json) -> bool:
+    """Whether clients expect the service to answer."""
+    is_public = read(service, "Spec.EndpointSpec.Ports") or HOST_LABEL in labels_of(service)
+    return bool(is_public) and not mode_of(service["Spec"]).endswith("-job")
+
+
+def _has_health_check(service: Json) -> bool:
+    return bool((read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"])[0] != "NONE")
+
+
+def runs_once(service: Json) -> bool:
+    """Whether exit code 0 means that its work is done, and not that a server has stopped."""
+    is_final = read(service, "Spec.TaskTemplate.RestartPolicy.Condition") == "none"
+    return mode_of(service["Spec"]).endswith("-job") or (
+        is_final and not serves(service) and not _has_health_check(service)
+    )
+
+
+def is_early(task: Json) -> bool:
+    """Whether a task's container runs and waits for its health check."""
+    is_starting = (task["Status"]["State"], task["DesiredState"]) == ("starting", "running")
+    return is_starting and bool(read(task, "Status.ContainerStatus.PID"))
+
+
+def is_rolled_back(service: Json) -> bool:
+    """Whether the service has its previous spec again."""
+    return str(read(service, "UpdateStatus.State")).startswith("rollback")
+
+
+def ended_slots(service: Json, tasks: list[Json]) -> list[str]:
+    """For a finite service, the last state in each slot whose tasks have all ended."""
+    slots: dict[object, list[str]] = {}
+    is_global = mode_of(service["Spec"]).startswith("global")
+    for task in sorted(current_run(service, tasks), key=lambda task: (task.get("CreatedAt"), task["Version"]["Index"])):
+        if task["DesiredState"] != "remove":
+            state = task["Status"]["State"]  # on a lost host, it stays "running"
+            state = "shutdown" if task["DesiredState"] == "shutdown" and state not in _ENDED else state
+            slots.setdefault(task.get("NodeID") if is_global else task.get("Slot"), []).append(state)
+    ended = [states[-1] for states in slots.values() if set(states) <= set(_ENDED)]
+    # Only a replica's slot must be filled: a global service may have left a node for good, and a job may still run.
+    counts = mode_of(service["Spec"]) == "replicated" or len(ended) == len(slots)
+    return ended if is_finite(service) and counts else []
+
+
 def outcome(service: Json, tasks: list[Json]) -> str:
     """Return READY or FAILED if all tasks of a finite service have ended, and "" otherwise."""
-    latest = {
-        task.get("Slot") or task.get("NodeID"): task["Status"]["State"]
-        for task in sorted(current_run(service, tasks), key=lambda task: task["Version"]["Index"])
-    }
-    if not is_finite(service) or any(task["Status"]["State"] not in _ENDED for task in current_run(service, tasks)):
+    ended = ended_slots(service, tasks)
+    if not ended or any(task["Status"]["State"] not in _ENDED for task in current_run(service, tasks)):
         return ""
-    return "" if not latest else READY if set(latest.values()) == {"complete"} else FAILED
+    return READY if set(ended) == {"complete"} else FAILED
 
 
 @dataclass
@@ -69,7 +114,7 @@ class Watch:
 
     def status(self, service: Json, tasks: list[Json], nodes: list[Json], now: float) -> Status:
         """Return the status. `tasks` are those with the service's newest spec."""
-        if "swarm.job.cron" in (service["Spec"].get("Labels") or {}):
+        if CRON_LABEL in labels_of(service):
             return Status(READY, "scheduled")
         if not self.changed and read(service, "UpdateStatus.State") == "rollback_completed":
             service = {**service, "UpdateStatus": {}}  # the file describes what the rollback restored
@@ -77,7 +122,9 @@ class Watch:
         is_job = mode_of(service["Spec"]).endswith("-job")
         state, text = self._job(verdict, ended, now) if is_job else self._service(service, tasks, verdict, ended, now)
         reason = _reason(service, current_run(service, tasks), self.earlier) if state == WORKING else ""
-        return Status(state, f"{text}: {reason}" if reason else text, verdict.running, verdict.desired)
+        started = state == WORKING and not is_rolled_back(service) and any(map(is_early, tasks))
+        done = verdict.desired if state == ended == READY else verdict.running
+        return Status(state, f"{text}: {reason}" if reason else text, done, verdict.desired, started)
 
     def _lasted(self, marker: object, now: float) -> float:
         """Return for how many seconds the situation has been the same."""
@@ -98,7 +145,7 @@ class Watch:
         update = read(service, "UpdateStatus.State") or ""
         counts = f"{verdict.running}/{verdict.desired} running"
         lasted = self._lasted((verdict.kind, verdict.marker, ended), now)
-        if ended == READY and not update.startswith("rollback"):
+        if ended == READY and not is_rolled_back(service) and not serves(service):
             return READY, "exited with code 0"
         if verdict.kind == rollout.FAILED:
             return FAILED, rollout.ENDED_BADLY[update]
@@ -106,6 +153,8 @@ class Watch:
             return WORKING, "rolling back"
         if ended == FAILED and lasted >= GIVEN_UP:
             return FAILED, "its tasks failed, and its restart policy allows no further attempt"
+        if ended == READY and lasted >= GIVEN_UP:
+            return FAILED, "it exited with code 0, so nothing answers on its ports"
         if problem := self._keeps_ending(tasks):
             return FAILED, problem
         if verdict.kind == rollout.PROGRESS or any(task["DesiredState"] == "ready" for task in tasks):
@@ -117,9 +166,8 @@ class Watch:
         return (READY if lasted >= self._hold(service, tasks) else UP), counts
 
     def _hold(self, service: Json, tasks: list[Json]) -> float:
-        test = read(service, "Spec.TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]
         has_crashed = any(task["Status"]["State"] in ("failed", "complete") for task in tasks)
-        return HOLD if has_crashed or (self.changed and (test[0] == "NONE" or not tasks)) else 0.0
+        return HOLD if has_crashed or (self.changed and (not _has_health_check(service) or not tasks)) else 0.0
 
     def _keeps_ending(self, tasks: list[Json]) -> str:
         ended = [task for task in tasks if task["Status"]["State"] in ("failed", "rejected", "complete")]
@@ -146,5 +194,5 @@ def _reason(service: Json, tasks: list[Json], earlier: frozenset[str]) -> str:
     others = [task for task in others if task["ID"] not in earlier]
     if not others:
         return ""
-    status = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))["Status"]
-    return str(status.get("Err") or status["State"])
+    task = max(others, key=lambda task: (bool(task["Status"].get("Err")), task["Version"]["Index"]))
+    return str(task["Status"].get("Err") or ("not healthy yet" if is_early(task) else task["Status"]["State"]))

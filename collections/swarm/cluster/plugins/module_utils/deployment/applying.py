@@ -1,0 +1,76 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Sends the changes of a plan to the cluster, one at a time."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+
+from ansible_collections.swarm.cluster.plugins.module_utils import blobs, networks, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import ATTEMPTS, Access
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
+
+from .changes import Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove
+from .desired import Options
+from .lock import Lock
+
+
+class Applier:
+    """Appends each change to `done` when the cluster has it. The methods raise ClientError."""
+
+    def __init__(self, access: Access, services: Services, lock: Lock, options: Options, done: list[Change]) -> None:
+        self._access, self._client, self._services = access, access.client, services
+        self._lock, self._options, self._done = lock, options, done
+        self._ids: dict[tuple[str, str], str] = {}  # of new secrets and configs, by kind and name
+
+    def apply(self, change: Change) -> None:
+        """Carry out a change, unless that has happened."""
+        if any(change is other for other in self._done):
+            return
+        self._lock.confirm()
+        match change:
+            case CreateNetwork():
+                networks.create(self._access, change.name, change.request)
+            case CreateBlob(kind, name, wanted):
+                created = self._client.post(f"/{kind}s/create", blobs.create_request(kind, name, wanted))
+                self._ids[kind, name] = created["ID"]
+            case RelabelBlob(kind, _name, found, labels):
+                spec = blobs.relabelled(found, labels)
+                self._client.post(f"/{kind}s/{found['ID']}/update", spec, version=found["Version"]["Index"])
+            case DeclareService():
+                self._declare(change)
+            case Remove("service"):
+                self._services.remove(
+                    change.found, bool(change.successors) or self._options.wait, self._options.timeout
+                )
+            case Remove("network"):
+                networks.remove(self._access, change.found)
+            case Remove():
+                self._client.delete(f"/{change.kind}s/{change.found['ID']}")
+        self._done.append(change)
+
+    def adopt(self, hosts: dict[str, str]) -> None:
+        """Name the hosts that have the data of these volumes."""
+        for name, host in hosts.items():
+            # If that host is down or lacks the volume, the cluster searches for it, and says what it found.
+            with contextlib.suppress(ApiError):
+                self._client.post(f"{volumes.PATH}/{name}/adopt", {"Node": host})
+
+    def _declare(self, change: DeclareService) -> None:
+        spec, service = copy.deepcopy(change.spec), change.current
+        for word in ("Secret", "Config"):
+            for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
+                entry[f"{word}ID"] = entry[f"{word}ID"] or self._ids[word.lower(), entry[f"{word}Name"]]
+        for left in reversed(range(ATTEMPTS)):
+            try:
+                self._services.send(service, spec)
+            except ApiError as error:
+                if not error.conflict or not left:
+                    raise
+                service = self._services.find(change.name)  # the spec is complete, so it fits any version
+            else:
+                return

@@ -1,0 +1,43 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Asks the cluster whether it would accept a plan. Its rules are written once, in the agent."""
+
+from __future__ import annotations
+
+import base64
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
+
+from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove
+from .desired import Desired, Json
+
+
+def refusals_of(client: Client, plan: Plan, desired: Desired) -> list[str]:
+    """What the cluster or its engines would refuse, each with its line. Agents of earlier releases cannot tell."""
+    asked = [(change, proposal) for change in plan.changes if (proposal := _proposal(change))]
+    try:
+        found = client.post("/swarm-agent/v1/validate", {"Changes": [it for _change, it in asked]}) if asked else []
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return []
+    refused = [(asked[it["Change"]][0], it["Part"], it["Message"]) for it in found]
+    objects = [f"{it.place}: {text}" for it, _part, text in refused if isinstance(it, CreateNetwork | CreateBlob)]
+    # A refused object is missing for its services, which is no news.
+    return objects or [desired.at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
+
+
+def _proposal(change: Change) -> Json | None:
+    match change:
+        case CreateNetwork():
+            return {"Network": change.request}
+        case CreateBlob():
+            # The cluster reads certificates and keys in secrets. It never reads a config.
+            data = base64.b64encode(change.wanted.data if change.kind == "secret" else b" ").decode()
+            return {change.kind.capitalize(): {"Name": change.name, "Labels": change.wanted.labels, "Data": data}}
+        case DeclareService():
+            return {"Service": change.spec}
+        case Remove() if change.successors:
+            return {"RemoveService": change.found["ID"]}
+    return None

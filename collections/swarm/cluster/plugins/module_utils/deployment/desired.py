@@ -1,0 +1,95 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""What the user asks for. plugin_utils/compose makes it from the files, as plain data that Ansible can carry."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, TypedDict
+
+Json = dict[str, Any]
+STARTED = "running"
+"""The condition of a plain `depends_on`."""
+COMPOSE_LABEL = "swarm.task.compose"
+
+
+class Step(TypedDict):
+    """What a deployment must know about a service, beyond its options."""
+
+    after: dict[str, str]  # its dependencies, each with its condition
+    build: str | None  # the digest of its image's build
+    pull: bool  # its image's name is resolved in each run
+    links: dict[str, str]  # for each alias, the service in the project
+    stays: bool  # it needs a fixed host unless its volumes are managed
+    tied: bool  # it has local data or devices that the cluster cannot move
+    volumes: list[str]  # those that the cluster can manage
+    external: list[str]  # the volumes that the project does not define
+    local: list[str]  # what it shares only with tasks on its host: paths, volumes and the host's network
+    places: dict[str, str]  # FILE:LINE: KEY for fields of its spec; "" has the service's own
+
+
+class Recipe(TypedDict):
+    """An image to build, or one that carries the content of `folder`."""
+
+    arguments: list[str]
+    tags: list[str]
+    always: bool
+    bases: list[str]  # the digests of the project's builds that it needs
+    folder: str
+
+
+class ProjectFolder(TypedDict):
+    """A folder of the project that services mount as data, or as content in an image."""
+
+    path: str
+    kind: str
+    volume: str  # of data
+    writers: list[str]
+    labelled: bool
+    has_files: bool  # on the user's machine
+    place: str
+
+
+@dataclass(frozen=True)
+class Desired:
+    """A project. Services are by their names in the file, and `builds` by digest. `contents` is in base64."""
+
+    name: str
+    services: dict[str, Json]
+    steps: dict[str, Step]
+    inactive: list[str]
+    networks: dict[str, Json]
+    secrets: dict[str, Json]
+    configs: dict[str, Json]
+    builds: dict[str, Recipe]
+    folders: list[ProjectFolder]
+    places: dict[str, str]  # by KINDs/KEY, as `contents`
+    contents: dict[str, str] = field(repr=False)
+
+    def full(self, short: str) -> str:
+        """A service's name in the cluster."""
+        return f"{self.name}_{short}"
+
+    def blobs(self, kind: str) -> dict[str, Json]:
+        """The entries of the kind "secret" or "config"."""
+        return self.secrets if kind == "secret" else self.configs
+
+    def at(self, short: str, part: str, text: str) -> str:
+        """A message that begins with the line of a service's field."""
+        places = self.steps[short]["places"]
+        return f"{places.get(part) or places['']}: {text}"
+
+
+@dataclass(frozen=True)
+class Options:
+    """How to deploy. With `lenient`, the cluster and external objects may be missing, as in Ansible's check mode."""
+
+    prune: bool = False
+    resolve_image: str = "changed"
+    rebuild: bool = False
+    pull_bases: bool = False
+    wait: bool = True
+    timeout: int = 300
+    lenient: bool = False
+    logins: Json = field(default_factory=dict, repr=False)  # as registry_logins.Logins reads them

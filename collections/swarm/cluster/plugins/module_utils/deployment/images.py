@@ -1,0 +1,143 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Finds, builds and removes the images that a deployment builds on a manager, and reads images' folders.
+
+A build is tagged with the hash of its inputs, so the next run finds it without building. Services are pinned to the
+image's id, and other hosts get that image from the cluster.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import graphlib
+import json
+from collections.abc import Callable, Iterable
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError, Unreachable
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
+
+from .desired import Desired, Json, Options
+from .state import mounts_in
+
+Builder = Callable[[str, list[str]], None]
+"""Runs `docker` with these arguments, and with the archive of this digest as its input. Raises ClientError."""
+BUILD_ENVIRONMENT = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
+"""An attestation holds the time, so with it the same build would get a new id."""
+
+
+def repository_of(stack: str) -> str:
+    """Where a stack's builds are tagged with their digests."""
+    return f"swarm-build/{stack.lower()}"
+
+
+def image_ids(services: Iterable[Json], *keys: str) -> set[str]:
+    """The ids of the images and the content in these specs of the services."""
+    specs = [service.get(key) for service in services for key in keys]
+    names = [read(spec, IMAGE) for spec in specs] + [it.get("Source") for spec in specs for it in mounts_in(spec)]
+    return {name.partition("@")[2] for name in names if name} - {""}
+
+
+class BuiltImages:
+    """The builds of one stack, by digest. `found` has the image of each build that exists."""
+
+    def __init__(self, client: Client, desired: Desired, options: Options) -> None:
+        self._client = client
+        self._repository = repository_of(desired.name)
+        self._options = options
+        order = graphlib.TopologicalSorter({digest: it["bases"] for digest, it in desired.builds.items()})
+        self._builds = {digest: desired.builds[digest] for digest in order.static_order()}
+        self._former: dict[str, Json | None] = {}  # the image that each name had before this run
+        self.found: dict[str, Json] = {}
+
+    def look_up(self, in_use: set[str]) -> None:
+        """Find the builds that exist here. One on another manager counts if a service runs it (`in_use` has ids)."""
+        forced: set[str] = set()
+        for digest, build in self._builds.items():
+            if (
+                build["always"]
+                or (self._options.rebuild and not build["folder"])
+                or forced.intersection(build["bases"])
+            ):
+                forced.add(digest)
+            elif digest not in self.found and (image := self._find(digest, in_use)):
+                self.found[digest] = image
+        for digest, build in reversed(self._builds.items()):
+            for base in build["bases"] if digest not in self.found else ():
+                if "RepoTags" not in self.found.get(base, {}):  # a build needs its base on this host
+                    self.found.pop(base, None)
+
+    def _inspect(self, name: str) -> Json | None:
+        try:
+            return dict(self._client.get(f"/images/{name}/json"))
+        except (ApiError, Unreachable) as error:
+            if error.no_cluster or getattr(error, "status", 0) == 404:
+                return None
+            raise
+
+    def _find(self, digest: str, in_use: set[str]) -> Json | None:
+        name = f"{self._repository}:{digest}"
+        if (image := self._inspect(name)) or not in_use:
+            return image
+        hosts = self._client.get("/swarm-agent/v1/images", name=name)
+        return next(({"Id": host["ID"]} for host in hosts if host.get("ID") in in_use), None)
+
+    def build(self, builder: Builder) -> None:
+        """Build the missing images, each after its bases, and give all local ones their names."""
+        for digest, build in self._builds.items():
+            if digest not in self.found:
+                builder(digest, self._command(digest))
+                self.found[digest] = self._client.get(f"/images/{self._repository}:{digest}/json")
+            image = self.found[digest]
+            for name in map(image_name, build["tags"] if "RepoTags" in image else ()):
+                if name not in image["RepoTags"]:
+                    self._former[name] = self._inspect(name)
+                    self._tag(image, name)
+
+    def _command(self, digest: str) -> list[str]:
+        build, tag = self._builds[digest], f"{self._repository}:{digest}"
+        if build["folder"]:
+            return ["import", "-", tag]
+        pull = ["--pull"] if self._options.pull_bases and not build["bases"] else []  # no registry has our bases
+        return ["build", f"--tag={tag}", "--force-rm", *pull, *build["arguments"]]
+
+    def _tag(self, image: Json, name: str) -> None:
+        repository, _colon, tag = name.rpartition(":")
+        self._client.post(f"/images/{image['Id']}/tag", repo=repository, tag=tag)
+
+    def take_names_back(self, digests: Iterable[str]) -> None:
+        """Return the names of these builds to the images that had them."""
+        for name in {image_name(name) for digest in digests for name in self._builds[digest]["tags"]} & {*self._former}:
+            self._client.delete(f"/images/{name}", force=True)
+            if former := self._former[name]:
+                self._tag(former, name)
+
+    def discard(self, digests: Iterable[str], in_use: set[str]) -> None:
+        """Make the next run build these again, unless a service still has them."""
+        for digest in (it for it in digests if "RepoTags" in self.found[it] and self.found[it]["Id"] not in in_use):
+            self._client.delete(f"/images/{self._repository}:{digest}", force=True)
+
+    def remove_old(self, in_use: Iterable[str]) -> None:
+        """Remove this stack's older builds, except the images with these ids."""
+        kept = {*in_use, *(image["Id"] for image in self.found.values())}
+        for image in self._client.get("/images/json", filters={"reference": {self._repository: True}}):
+            for tag in image.get("RepoTags") or [] if image["Id"] not in kept else ():
+                if tag.startswith(f"{self._repository}:"):
+                    with contextlib.suppress(ApiError):  # a stopped task still has it; a later run removes it
+                        self._client.delete(f"/images/{tag}")
+
+
+def declared_folders(client: Client, image: str) -> list[str] | None:
+    """The folders that an image declares with VOLUME; None if no host has the image."""
+    hosts = client.get("/swarm-agent/v1/images", name=image)
+    found = [host["Volumes"] for host in hosts if "Volumes" in host]
+    return sorted({folder for folders in found for folder in folders}) if found else None
+
+
+def pull_image(client: Client, image: str) -> None:
+    """Pull an image to the manager. Raises ClientError."""
+    for line in client.call("POST", "/images/create", {"fromImage": image}, raw=True).splitlines():
+        if line.strip() and (error := json.loads(line).get("error")):
+            raise ClientError(error)

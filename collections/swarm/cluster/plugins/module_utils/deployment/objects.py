@@ -1,0 +1,128 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the networks, secrets and configs of a project, and checks its volumes against those that exist. No I/O."""
+
+from __future__ import annotations
+
+import base64
+
+from ansible_collections.swarm.cluster.plugins.module_utils import blobs, networks
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, NAMESPACE
+
+from .changes import CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from .desired import Desired, Json, Options
+from .project_folders import is_data
+from .state import State, mounts_in
+
+Names = dict[str, dict[str, str]]
+"""For "secrets" and "configs": the name in the cluster of each key in the file."""
+_UNSET = {"internal": False, "attachable": False, "ipv6": False, "driver_options": {}}
+
+
+def plan_objects(desired: Desired, state: State, options: Options, plan: Plan) -> Names:
+    """Add the objects that services refer to."""
+    for key in {entry["name"]: key for key, entry in desired.networks.items() if not entry["external"]}.values():
+        _network(desired.networks[key], desired.places[f"networks/{key}"], state, plan)
+    if not options.lenient:
+        _require_externals(desired, state, plan)
+    for short, given in desired.services.items():
+        for mount in (it for it in given["mounts"] if it["type"] == "volume" and "labels" in it and not is_data(it)):
+            if problem := _unreachable_setting(mount, state.spec(short), state):
+                plan.warnings.append(desired.at(short, "Mounts", problem))
+    return {f"{kind}s": {key: _blob(kind, key, desired, state, plan) for key in desired.blobs(kind)} for kind in KINDS}
+
+
+def _require_externals(desired: Desired, state: State, plan: Plan) -> None:
+    missing = "is declared as external, but the cluster does not have it. Create it first with"
+    for kind in ("network", *KINDS):
+        entries, found = (
+            (desired.networks, state.networks) if kind == "network" else (desired.blobs(kind), state.blobs[kind])
+        )
+        for key, entry in entries.items():
+            if entry["external"] and (name := entry["name"]) not in found:
+                command = f"docker {kind} create " + (f"-d overlay {name}" if kind == "network" else f"{name} FILE")
+                plan.refusals.append(f"{desired.places[f'{kind}s/{key}']}: {kind} {name} {missing} `{command}`.")
+    managed = {volume["Name"] for volume in state.volumes if volume["Hostname"]}
+    for short, step in desired.steps.items():
+        for name in sorted(state.volume_hosts.keys() & set(step["external"]) - managed):
+            if not any("Volume" in host for host in state.volume_hosts[name]):
+                silent = "".join(f" Cannot ask {it['Hostname']}: {it['Error']}." for it in state.volume_hosts[name])
+                text = f"volume {name} {missing} `docker volume create {name}`.{silent}"
+                plan.refusals.append(desired.at(short, "Mounts", text))
+
+
+def _network(entry: Json, place: str, state: State, plan: Plan) -> None:
+    name, found = entry["name"], state.networks.get(entry["name"])
+    params = {field.name: entry.get(field.name, _UNSET.get(field.name)) for field in networks.FIELDS}
+    if found is None:
+        new = networks.network_plan(params, {})
+        plan.changes.append(CreateNetwork(name, networks.create_request(name, new.wanted), new.after, place))
+        return
+    # Projects may share a network. It keeps the label of the one that created it.
+    present = {**found, "Labels": {**labels_of(found), NAMESPACE: state.stack}}
+    differing = networks.network_plan(params, present).after
+    text = (
+        f"{place}: network {name} exists and differs in {', '.join(sorted(differing))}. A network cannot be changed; "
+        f"give it another name, or remove it and its services first."
+    )
+    if any(value for option, value in differing.items() if option != "labels"):
+        plan.refusals.append(text)
+    elif differing:
+        plan.warnings.append(text)
+
+
+def _unreachable_setting(mount: Json, current: Json | None, state: State) -> str:
+    """An engine uses a volume that exists as it is, whatever the mount says."""
+    name, driver = mount["source"], mount.get("driver_config") or {}
+    wanted = (driver.get("name") or "local").removesuffix(":latest"), driver.get("options") or {}
+    hosts = [
+        host["Hostname"]
+        for host in state.volume_hosts.get(name, [])
+        if "Volume" in host and "{{" not in str(wanted[1].values())
+        if (host["Volume"]["Driver"].removesuffix(":latest"), host["Volume"]["Options"] or {}) != wanted
+    ]
+    if hosts:
+        return (
+            f"volume {name} exists on {', '.join(hosts)} with another driver or other options, and tasks there use it "
+            f"as it is. Give it another name, or remove it on those hosts."
+        )
+    before = [read(it, "VolumeOptions.Labels") for it in mounts_in(current) if it.get("Source") == name]
+    return f"volume {name} exists, so it keeps its old labels" if before and mount["labels"] not in before else ""
+
+
+def _blob(kind: str, key: str, desired: Desired, state: State, plan: Plan) -> str:
+    """Content cannot change, so new content gets the next of the names NAME_v1, NAME_v2, …"""
+    entry = desired.blobs(kind)[key]
+    if entry["external"]:
+        return str(entry["name"])
+    data, templating = base64.b64decode(desired.contents[f"{kind}s/{key}"]), "golang" if entry["template"] else ""
+    number, newest = [(0, {}), *blobs.versions(entry["name"], state.blobs[kind].values())][-1]
+    is_comparable = newest and (read(newest, "Spec.Templating.Name") or "") == templating
+    verdict = blobs.compare(kind, newest, data) if is_comparable else blobs.DIFFERENT
+    name = f"{entry['name']}_v{number + (verdict == blobs.DIFFERENT)}"
+    if verdict == blobs.DIFFERENT:
+        wanted = blobs.Wanted(entry["name"], data, entry["labels"], templating=templating)
+        if not any(isinstance(it, CreateBlob) and (it.kind, it.wanted) == (kind, wanted) for it in plan.changes):
+            plan.changes.append(CreateBlob(kind, name, wanted, desired.places[f"{kind}s/{key}"]))
+    elif blobs.own_labels(newest) != entry["labels"]:
+        plan.changes.append(RelabelBlob(kind, name, newest, entry["labels"]))
+    if verdict == blobs.UNKNOWN:
+        plan.warnings.append(f"secret {name} was left unchanged: no deployment created it, so its content is unknown")
+    return name
+
+
+def plan_removals(desired: Desired, state: State, names: Names, options: Options, plan: Plan) -> None:
+    """Add the old versions of secrets and configs, and with `prune` the networks, that no service will use."""
+    gone = {it.name for it in plan.changes if isinstance(it, Remove)} | {it.name for it in plan.services.values()}
+    future = [it for it in state.all_services if it["Spec"]["Name"] not in gone]
+    future += [{"Spec": change.spec} for change in plan.services.values()]
+    for kind in KINDS:
+        for name, item in state.blobs[kind].items():
+            if state.is_own(item) and name not in names[f"{kind}s"].values() and not blobs.users_of(kind, item, future):
+                plan.changes.append(Remove(kind, name, item))
+    wanted = {entry["name"] for entry in desired.networks.values()}
+    for name, item in state.networks.items() if options.prune else ():
+        if state.is_own(item) and name not in wanted and not networks.users_of(item["Id"], future):
+            plan.changes.append(Remove("network", name, item))

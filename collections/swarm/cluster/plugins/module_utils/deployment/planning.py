@@ -1,0 +1,147 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Computes the plan from what the user asks for and what the cluster has. No I/O."""
+
+from __future__ import annotations
+
+import graphlib
+import itertools
+
+from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import password_warnings
+from ansible_collections.swarm.cluster.plugins.module_utils.stack_successors import (
+    hands_over,
+    inherited_data,
+    is_in_the_way,
+    second_writer,
+)
+
+from . import hosts, kept_folders, project_folders, storage
+from .changes import BuildImage, DeclareService, Plan, Remove
+from .desired import Desired, Json, Options
+from .kept_folders import Folders
+from .objects import plan_objects, plan_removals
+from .services import plan_service
+from .state import LEVEL, State
+
+_ONCE = 'Write restart: "no" if it should run once'
+
+
+def make_plan(desired: Desired, state: State, options: Options) -> Plan:
+    """The changes that take the cluster from `state` to `desired`."""
+    plan = Plan(unread=[short for short, image in state.images.items() if image.is_unread])
+    known = set(map(desired.full, (*desired.services, *desired.inactive)))
+    orphans = {name: service for name, service in state.services.items() if name not in known}
+    missing = {digest: build for digest, build in desired.builds.items() if digest not in state.built}
+    plan.changes += [BuildImage(digest, build["tags"], build["folder"]) for digest, build in missing.items()]
+    project_folders.review(desired, state, plan)
+    names = plan_objects(desired, state, options, plan)
+    declared = {}
+    for short, given in _with_storage(desired, state, set() if options.prune else set(orphans), plan).items():
+        if _keeps_its_mode(short, desired, state, plan) and (
+            change := plan_service(short, given, names, desired, state)
+        ):
+            declared[short] = change
+            plan.warnings += password_warnings(change.name, state.spec(short), change.spec)
+    plan.needs = _order(desired, declared)
+    _add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
+    if options.wait:  # otherwise a rollback may need the old versions
+        plan_removals(desired, state, names, options, plan)
+    _tell_about_restarts(desired, state, plan)
+    if state.level < LEVEL and any(step["links"] for step in desired.steps.values()):
+        plan.warnings.append("all services see the aliases under links until all hosts are upgraded")
+    return plan
+
+
+def _keeps_its_mode(short: str, desired: Desired, state: State, plan: Plan) -> bool:
+    name, current, wanted = desired.full(short), state.spec(short), desired.services[short]["mode"]
+    if current is None or mode_of(current) == wanted:
+        return True
+    text = f"service {name} is {mode_of(current)} and cannot become {wanted}"
+    advice = f"Remove it first with `docker service rm {name}`, which ends its tasks."
+    plan.refusals.append(desired.at(short, "Mode", f"{text}. {advice}"))
+    return False
+
+
+def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Plan) -> dict[str, Json]:
+    """Each service's options with its kept folders, the label for its volumes, and its fixed host."""
+    users = [storage.User.of(it, desired.full(it), desired.services[it], step) for it, step in desired.steps.items()]
+    owners = {it["Name"]: it["Hostname"] for it in state.volumes} if state.level >= volumes.LEVEL else None
+    if owners is None and any(user.volumes for user in users):
+        plan.warnings.append("volumes are not managed until all hosts are upgraded, so their services stay on one host")
+    folders = {
+        short: Folders.of(desired.full(short), given, state.spec(short), state.images[short].folders)
+        for short, given in desired.services.items()
+    }
+    users, keeping, warnings = storage.with_folders(users, folders, owners, state.level)
+    plan.kept_folders = [entry for it in keeping.values() for entry in it.described()]
+    staying = untouched.union(map(desired.full, (*desired.inactive, *plan.unread)))
+    mounted = {name for user in users for name in user.names}
+    warnings += kept_folders.left_over(desired.name, state.volumes, mounted, keeping.values(), staying)
+    decision = storage.decide(users, owners)
+    plan.warnings += [*warnings, *decision.warnings]
+    managed = [user for user in users if decision.manages(user)]
+    specs = {short: spec for short in desired.services if (spec := state.spec(short))}
+    plan.adoptions = storage.adoptions(managed, specs, owners or {})
+    plan.volumes = {name for user in managed for name in user.names}
+
+    found = {
+        short: keeping[short].mounted(desired.name) if short in keeping else dict(it)
+        for short, it in desired.services.items()
+    }
+    for short, label in decision.labels.items():
+        found[short]["labels"] = {**found[short]["labels"], volumes.LABEL: label}
+    for short, host in hosts.choose(desired, state, decision.pinned, plan).items():
+        found[short]["placement"] = {
+            **found[short]["placement"],
+            "constraints": [storage.ON_HOST + host] if host else None,
+        }
+    return found
+
+
+def _order(desired: Desired, declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
+    """A service waits for its dependencies, and for one that gives it a port or a route. If those two conflict, the
+    cluster's check names the port."""
+    needs = {short: dict(step["after"]) for short, step in desired.steps.items()}
+    for giver, taker in itertools.permutations(declared.values(), 2):
+        if giver.current and hands_over(giver.current["Spec"], giver.spec, taker.spec):
+            trial = {**needs, taker.short: {**needs[taker.short], giver.short: "healthy"}}
+            try:
+                graphlib.TopologicalSorter(trial).prepare()
+            except graphlib.CycleError:
+                continue
+            needs = trial
+    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+
+
+def _add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:
+    removals = []
+    for name, orphan in orphans.items():
+        if options.prune:
+            successors = tuple(it.short for it in declared if is_in_the_way(orphan["Spec"], it.spec))
+            removals.append(Remove("service", name, orphan, successors))
+            continue
+        plan.warnings.append(f"service {name} is not in the files; prune removes it")
+        for new in (change for change in declared if change.current is None):
+            if source := inherited_data(orphan["Spec"], new.spec):
+                plan.refusals.append(second_writer(new.name, name, source))
+    for change in declared:
+        plan.changes += [*(it for it in removals if it.successors[:1] == (change.short,)), change]
+    plan.changes += [it for it in removals if not it.successors]
+
+
+def _tell_about_restarts(desired: Desired, state: State, plan: Plan) -> None:
+    """Without `restart`, Compose runs a container once, and the cluster runs it again whenever it ends."""
+    unstated = {short: state.service(short) for short, it in desired.services.items() if "restart_config" not in it}
+    for short, service in unstated.items():
+        if service and any(read(task, "Status.State") == "complete" for task in state.tasks_of(service)):
+            text = (
+                f"it has exited with code 0, and the cluster runs it again each time. {_ONCE}, or else restart: always."
+            )
+            plan.warnings.append(desired.at(short, "", text))
+    signs = ("publish", "healthcheck")  # of a server
+    if new := [it for it, service in unstated.items() if not service and not any(map(desired.services[it].get, signs))]:
+        plan.notes.append(f"A service without restart runs again whenever it ends: {', '.join(new)}. {_ONCE}.")

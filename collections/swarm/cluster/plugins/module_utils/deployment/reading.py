@@ -1,0 +1,109 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Reads the `State` for a project from the cluster and its registries. It changes nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from ansible_collections.swarm.cluster.plugins.module_utils import networks, patch, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, PLATFORMS, Services, platforms_of
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, NAMESPACE
+
+from .desired import Desired, Json, Options
+from .images import BuiltImages, declared_folders, image_ids
+from .kept_folders import may_have_data
+from .state import LEVEL, Image, State, mounts_in
+
+
+def of_stack(stack: str) -> Json:
+    """The filter for a stack's objects."""
+    return {"label": {f"{NAMESPACE}={stack}": True}}
+
+
+def read_stack(access: Access, stack: str) -> State:
+    """The part of the state that does not depend on the files."""
+    cluster = access.ask("/swarm")
+    if cluster is None:
+        return State(stack)
+    level = volumes.level_of(access.client)
+    managed = volumes.managed_volumes(access.client) if level >= volumes.LEVEL else []
+    return State(stack, level, labels_of(cluster), all_services=access.ask("/services"), volumes=managed)
+
+
+def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:
+    """Raises ClientError."""
+    state = read_stack(access, desired.name)
+    built.look_up(image_ids(state.services.values(), "Spec"))
+    state = replace(
+        state,
+        manager=read(access.ask("/info", {}), "Swarm.NodeID") or "",
+        nodes=access.ask("/nodes", []),
+        tasks=access.ask("/tasks", [], filters=of_stack(desired.name)),
+        networks=_networks(access, desired, options),
+        blobs={kind: _blobs(access, kind, desired) for kind in KINDS},
+        built=dict(built.found),
+    )
+    images = {short: _image(services, desired, short, state, options) for short in desired.services}
+    if not state.manager or state.level < LEVEL:
+        return replace(state, images=images)
+    asking = [short for short, given in desired.services.items() if may_have_data(given)]
+    declared = {it: declared_folders(access.client, it) for it in {images[short].reference for short in asking} - {""}}
+    for short in asking:
+        folders = declared.get(images[short].reference)
+        images[short] = replace(images[short], folders=folders, is_unread=folders is None)
+    return replace(state, images=images, volume_hosts=_volume_hosts(access, desired, state))
+
+
+def _networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:
+    own = access.ask("/networks", [], filters=of_stack(desired.name)) if options.prune else []
+    names = {entry["name"] for given in desired.services.values() for entry in given["networks"]}
+    named = {name: network for name in sorted(names) if (network := networks.find(access, name))}
+    return {**{network["Name"]: network for network in own}, **named}
+
+
+def _blobs(access: Access, kind: str, desired: Desired) -> dict[str, Json]:
+    found = access.ask(f"/{kind}s", [], filters=of_stack(desired.name))
+    own = f"{desired.name}_"  # the filter matches prefixes
+    if names := {own if it["name"].startswith(own) else it["name"]: True for it in desired.blobs(kind).values()}:
+        found += access.ask(f"/{kind}s", [], filters={"name": names})
+    return {item["Spec"]["Name"]: item for item in found}
+
+
+def _volume_hosts(access: Access, desired: Desired, state: State) -> dict[str, list[Json]]:
+    names = {name for step in desired.steps.values() for name in step["external"]}
+    names.update(it["source"] for given in desired.services.values() for it in given["mounts"] if "driver_config" in it)
+    deployed = (mount for service in state.services.values() for mount in mounts_in(service["Spec"]))
+    names.update(mount.get("Source", "") for mount in deployed if read(mount, "VolumeOptions.DriverConfig"))
+    found = {}
+    for name in sorted(names):
+        try:
+            found[name] = access.client.get(f"/swarm-agent/v1/volume-hosts/{name}")
+        except ApiError as error:
+            if error.status not in (400, 404):  # a template, or a plugin's own kind of name
+                raise
+    return found
+
+
+def _image(services: Services, desired: Desired, short: str, state: State, options: Options) -> Image:
+    given, step, current = desired.services[short], desired.steps[short], state.spec(short)
+    declared, old = given["image"], read(current, IMAGE) or ""
+    if step["build"]:
+        built = state.built.get(step["build"]) or {}
+        platform = {"os": built.get("Os"), "architecture": built.get("Architecture")}
+        reference = f"{image_name(declared)}@{built['Id']}" if built else ""
+        return Image(reference, platforms_of({"Platforms": [platform]}) or read(current, PLATFORMS))
+    is_same = old == declared if "@" in declared else image_name(old) == image_name(declared)
+    pin = patch.Plan({"Labels": labels_of(current or {})}, after={} if is_same else {"image": declared})
+    write(pin.wanted, IMAGE, old if is_same else declared)
+    write(pin.wanted, PLATFORMS, read(current, PLATFORMS) if is_same and "@" in old else None)
+    resolve = "always" if step["pull"] else options.resolve_image
+    services.pin(pin, current, declared, resolve, given["placement"]["platforms"])
+    services.log_in(pin)
+    return Image(read(pin.wanted, IMAGE), read(pin.wanted, PLATFORMS), pin.wanted["Labels"].get(LOGIN_LABEL, ""))

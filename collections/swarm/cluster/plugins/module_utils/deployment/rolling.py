@@ -1,0 +1,113 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Updates each service once its dependencies allow it, and watches all until they are ready."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+
+from . import progress
+from .applying import Applier
+from .changes import Plan, Remove
+from .desired import STARTED, Desired, Json, Options
+from .progress import FAILED, READY, UP, WAITING, Status, Watch
+from .reading import of_stack
+from .reports import addresses_of, failure_of
+from .state import State
+
+POLL = 0.15  # seconds
+
+
+def awaited(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, Status]) -> list[str]:
+    """The direct and indirect dependencies that hold a service back. `needs` is in the order of the starts."""
+    reached, unmet = {short}, set()
+    for name in reversed(needs):
+        for other, condition in needs[name].items() if name in reached else ():
+            reached.add(other)
+            if statuses[other].state not in (UP, READY) and not (condition == STARTED and statuses[other].started):
+                unmet.add(other)
+    return [name for name in needs if name in unmet]
+
+
+class Rollout:
+    """`statuses` and `services` are the latest, by the names in the file."""
+
+    def __init__(self, client: Client, desired: Desired, state: State, plan: Plan) -> None:
+        self._client, self._desired, self._plan = client, desired, plan
+        self._due = plan.services
+        self._earlier = progress.ended_ids(state.tasks)
+        self._watches: dict[str, Watch] = {}
+        self._templates = {it: read(state.spec(it), "TaskTemplate") for it in plan.needs if it not in self._due}
+        self.statuses = dict.fromkeys(plan.needs, Status(WAITING, ""))
+        self.services: dict[str, Json] = {}
+        self.addresses: list[Json] = []
+
+    def run(self, applier: Applier, options: Options, show: Callable[[dict[str, Status]], None]) -> None:
+        """Raises ClientError, with the failing task's log and the version that each service has now."""
+        deadline = time.monotonic() + options.timeout
+        try:
+            while True:
+                self._advance(applier)
+                self._observe()
+                show(dict(self.statuses))
+                unready = [short for short, status in self.statuses.items() if status.state != READY]
+                if not unready or (len(self._watches) == len(self.statuses) and not options.wait):
+                    return
+                if failed := [short for short in unready if self.statuses[short].state == FAILED]:
+                    raise self._failure(failed[0], "")
+                if time.monotonic() > deadline:
+                    raise self._failure(unready[0], f"not ready after {options.timeout} s; ")
+                time.sleep(POLL)
+        except ClientError as error:
+            raise ClientError("\n".join([str(error), *self._versions()])) from None
+
+    def _advance(self, applier: Applier) -> None:
+        for short in (it for it in self._plan.needs if it not in self._watches):
+            if short in self._due:
+                if others := awaited(short, self._plan.needs, self.statuses):
+                    self.statuses[short] = Status(WAITING, f"waiting for {', '.join(others)}")
+                    continue
+                for change in self._plan.changes:
+                    if isinstance(change, Remove) and short in change.successors:
+                        applier.apply(change)
+                applier.apply(self._due[short])
+            self._watches[short] = Watch(short in self._due, self._earlier)
+
+    def _observe(self) -> None:
+        listed = self._client.get("/services", filters=of_stack(self._desired.name), status=True)
+        found = {service["Spec"]["Name"]: service for service in listed}
+        if gone := [name for name in map(self._desired.full, self._watches) if name not in found]:
+            raise ClientError(f"service {gone[0]} was removed during the deployment")
+        self.services = {short: found[self._desired.full(short)] for short in self._watches}
+        filters = {"service": {it["ID"]: True for it in self.services.values()}, "_up-to-date": {"true": True}}
+        tasks, nodes = self._client.get("/tasks", filters=filters), self._client.get("/nodes")
+        for short, service in self.services.items():
+            template, own = service["Spec"]["TaskTemplate"], [it for it in tasks if it["ServiceID"] == service["ID"]]
+            if self._templates.setdefault(short, template) != template:
+                if not progress.is_rolled_back(service):
+                    raise ClientError(f"another client changed service {service['Spec']['Name']} during the deployment")
+                self._watches[short].changed = True  # the update of an interrupted run has failed
+            self.statuses[short] = self._watches[short].status(service, own, nodes, time.monotonic())
+        self.addresses = addresses_of(list(self.services.values()), tasks, nodes)
+
+    def _failure(self, short: str, cause: str) -> ClientError:
+        lines = [f"service {self._desired.full(short)}: {cause}{self.statuses[short].text}"]
+        lines += failure_of(self._client, self.services[short], self._earlier) if short in self.services else []
+        return ClientError("\n".join(lines))
+
+    def _versions(self) -> list[str]:
+        groups: dict[str, list[str]] = {}
+        for short, change in self._due.items():
+            if short not in self._watches:
+                title = "left as they were" if change.current else "not created"
+            elif progress.is_rolled_back(self.services.get(short, {})):
+                title = "rolled back to the old version"
+            else:
+                title = "new version" if self.statuses[short].state in (UP, READY) else "new version, but not ready"
+            groups.setdefault(title, []).append(change.name)
+        return [f"{title}: {', '.join(names)}" for title, names in groups.items()]

@@ -1,0 +1,189 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Deploys a Compose project: reads the cluster, plans, lets the cluster check the plan, and applies it.
+
+`swarm deploy` and swarm_stack's mode `compose` both call this, and each shows the same values in its own way. No state
+is kept outside the cluster, so the next run continues an interrupted one. The package does not import Ansible.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL, route_list
+from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
+
+from .applying import Applier
+from .changes import BuildImage, Change, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from .checking import refusals_of
+from .desired import Desired, Json, Options
+from .images import BuiltImages, image_ids, pull_image
+from .lock import Lock, locked
+from .planning import make_plan
+from .progress import FAILED, READY, UP, Status
+from .project_folders import CONTENT, deployed_kinds
+from .reading import of_stack, read_stack, read_state
+from .reports import lost_writes, urls_of
+from .rolling import POLL, Rollout
+from .state import State
+
+SETTLE_SECONDS = 20
+"""How long a deployment waits for the owners of volumes, and for certificates."""
+
+
+class Frontend(Protocol):
+    """The command or the module."""
+
+    def waiting(self, holder: str) -> None:
+        """Another deployment has the lock."""
+
+    def planned(self, plan: Plan) -> None:
+        """Called before any change, and again if new images have been read before any service changes."""
+
+    def build(self, digest: str, arguments: list[str]) -> None:
+        """An images.Builder."""
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        """Gets the status of all services, by their names in the file, several times a second."""
+
+
+@dataclass
+class Outcome:
+    """What a deployment has done and seen so far, also if it fails."""
+
+    plan: Plan = field(default_factory=Plan)
+    done: list[Change] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    statuses: dict[str, Status] = field(default_factory=dict)
+    addresses: list[Json] = field(default_factory=list)
+    urls: list[Json] = field(default_factory=list)
+
+
+def recall_folders(client: Client, stack: str, lenient: bool = False) -> dict[str, str]:
+    """The kind of each folder that the stack has deployed, by path. The translation of its files depends on them."""
+    return deployed_kinds(read_stack(Access(client, lenient, 0), stack))
+
+
+class Deployment:
+    """One run. The methods raise ClientError."""
+
+    def __init__(self, client: Client, desired: Desired, options: Options) -> None:
+        self.outcome = Outcome()
+        self._client, self._desired, self._options = client, desired, options
+        self._access = Access(client, options.lenient, options.timeout)
+        self._services = Services(client, options.lenient, options.logins, self.outcome.warnings)
+        self._images = BuiltImages(client, desired, options)
+
+    def preview(self) -> Plan:
+        """The checked plan. It changes nothing and takes no lock."""
+        return self._plan()[1]
+
+    def run(self, frontend: Frontend) -> None:
+        """Deploy, and wait as the options say."""
+        with locked(self._client, self._desired.name, self._options.timeout, frontend.waiting) as lock:
+            state, plan = self._plan()
+            frontend.planned(plan)
+            builds = [change for change in plan.changes if isinstance(change, BuildImage)]
+            try:
+                self._images.build(frontend.build)
+                self.outcome.done += builds
+                if self._pull_unread(state, plan) or builds:
+                    state, plan = self._plan()
+                    frontend.planned(plan)
+                self._apply(state, plan, lock, frontend)
+            except ClientError:
+                with contextlib.suppress(ClientError):  # the first error matters
+                    lock.confirm()
+                    self._untag()
+                raise
+            self._report(plan)
+            lock.confirm()
+            if builds and self._options.wait:
+                self._images.remove_old(image_ids(self._own_services(), "Spec", "PreviousSpec"))
+
+    def _plan(self) -> tuple[State, Plan]:
+        state = read_state(self._access, self._services, self._images, self._desired, self._options)
+        plan = self.outcome.plan = make_plan(self._desired, state, self._options)
+        self.outcome.warnings += plan.warnings
+        refusals = plan.refusals or (refusals_of(self._client, plan, self._desired) if state.manager else [])
+        if self._options.lenient and not plan.refusals:  # earlier tasks of the play may remove the causes
+            self.outcome.warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
+        elif refusals:
+            raise ClientError("\n".join(dict.fromkeys(refusals)))
+        return state, plan
+
+    def _pull_unread(self, state: State, plan: Plan) -> bool:
+        """Only an engine can tell which folders an image declares. A name that no registry knows has no digest."""
+        due = {state.images[short].reference for short in plan.unread if short in plan.services} - {""}
+        images = sorted(image for image in due if "@" in image or self._options.resolve_image == "never")
+        for image in images:
+            try:
+                pull_image(self._services.client_for(image), image if "@" in image else image_name(image))
+            except ClientError as error:
+                self.outcome.warnings.append(f"cannot pull {image} to the manager: {error}")
+        return bool(images)
+
+    def _apply(self, state: State, plan: Plan, lock: Lock, frontend: Frontend) -> None:
+        self.outcome.warnings += [
+            f"cannot read the image of service {change.name}. If it declares a VOLUME, that data may not last; list "
+            f"the folder under volumes."
+            for change in plan.services.values()
+            if change.short in plan.unread
+        ]
+        applier = Applier(self._access, self._services, lock, self._options, self.outcome.done)
+        for change in plan.changes:
+            if isinstance(change, CreateNetwork | CreateBlob | RelabelBlob):
+                applier.apply(change)
+        applier.adopt(plan.adoptions if plan.changes else {})
+        rollout = Rollout(self._client, self._desired, state, plan)
+        self.outcome.statuses = rollout.statuses
+        rollout.run(applier, self._options, frontend.progress)
+        self.outcome.addresses = rollout.addresses
+        for change in plan.changes:
+            if isinstance(change, Remove):
+                applier.apply(change)
+
+    def _own_services(self) -> list[Json]:
+        return list(self._client.get("/services", filters=of_stack(self._desired.name)))
+
+    def _untag(self) -> None:
+        """After a failure, no name may mean a build that is not known to work."""
+        states = {short: status.state for short, status in self.outcome.statuses.items()}
+        builds = [(step["build"], states.get(short)) for short, step in self._desired.steps.items() if step["build"]]
+        self._images.take_names_back({digest for digest, state in builds if state not in (UP, READY)})
+        broken = {digest for digest, state in builds if state == FAILED}
+        self._images.discard(broken, image_ids(self._own_services(), "Spec"))
+
+    def _report(self, plan: Plan) -> None:
+        """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""
+        client, desired, outcome = self._client, self._desired, self.outcome
+        if routed := {desired.full(short) for short, it in desired.services.items() if HOST_LABEL in it["labels"]}:
+            outcome.urls = self._settled(lambda: urls_of(route_list(client)["Routes"], routed), "state", "pending")
+        if not self._options.wait:
+            return
+        outcome.warnings += [f"{entry['url']}: {text}" for entry in outcome.urls for text in entry["problems"]]
+
+        def managed() -> list[Json]:
+            return [it for it in volumes.managed_volumes(client) if it["Name"] in plan.volumes] if plan.volumes else []
+
+        outcome.warnings += [it["Problem"] for it in self._settled(managed, "State", "searching") if it.get("Problem")]
+        if any(folder["kind"] == CONTENT for folder in desired.folders):
+            outcome.warnings += lost_writes(self._own_services(), client.get("/tasks", filters=of_stack(desired.name)))
+
+    def _settled(self, ask: Callable[[], list[Json]], key: str, busy: str) -> list[Json]:
+        """The items, as soon as none is busy or the time is over."""
+        deadline = time.monotonic() + (SETTLE_SECONDS if self._options.wait else 0)
+        while True:
+            items = ask()
+            if time.monotonic() >= deadline or all(item[key] != busy for item in items):
+                return items
+            time.sleep(POLL)

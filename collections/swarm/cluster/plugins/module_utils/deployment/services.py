@@ -1,0 +1,109 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Plans the spec of one service. No I/O."""
+
+from __future__ import annotations
+
+from ansible_collections.swarm.cluster.plugins.module_utils import patch, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read, write
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.service import (
+    IMAGE,
+    PLATFORMS,
+    REFERENCES,
+    force,
+    reference_to,
+    service_plan,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import PAUSED, full_params
+
+from . import progress, project_folders
+from .changes import DeclareService, Repeat
+from .desired import COMPOSE_LABEL, Desired, Json
+from .objects import Names
+from .state import LEVEL, Image, State
+
+LINKS_LABEL = "swarm.task.links"
+
+
+def plan_service(short: str, given: Json, names: Names, desired: Desired, state: State) -> DeclareService | None:
+    """The change that gives a service these options; None if it needs none."""
+    name, service, current = desired.full(short), state.service(short), state.spec(short)
+    mounts = [project_folders.completed(mount, current, state) for mount in given["mounts"]]
+    params = _with_ids(full_params(name, {**given, "mounts": mounts}, names), state)
+    _add_links(short, params, desired, state)
+    present = labels_of(current or {})
+    if present.get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
+        params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
+    repeat = _repeat(service, state) if service else None
+    # Any update runs a job again. Our own label and new credentials are no reason for that.
+    is_old_job = params["mode"].endswith("-job") and service is not None and not repeat
+    if is_old_job and COMPOSE_LABEL not in present and not _change(name, params, current, state.images[short]).changed:
+        return None
+    if state.level >= LEVEL:
+        params["labels"].setdefault(COMPOSE_LABEL, "true")
+    change, login = _change(name, params, current, state.images[short]), state.images[short].login
+    if login and login != present.get(LOGIN_LABEL) and (change.changed or not is_old_job):
+        change.wanted["Labels"][LOGIN_LABEL], change.after["registry_auth"] = login, "(new credentials)"
+    before, after = dict(change.before), dict(change.after)
+    if repeat is Repeat.PAUSED and change.changed:  # any update ends the pause
+        repeat = None
+    if repeat:
+        force(change)
+    return DeclareService(short, name, change.wanted, service, before, after, repeat) if change.changed else None
+
+
+def _with_ids(params: Json, state: State) -> Json:
+    """A network that does not exist yet keeps its name. Such a secret or config gets an empty id."""
+    joined = [{**it, "name": state.networks.get(it["name"], {}).get("Id", it["name"])} for it in params["networks"]]
+    found = {**params, "networks": joined}
+    for option, (kind, _path, prefix) in REFERENCES.items():
+        known = state.blobs[kind.lower()]
+        found[option] = [
+            reference_to(it, kind, known.get(it["name"], {}).get("ID", ""), prefix) for it in params[option]
+        ]
+    return found
+
+
+def _add_links(short: str, params: Json, desired: Desired, state: State) -> None:
+    """Older agents know only aliases that all services see. A service keeps such an alias while no other needs it,
+    because its removal would restart the service."""
+    links = [link for step in desired.steps.values() for link in step["links"].items()]
+    aliases = [alias for alias, target in links if target == short]
+    if state.level >= LEVEL:
+        joined = read(state.spec(short), "TaskTemplate.Networks") or []
+        kept = {alias for it in joined for alias in it.get("Aliases") or []} - {a for a, it in links if it != short}
+        aliases = [alias for alias in aliases if alias in kept]
+        if own := [f"{alias}={desired.full(it)}" for alias, it in sorted(desired.steps[short]["links"].items())]:
+            params["labels"][LINKS_LABEL] = ",".join(filter(None, [params["labels"].get(LINKS_LABEL), *own]))
+    for network in (it for it in params["networks"] if it["aliases"]):
+        network["aliases"] = [
+            *network["aliases"],
+            *(it for it in dict.fromkeys(aliases) if it not in network["aliases"]),
+        ]
+
+
+def _change(name: str, params: Json, current: Json | None, image: Image) -> patch.Plan:
+    change: patch.Plan = service_plan(name, params, current, whole=True)
+    old, unbuilt = read(current, IMAGE), image_name(params["image"])
+    if image.reference != old:
+        write(change.wanted, IMAGE, image.reference or unbuilt)
+        if "image" not in change.after or not image.reference:
+            change.before["image"], change.after["image"] = old, image.reference or f"{unbuilt} (new build)"
+        if image.platforms and read(params, "placement.platforms") is None:
+            write(change.wanted, PLATFORMS, image.platforms)
+    return change
+
+
+def _repeat(service: Json, state: State) -> Repeat | None:
+    if progress.CRON_LABEL in labels_of(service):
+        return None
+    ended = progress.ended_slots(service, state.tasks_of(service))
+    if set(ended) - {"complete"}:
+        return Repeat.FAILED
+    # Older agents would roll an update back if its task exits, so there only a clear case counts.
+    if ended and (progress.serves(service) or (state.level >= LEVEL and not progress.runs_once(service))):
+        return Repeat.STOPPED
+    return Repeat.PAUSED if not ended and read(service, "UpdateStatus.State") in PAUSED else None

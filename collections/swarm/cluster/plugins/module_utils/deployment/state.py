@@ -1,0 +1,75 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Everything that a plan depends on, as reading.py found it in the cluster."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, NAMESPACE
+
+from .desired import Json
+
+LEVEL = 4
+"""The feature level with kept folders, project folders, and tasks that follow Compose."""
+
+
+@dataclass(frozen=True)
+class Image:
+    """What a service's image stands for. `reference` is "" before its build.
+
+    `login` is the label for its registry's credentials. `folders` are its VOLUMEs, or None if they are unknown."""
+
+    reference: str
+    platforms: list[Json] | None = None
+    login: str = ""
+    folders: list[str] | None = None
+    is_unread: bool = False  # the folders matter, but no host has the image
+
+
+@dataclass(frozen=True)
+class State:
+    """Objects are as the API returns them, and by name."""
+
+    stack: str
+    level: int = LEVEL
+    labels: Json = field(default_factory=dict)  # the cluster's
+    manager: str = ""  # the id of the node that answers; "" without a cluster
+    nodes: list[Json] = field(default_factory=list)
+    all_services: list[Json] = field(default_factory=list)
+    tasks: list[Json] = field(default_factory=list)  # of the stack
+    networks: dict[str, Json] = field(default_factory=dict)
+    blobs: dict[str, dict[str, Json]] = field(default_factory=lambda: {kind: {} for kind in KINDS})
+    volumes: list[Json] = field(default_factory=list)  # the managed ones
+    volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
+    built: dict[str, Json] = field(default_factory=dict)  # by digest
+    images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
+
+    def is_own(self, item: Json) -> bool:
+        """Whether an object belongs to the stack."""
+        return bool(labels_of(item).get(NAMESPACE) == self.stack)
+
+    @property
+    def services(self) -> dict[str, Json]:
+        """The stack's services."""
+        return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
+
+    def service(self, short: str) -> Json | None:
+        """The service that has this one's name, even if it lacks the stack's label."""
+        name = f"{self.stack}_{short}"
+        return next((service for service in self.all_services if service["Spec"]["Name"] == name), None)
+
+    def spec(self, short: str) -> Json | None:
+        """A service's present spec."""
+        return (self.service(short) or {}).get("Spec")
+
+    def tasks_of(self, service: Json) -> list[Json]:
+        """A service's tasks, with their history."""
+        return [task for task in self.tasks if task["ServiceID"] == service["ID"]]
+
+
+def mounts_in(spec: Json | None) -> list[Json]:
+    """The mounts in a service's spec."""
+    return list(read(spec, "TaskTemplate.ContainerSpec.Mounts") or [])

@@ -1,0 +1,136 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""swarm_stack's mode `compose`: runs a deployment, and gives its changes the form of a module's result."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils.blobs import own_labels, shown_content
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Declaration
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment import changes
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Json, Options
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import BUILD_ENVIRONMENT
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import shown
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run import Deployment, recall_folders
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+
+BUILD_LINES = 30
+_REPEATS = {
+    changes.Repeat.PAUSED: "resumed the paused update",
+    changes.Repeat.FAILED: "repeated the failed run",
+    changes.Repeat.STOPPED: "started the stopped tasks",
+}
+
+
+def action_of(change: changes.Change) -> tuple[str, Json, Json]:
+    """A change's entry in `actions`, and its parts of the diff."""
+    match change:
+        case changes.BuildImage():
+            return (
+                f"sent folder {shown(change.folder)}" if change.folder else f"built image {', '.join(change.tags)}",
+                {},
+                {},
+            )
+        case changes.CreateNetwork(name):
+            return f"created network {name}", {}, {f"network {name}": {"driver": "overlay", **change.settings}}
+        case changes.CreateBlob(kind, name, wanted):
+            content = {"labels": wanted.labels, "content": shown_content(kind, wanted.data)}
+            return f"created {kind} {name}", {}, {f"{kind} {name}": content}
+        case changes.RelabelBlob(kind, name, found, labels):
+            subject = f"{kind} {name}"
+            return f"set labels of {subject}", {subject: {"labels": own_labels(found)}}, {subject: {"labels": labels}}
+        case changes.Remove(kind, name):
+            return f"removed {kind} {name}", {f"{kind} {name}": "present"}, {f"{kind} {name}": None}
+    subject = f"service {change.name}"
+    if change.current is None:
+        return f"created {subject}", {}, {subject: change.after}
+    if change.repeat and not change.after:
+        return f"{_REPEATS[change.repeat]} of {subject}", {subject: read(change.current, "UpdateStatus.State")}, {}
+    return f"changed {', '.join(sorted(change.after))} of {subject}", {subject: change.before}, {subject: change.after}
+
+
+class Recall(Declaration):
+    """Answers the controller's question before it translates the files."""
+
+    def result(self) -> Json:
+        """Return the kinds of the deployed folders."""
+        return {"deployed_folders": recall_folders(self.client, self.params["name"], self.check)}
+
+
+class ComposeProject(Declaration):
+    """The module as a deployment's frontend."""
+
+    def __init__(self, module: Any) -> None:
+        super().__init__(module)
+        params = self.params
+        self._desired = Desired(params["name"], contents=params["contents"], **params["desired"])
+        options = Options(
+            prune=params["prune"],
+            resolve_image=params["resolve_image"],
+            wait=params["wait"],
+            timeout=params["wait_timeout"],
+            lenient=self.check,
+            logins=params,
+        )
+        self._deployment = Deployment(self.client, self._desired, options)
+
+    def present(self) -> None:
+        """Deploy, or in check mode only plan."""
+        outcome = self._deployment.outcome
+        try:
+            if self.check:
+                outcome.done += self._deployment.preview().changes
+            else:
+                self._deployment.run(self)
+        finally:
+            self.warnings += [*outcome.warnings, *(outcome.plan.notes if outcome.done else ())]
+            for change in outcome.done:
+                self.note(*action_of(change))
+
+    def result(self) -> Json:
+        """Return the task counts, the addresses, the URLs and the folders."""
+        outcome, desired = self._deployment.outcome, self._desired
+        statuses = outcome.statuses.items() if self.params["wait"] else ()
+        return {
+            "services": [
+                {"name": desired.full(short), "running": it.running, "desired": it.desired} for short, it in statuses
+            ],
+            "addresses": outcome.addresses,
+            "urls": outcome.urls,
+            "kept_folders": outcome.plan.kept_folders,
+            "folders": [
+                {"path": shown(it["path"]), "kind": it["kind"], "volume": it["volume"]} for it in desired.folders
+            ],
+        }
+
+    def waiting(self, holder: str) -> None:
+        """A module can tell only at its end."""
+        self.warnings.append(f"waited, because {holder}")
+
+    def planned(self, plan: changes.Plan) -> None:
+        """End the module if the controller must first send the files of some images."""
+        missing = [change.digest for change in plan.changes if isinstance(change, changes.BuildImage)]
+        if not set(missing) <= set(self.params["contexts"] or ()):
+            self.module.exit_json(changed=False, missing_contexts=missing)
+
+    def build(self, digest: str, arguments: list[str]) -> None:
+        """Run the host's docker CLI."""
+        docker = [self.module.get_bin_path("docker", required=True), f"--host=unix://{self.params['socket']}"]
+        # The shell only connects the archive, which may be too large for memory, to standard input.
+        shell = ["sh", "-c", 'exec "$@" < "$0" 2>&1', self.params["contexts"][digest] or "/dev/null"]
+        code, output, _errors = self.module.run_command(
+            [*shell, *docker, *arguments], environ_update=BUILD_ENVIRONMENT, expand_user_and_vars=False
+        )
+        if code:
+            recipe = self._desired.builds[digest]
+            subject = (
+                f"the upload of {shown(recipe['folder'])}" if recipe["folder"] else f"the build of {recipe['tags'][0]}"
+            )
+            raise ClientError("\n".join([f"{subject} failed:", *output.splitlines()[-BUILD_LINES:]]))
+
+    def progress(self, statuses: dict[str, Status]) -> None:
+        """A module shows no progress."""

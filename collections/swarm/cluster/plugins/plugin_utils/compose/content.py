@@ -1,0 +1,68 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Lists, hashes and packs the files that travel in an image. `docker import` makes the image from the archive."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+import tarfile
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import IO
+
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.build_context import (
+    Rule,
+    digest_of,
+    owned_by_root,
+    rules_of,
+    walk,
+)
+
+MOST_FILES, MOST_BYTES = 200_000, 4 * 2**30
+"""Limits for one folder. Each task gets a copy."""
+ROOT = "content"  # where agents expect the files
+
+
+class TooLarge(ValueError):
+    """The content is past a limit, which the message names."""
+
+
+@dataclass(frozen=True)
+class Content:
+    """`paths` in `folder`, and empty folders for the mounts inside it. Methods raise OSError."""
+
+    folder: str
+    paths: Sequence[str]
+    mount_points: Sequence[str] = ()
+
+    @classmethod
+    def of(cls, source: str, mount_points: Sequence[str], left_out: Sequence[str]) -> Content:
+        """A file, or a folder without git's own files and these relative paths. Raises TooLarge."""
+        source, exact = os.path.realpath(source), (*mount_points, *left_out)
+        rules = [*rules_of("**/.git"), *(Rule(path, True, re.compile(re.escape(path))) for path in exact)]
+        folder, file = (source, "") if os.path.isdir(source) else os.path.split(source)
+        paths, size = [], 0
+        for path in [file] if file else walk(folder, rules):
+            paths.append(path)
+            size += os.lstat(os.path.join(folder, path)).st_size
+            if len(paths) > MOST_FILES or size > MOST_BYTES:
+                raise TooLarge(f"{MOST_FILES:,} files or {MOST_BYTES >> 30} GiB")
+        return cls(folder, [".", *paths], sorted(mount_points))
+
+    def digest(self, path: str) -> str:
+        """Two folders of a project never share an image, because a task's writes to one must not show in the other."""
+        return digest_of(self.folder, self.paths, ascii((path, self.mount_points)).encode())[:16]
+
+    def pack(self, target: IO[bytes]) -> None:
+        """Write a compressed tar archive."""
+        with tarfile.open(fileobj=target, mode="w:gz", compresslevel=1) as archive:
+            for path in self.paths:
+                name = posixpath.normpath(f"{ROOT}/{path}")
+                archive.add(os.path.join(self.folder, path), name, recursive=False, filter=owned_by_root)
+            for path in self.mount_points:
+                entry = tarfile.TarInfo(f"{ROOT}/{path}")
+                entry.type, entry.mode = tarfile.DIRTYPE, 0o755
+                archive.addfile(entry)

@@ -1,0 +1,163 @@
+"""The pure plan of a deployment, for a cluster that has an earlier version of the project."""
+
+from dataclasses import replace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import CreateNetwork, Repeat
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Desired, Options
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.planning import make_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import READY, WORKING, Status
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling import awaited
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import Image, State
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.storage import former_host
+
+from .test_stack_volumes import translated, using
+
+NODES = [
+    {"ID": name, "Description": {"Hostname": name}, "Spec": {"Availability": "active"}, "Status": {"State": "ready"}}
+    for name in ("host1", "host2", "host3")
+]
+EMPTY = State("s", manager="host1", nodes=NODES)
+
+
+def planned(services, state=EMPTY, prune=False, **more):
+    desired = Desired("s", contents={}, **translated(services, **more))
+    return make_plan(desired, replace(state, images=dict.fromkeys(services, Image("i", folders=[]))), Options(prune))
+
+
+def deployed(services, status="running", level=4, **more):
+    """The state after a deployment at this level. The tasks are on their fixed hosts, or else on host2."""
+    plan = planned(services, replace(EMPTY, level=level), **more)
+    task = {"Slot": 1, "Version": {"Index": 1}, "DesiredState": "running", "Status": {"State": status}}
+    return replace(
+        EMPTY,
+        all_services=[{"ID": it.name, "Spec": it.spec} for it in plan.services.values()],
+        tasks=[
+            {**task, "ServiceID": it.name, "NodeID": former_host(it.spec) or "host2"} for it in plan.services.values()
+        ],
+        networks={it.name: {"Id": it.name, **it.request} for it in plan.changes if isinstance(it, CreateNetwork)},
+    )
+
+
+def on(host, *mounts):
+    return using(*mounts, placement={"constraints": [f"node.hostname=={host}"]})
+
+
+def hosts(plan):
+    assert plan.refusals == []
+    return {short: former_host(change.spec) for short, change in plan.services.items()}
+
+
+def having(name, *hosts, **settings):
+    volume = {"Driver": "local", "Options": None, **settings}
+    return replace(EMPTY, volume_hosts={name: [{"Hostname": host, "Volume": volume} for host in hosts]})
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "wanted"),
+    [
+        ({"a": using("/srv"), "b": {}}, {"a": using("/srv"), "b": using("/srv/up")}, {"b": "host1"}),
+        ({"a": using("/srv"), "b": {}}, {"a": using("/srv"), "b": using("/srv2")}, {"b": "host2"}),
+        ({"x": {}}, {"a": using("/srv"), "b": on("host3", "/srv")}, {"a": "host3", "b": "host3"}),
+        ({"old": on("host3", "/srv")}, {"new": using("/srv")}, {"new": "host3"}),
+        ({"x": {}}, {"a": {"network_mode": "host"}}, {"a": ""}),
+        (
+            {"a": {"network_mode": "host"}},
+            {"a": {"network_mode": "host"}, "b": {"extra_hosts": ["h:host-gateway"]}},
+            {"a": "host2", "b": "host2"},
+        ),
+    ],
+)
+def test_services_that_share_something_of_a_host_run_where_it_is(before, after, wanted):
+    assert hosts(planned(after, deployed(before), prune=True)) == wanted
+
+
+def test_a_service_that_needs_folders_of_two_hosts_is_refused():
+    state = deployed({"a": on("host2", "/a"), "b": on("host3", "/b")})
+    [refusal] = planned({"a": using("/a"), "b": using("/b"), "c": using("/a", "/b")}, state).refusals
+    assert "/a of s_a is on host2, but /b of s_b is on host3" in refusal
+
+
+def test_services_that_are_apart_already_keep_their_data_and_get_a_warning():
+    plan = planned({"a": using("/a"), "b": using("/a")}, deployed({"a": on("host2", "/a"), "b": on("host3", "/a")}))
+    assert hosts(plan) == {} and "shares /a with a only on the same host" in plan.warnings[0]
+
+
+def test_an_external_volume_must_exist_and_is_used_where_it_is():
+    assert hosts(planned({"a": using("outside")}, having("outside", "host3"))) == {"a": "host3"}
+    state = replace(EMPTY, volume_hosts={"outside": [{"Hostname": "host3", "Error": "the host is down"}]})
+    [refusal] = planned({"a": using("outside")}, state).refusals
+    assert "`docker volume create outside`. Cannot ask host3: the host is down" in refusal
+
+
+def test_options_that_cannot_reach_an_existing_volume_are_reported():
+    options = {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/x"}
+    assert planned({"a": using("nfs")}, having("s_nfs", "host2", Options=options)).warnings == []
+    [warning] = planned({"a": using("nfs")}, having("s_nfs", "host2", Options={**options, "device": ":/y"})).warnings
+    assert "s_nfs exists on host2 with another driver or other options" in warning
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "refusals", "warnings"),
+    [({}, {}, 0, 0), ({}, {"labels": ["a=b"]}, 0, 1), ({"internal": True}, {}, 0, 1), ({}, {"internal": True}, 1, 0)],
+)
+def test_another_projects_network_is_shared_as_it_is(before, after, refusals, warnings):
+    state = deployed({"a": {}}, networks={"default": {"name": "common", **before}})
+    state.networks["common"]["Labels"] = {"com.docker.stack.namespace": "other"}
+    plan = planned({"a": {}}, state, networks={"default": {"name": "common", **after}})
+    assert (plan.changes, len(plan.refusals), len(plan.warnings)) == ([], refusals, warnings)
+
+
+@pytest.mark.parametrize(
+    ("service", "status", "repeats"),
+    [
+        ({"restart": "on-failure"}, "running", []),
+        ({"restart": "on-failure"}, "complete", [Repeat.STOPPED]),
+        ({"restart": "no", "ports": ["80"]}, "complete", [Repeat.STOPPED]),
+        ({"restart": "no", "healthcheck": {"test": "x"}}, "complete", [Repeat.STOPPED]),
+        ({"restart": "no"}, "complete", []),
+        ({"restart": "no"}, "failed", [Repeat.FAILED]),
+        (using(mode="replicated-job"), "complete", []),
+    ],
+)
+def test_a_server_that_has_stopped_starts_again_but_finished_work_does_not(service, status, repeats):
+    assert [it.repeat for it in planned({"a": service}, deployed({"a": service}, status)).changes] == repeats
+
+
+def test_the_user_hears_of_a_job_that_the_cluster_repeats():
+    assert "runs again whenever it ends: a." in planned({"a": {}, "b": {"restart": "always"}}).notes[0]
+    assert 'restart: "no"' in planned({"a": {}}, deployed({"a": {}}, "complete")).warnings[0]
+
+
+def test_the_first_deployment_after_an_upgrade_changes_only_labels_and_repeats_no_job():
+    services = {"db": using("data"), "web": {"links": ["db:sql"]}, "migrate": using(mode="replicated-job")}
+    plan = planned(services, deployed(services, level=3))
+    assert {short: list(change.after) for short, change in plan.services.items()} == {
+        "db": ["labels"],
+        "web": ["labels"],
+    }
+
+
+def test_an_alias_that_two_services_had_leaves_both():
+    services = {"x": {}, "y": {}, "a": {"links": ["x:db"]}, "b": {"links": ["y:db"]}}
+    changes = planned(services, deployed(services, level=3)).services
+    assert changes["x"].spec["TaskTemplate"]["Networks"][0]["Aliases"] == ["x"]
+    assert changes["a"].spec["Labels"]["swarm.task.links"] == "db=s_x"
+
+
+def test_a_data_folder_is_managed_with_any_number_of_replicas_and_needs_new_agents():
+    services = {"a": using("./data", replicas=2)}
+    assert planned(services).services["a"].spec["Labels"]["swarm.volumes"] == "shared"
+    assert "./data needs feature level 4" in planned(services, replace(EMPTY, level=3)).refusals[0]
+
+
+def test_data_that_a_changed_mount_leaves_behind_is_named():
+    state = replace(deployed({"a": using("/srv")}), volumes=[{"Name": "s.old", "Hostname": "host1", "Services": []}])
+    said = " ".join(planned({"a": using("./new")}, state).warnings)
+    assert "volume s.old has the data of ./old" in said and "/m0 will no longer have the data of /srv" in said
+
+
+def test_only_a_plain_dependency_is_met_by_a_start():
+    needs = {"db": {}, "setup": {"db": "running"}, "api": {"db": "healthy"}, "web": {"api": "running"}}
+    statuses = {"db": Status(WORKING, "", started=True), "api": Status(READY, "")}
+    assert [awaited(name, needs, statuses) for name in ("setup", "api", "web")] == [[], ["db"], ["db"]]

@@ -13,7 +13,6 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support import deploying, postgres
-from tests.support.clusterkit import cluster, outside, with_agents
 from tests.support.deploying import deploy
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
@@ -23,19 +22,9 @@ pytestmark = pytest.mark.lab
 
 @pytest.fixture
 def manager(lab, tmp_path):
-    first = cluster(with_agents(lab))
-    first.docker("swarm update --dispatcher-heartbeat 2m")  # a busy machine must not take a host for dead
-    before = {host: set(host.engine("images -aq --no-trunc").lines) for host in lab}
-    try:
+    with deploying.project_cluster(lab) as first:
         postgres.build(first, tmp_path / "postgres")
         yield first
-    finally:
-        outside(lab)
-        for host in lab:
-            host.engine("volume rm --force shop_data", check=False)
-            host.exec("rm -rf /var/lib/docker/swarm-volumes/markers/shop_data")
-            added = [image for image in host.engine("images -aq --no-trunc").lines if image not in before[host]]
-            host.engine("rmi", "--force", *dict.fromkeys(added), check=False)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from tests.support import deploying, postgres, registry
-from tests.support.clusterkit import cluster, outside, running, with_agents
+from tests.support.clusterkit import running
 from tests.support.commits import PORT, Commits, session
 from tests.support.deploying import deploy
 from tests.support.waiting import eventually
@@ -21,16 +21,11 @@ QUICKLY = {"update_config": {"monitor": "2s"}, "rollback_config": {"monitor": "1
 
 @pytest.fixture
 def manager(lab):
-    first = cluster(with_agents(lab))
-    first.docker("swarm update --dispatcher-heartbeat 2m --task-history-limit 1")  # old containers go at once
-    before = {host: set(host.engine("images -aq --no-trunc").lines) for host in lab}
-    yield first
-    outside(lab)
+    with deploying.project_cluster(lab) as first:
+        first.docker("swarm update --task-history-limit 1")  # old containers go at once
+        yield first
     for host in lab:
-        host.exec("docker volume ls -q -f name=^kept | xargs -r docker volume rm")
-        host.exec(f"rm -rf /var/lib/docker/swarm-volumes/* {BACKUPS}")
-        added = [image for image in host.engine("images -aq --no-trunc").lines if image not in before[host]]
-        host.engine("rmi", "--force", *dict.fromkeys(added), check=False)
+        host.exec(f"rm -rf {BACKUPS}")
 
 
 @pytest.fixture

@@ -15,12 +15,14 @@ from swarm_agent.model.addresses import is_address
 from swarm_agent.model.kept_folders import cleaned
 from swarm_agent.model.objects import Node, Task
 from swarm_agent.model.specs import ContainerSpec, Limits, TaskSpec
+from swarm_agent.model.volumes import local_mounts
 
 from . import templates
 from .gotemplate import TemplateError
 
 LEAST_MEMORY = 6 * 2**20
 LONGEST_HOSTNAME = 64
+_VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _SYSCTL = re.compile(r"net\..*|fs\.mqueue\..*|user\..*|kernel\.(msgmax|msgmnb|msgmni|sem|shm.*|domainname)")
 _ULIMIT = re.compile(
     "as|core|cpu|data|fsize|locks|memlock|msgqueue|nice|nofile|nproc|rss|rtprio|rttime|sigpending|stack"
@@ -44,6 +46,9 @@ def objections(task: Task, nodes: Sequence[Node]) -> Iterator[Objection]:
         yield "", str(error)
         return
     yield from _mounts(container)
+    for mount in local_mounts(TaskSpec(container_spec=container)):
+        if not _VOLUME.fullmatch(mount.source):
+            yield "Mounts", f"{mount.source!r} is not a volume name, which has two or more letters, digits or _.-"
     yield from _process(container)
     yield from _kernel(container, on_host_network=any(it.target == "host" for it in task.spec.networks))
     yield from _hosts(task.spec, nodes)

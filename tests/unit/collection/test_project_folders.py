@@ -80,6 +80,7 @@ def test_a_repository_that_ignores_the_whole_project_is_not_asked(project):
         ("uploads/cat.png", None, "./uploads:/m"),
         ("x/a", None, "./x:/var/lib/app"),
         ("data/README.md", "", "./data:/m"),
+        ("x/default.png", "", "./x:/app/uploads"),
         ("../keys/id", None, "../keys:/m"),
     ],
 )

@@ -13,13 +13,14 @@ import os
 import re
 import subprocess
 from collections.abc import Collection, Iterator
+from pathlib import PurePosixPath
 
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import CONTENT, DATA
 
 _PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore", ".placeholder", ".empty", ".DS_Store", "Thumbs.db", "desktop.ini")
 _DATABASE = re.compile(r"PG_VERSION|ibdata1|aria_log_control|WiredTiger|acme\.json|.*\.(sqlite3?|db|rdb|aof)")
-_DATA_PATH = re.compile(
-    r"^/var/lib/|(data|(^|[-_/.])(db|database|uploads?|media|storage|backups?|state|volumes?))(/|$)"
+_DATA_NAME = re.compile(
+    r"^/var/lib/[^/]+$|(data|(^|[-_/.])(db|database|uploads?|media|storage|backups?|state|volumes?))$"
 )
 _FILE_NAME = re.compile(r".*\.(conf|cfg|cnf|crt|env|ini|js|json|key|pem|php|py|sh|sql|toml|txt|xml|ya?ml)|.*/Caddyfile")
 
@@ -55,13 +56,14 @@ def guess(folder: str, project: str, targets: Collection[str], skipped: Collecti
         return DATA
     if database := next((it for it in _near_top(folder, skipped) if _DATABASE.fullmatch(os.path.basename(it))), ""):
         raise Unclear(f"{os.path.relpath(database, project)} looks like data")
-    if any(not name.upper().startswith("README") for name in _listed(folder, "--cached") or ()):
-        return CONTENT
-    path = os.path.relpath(folder, project)
-    if path.partition("/")[0] == "..":
-        raise Unclear("it is outside the project, and git does not track its files")
-    if any(_DATA_PATH.search(it.lower()) for it in (path, *targets)):
-        raise Unclear("it has files, but its path suggests data")
+    path, signs = os.path.relpath(folder, project), [PurePosixPath(target) for target in targets]
+    # For files that git tracks, only the place of the mount counts: ./db often has the scripts for a database.
+    if all(name.upper().startswith("README") for name in _listed(folder, "--cached") or ()):
+        if path.partition("/")[0] == "..":
+            raise Unclear("it is outside the project, and git does not track its files")
+        signs = [it for sign in (PurePosixPath(path), *signs) for it in (sign, *sign.parents)]
+    if sign := next((it for it in signs if _DATA_NAME.search(str(it).lower())), None):
+        raise Unclear(f"it has files, but the name {sign} suggests data")
     return CONTENT
 
 

@@ -43,6 +43,8 @@ class LocalPaths:
     def translate(self, item: Node, service: Node) -> tuple[list[Entry], list[Entry]]:
         """The mounts and the configs that stand for one mount. Raises ComposeError."""
         folder = self.folders.all.get(item.get("source"))
+        for key in (key for key in ("propagation", "recursive") if item["bind"][key]):
+            self._objects.findings.warn(item, f"{key} is ignored: only a path on the hosts is a bind mount")
         try:
             return self._folder(folder, item, service) if folder and folder.uses else self._file(item)
         except OSError as error:

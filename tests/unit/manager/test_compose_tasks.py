@@ -1,0 +1,53 @@
+"""What the label swarm.task.compose changes for tasks that end. Services without it behave as in Swarm."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.model.extensions import COMPOSE
+from swarm_agent.model.specs import RestartPolicy
+from swarm_agent.overview.services import summarize
+from tests.sim.orchestration_world import clock, update_config, world
+from tests.sim.virtual_time import run
+
+pytestmark = pytest.mark.parametrize("labels", [{}, {COMPOSE: "true"}], ids=["swarm", "compose"])
+NEVER = {"restart_policy": RestartPolicy(condition="none")}
+
+
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+def test_a_drained_replica_without_restarts_is_replaced(labels, order):
+    async def main():
+        async with world() as w:
+            service = await w.create("good", labels=labels, template=NEVER, update_config=update_config(order=order))
+            await w.until(lambda: w.running(service))
+            drained = w.running(service)[0].node_id
+            await w.set_node(drained, availability="drain")
+            await asyncio.sleep(60)
+            assert [task.node_id != drained for task in w.running(service)] == [True] * len(labels)
+
+    run(main())
+
+
+def test_finished_work_fails_no_update_and_wants_no_task(labels):
+    async def main():
+        async with world() as w:
+            service = await w.create("exits:1", labels=labels, template=NEVER)
+            await asyncio.sleep(30)
+            await w.set_image(service, "exits:2")
+            await asyncio.sleep(30)
+            wanted = summarize(w.store.view(), w.service(service), clock()).row.wanted
+            assert (w.status(service), wanted) == (("completed", 0) if labels else ("paused", 1))
+
+    run(main())
+
+
+@pytest.mark.parametrize("policy", [None, RestartPolicy(condition="any")])
+def test_work_that_is_repeated_unasked_is_a_problem(labels, policy):
+    async def main():
+        async with world() as w:
+            service = await w.create("exits:15", labels=labels, template={"restart_policy": policy})
+            await asyncio.sleep(30)
+            problem = summarize(w.store.view(), w.service(service), clock()).problem
+            assert ('restart: "no"' in str(problem)) is (bool(labels) and policy is None)
+
+    run(main())

@@ -1,0 +1,148 @@
+"""What `swarm deploy` reports is true, and a project's folders last through the cluster's other operations."""
+
+import json
+import re
+import socket
+
+import pytest
+
+from tests.support import deploying
+from tests.support.labkit import run
+from tests.support.playbooks import play
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
+
+QUICKLY = {"update_config": {"monitor": "2s"}, "rollback_config": {"monitor": "1s"}}
+SLEEP = {"command": "sleep 1d", "restart": "always", "deploy": QUICKLY}
+IDLE = {"image": "alpine", **SLEEP}
+
+
+@pytest.fixture(scope="module")
+def manager(lab):
+    with deploying.project_cluster(lab) as first:
+        yield first
+
+
+@pytest.fixture
+def project(manager, tmp_path):
+    """`project(name, services, …)` writes a compose file."""
+
+    def write(name, services, **more):
+        found = deploying.Project(manager, tmp_path / name)
+        found.write("compose.yaml", json.dumps({"services": services, **more}))
+        return found
+
+    yield write
+    manager.docker("stack", "rm", *manager.docker("stack ls --format {{.Name}}").lines, check=False)
+
+
+def test_a_base_is_built_first_and_a_broken_build_keeps_no_name(manager, project):
+    probe = {"test": "cat /version", "interval": "1s", "retries": 1}
+    app = {**SLEEP, "build": "app", "healthcheck": probe, "labels": {"swarm.task.start_within": "2s"}}
+    last = {**IDLE, "environment": ["V"], "depends_on": {"app": {"condition": "service_healthy"}}}
+    shop = project("shop", {"app": {**app, "depends_on": ["base"]}, "base": {**SLEEP, "build": "base"}, "last": last})
+    shop.write("app/Dockerfile", "FROM shop-base\nRUN touch /app")
+    shop.write("base/Dockerfile", "FROM alpine\nRUN echo 1 > /version")
+    shop.deploy(V="1")
+    good = manager.engine("inspect --format {{.Id}} shop-app").out
+
+    shop.write("base/Dockerfile", "FROM alpine\nRUN touch /other")
+    output = shop.deploy(V="2", code=1)
+    assert "can't open '/version'" in output and "start_period" in output
+    for line in ("new version: shop_base", "rolled back to the old version: shop_app", "left as they were: shop_last"):
+        assert line in output
+    assert manager.engine("inspect --format {{.Id}} shop-app").out == good
+    assert len(manager.engine("images -q swarm-build/shop").lines) == 3 and shop.inside("app", "cat /version") == ["1"]
+
+
+def test_two_deployments_at_once_run_one_after_the_other(manager, project):
+    probe = {"test": "test $$V = 2 -o -e /ok", "interval": "1s"}
+    twice = project("twice", {"web": {**IDLE, "environment": ["V"], "healthcheck": probe}})
+    with deploying.start(twice.folder, twice.variables | {"V": "1"}) as first:
+        assert any("not healthy yet" in line for line in first.stdout)
+        with deploying.start(twice.folder, twice.variables | {"V": "2"}) as second:
+            told = second.stdout.readline()
+            manager.docker("exec twice_web.1 touch /ok")
+            outputs = first.stdout.read(), second.stdout.read()
+    assert f"(process {first.pid}) has been deploying twice" in told
+    assert (first.returncode, second.returncode) == (0, 0), outputs
+    assert twice.inside("web", "echo $V") == ["2"] and "lock" not in manager.docker("config ls").out
+
+
+def test_objects_that_exist_are_used_and_each_port_has_its_address(lab, manager, project):
+    common = {"default": {"name": "common"}}
+    web = {"image": "whoami", "ports": ["8100-8101:80", "127.0.0.1:8102:80"], "deploy": QUICKLY}
+    once = {"image": "alpine", "command": "true", "restart": "no"}
+    services = {"web": web, "once": once, "job": {**once, "deploy": {"mode": "replicated-job"}}}
+    assert "127.0.0.1:8102 (only from the hosts themselves)" in project("front", services, networks=common).deploy()
+    assert manager.http(8100) and manager.http(8101) and manager.exec("curl -fs 127.0.0.1:8102").out
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((manager.address, 8102), timeout=30)
+    assert manager.docker("stack services front --format {{.Replicas}}").lines == ["0/0 (1/1 completed)", "0/0", "1/1"]
+
+    back = project(
+        "back", {"db": {**IDLE, "volumes": ["old:/d"]}}, networks=common, volumes={"old": {"external": True}}
+    )
+    assert "docker volume create old" in back.deploy(code=1)
+    lab.host("host2").engine("run --rm -v old:/d alpine touch /d/before")
+    back.deploy()
+    assert back.inside("db", "wget -qO /dev/null web && ls /d") == ["before"]
+
+    # A port passes between two services that both stay.
+    project("front", {"proxy": web, **services, "web": {**web, "ports": []}}, networks=common).deploy()
+    assert manager.http(8100)
+
+
+def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_restore(lab, manager, project):
+    manager.docker("secret create password -", stdin="for the backups\n")
+    backups = {"swarm.backup.repository": "/var/backups/site", "swarm.backup.password": "password"}
+    app = {**IDLE, "user": "nobody", "volumes": ["./data:/data", "./www:/www", "./data/up:/up"], "labels": backups}
+    site = project("site", {"app": {**app, "labels": {**backups, "swarm.volumes.data": "/data"}}})
+    site.write("data/imported", "a")
+    site.write("www/page", "1")
+    owner, look = lab.host("host2"), "cat /data/imported /up/new /www/page"
+
+    # The plan's command for the import works as it is printed.
+    [advice] = [line for line in site.deploy("--dry-run").splitlines() if "To import them" in line]
+    command = advice[advice.index("tar -c") :].replace("ssh://HOST", f"unix://{owner.socket('engine.sock')}")
+    run(["sh", "-c", command], cwd=site.folder)
+    site.deploy()
+    site.inside("app", "printf b > /up/new; echo draft > /www/draft")
+
+    # Without its label and with other files, the folder is still data, also for Ansible.
+    project("site", {"app": app}).write("data/imported", "local")
+    site.write("www/page", "2")
+    stack = {"name": "site", "file": str(site.folder / "compose.yaml"), "mode": "compose"}
+    play("playbooks/services.yml", "-e", json.dumps({"swarm_services_stacks": [stack]}))
+    output = site.deploy()
+    assert "no changes" in output and site.inside("app", look) == ["ab2"]
+    manager.docker(re.search(r"`docker (cp \w+:/www/draft \.)`", output)[1], cwd=site.folder)
+    assert (site.folder / "draft").read_text() == "draft\n"
+
+    # Afterwards only the task's own host has the content.
+    for host in lab:
+        host.engine("system prune --all --volumes --force", timeout=300)
+    lab.images()
+    manager.docker("node update --availability pause host1")
+    manager.docker("node update --availability drain host2")
+    eventually(lambda: [task["node"] for task in site.running("app")] == ["host3"], 180)
+    assert site.inside("app", look) == ["ab2"]
+    for name in ("host1", "host2"):
+        manager.docker(f"node update --availability active {name}")
+    (owner := lab.host("host3")).kill()
+    owner.start()
+    eventually(lambda: site.inside("app", look) == ["ab2"], 180)
+
+    project("site", {"renamed": app}).deploy("--prune")
+    try:
+        manager.exec("swarmctl volume backup site.data", timeout=240)
+        site.inside("renamed", "rm /up/new")
+        manager.exec("swarmctl volume restore site.data --yes", timeout=240)
+        eventually(lambda: site.inside("renamed", look) == ["ab2"], 120)
+    finally:
+        owner.exec("rm -rf /var/backups/site")
+    manager.docker("stack rm site")
+    for host in lab:
+        eventually(lambda host=host: not host.engine("ps -aq --filter label=swarm.content.image").out)
+        eventually(lambda host=host: not host.engine("volume ls -q --filter label=swarm.content.task").out)

@@ -1,0 +1,6 @@
+FROM alpine
+ADD mediawiki.tar /
+COPY start /
+USER nobody
+WORKDIR /var/lib/mediawiki
+CMD ["sh", "/start"]

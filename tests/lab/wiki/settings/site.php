@@ -1,0 +1,5 @@
+<?php
+$wgSitename = 'First';
+$wgEnableUploads = true;
+$wgFileExtensions[] = 'txt';
+$wgCacheDirectory = '/tmp/cache';

@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from tests.support import deploying
+from tests.support.checkouts import Checkout
 from tests.support.labkit import run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
@@ -54,6 +55,24 @@ def test_a_base_is_built_first_and_a_broken_build_keeps_no_name(manager, project
         assert line in output
     assert manager.engine("inspect --format {{.Id}} shop-app").out == good
     assert len(manager.engine("images -q swarm-build/shop").lines) == 3 and shop.inside("app", "cat /version") == ["1"]
+
+
+def test_a_project_that_the_last_release_deployed_keeps_its_tasks(manager, project, tmp_path_factory):
+    job = {"build": "app", "command": "true", "volumes": ["data:/d"]}
+    after = {"job": {"condition": "service_completed_successfully"}}
+    web = {**SLEEP, "build": "app", "volumes": ["./conf:/c:ro"], "ports": ["127.0.0.1:8110:80"], "depends_on": after}
+    db = {**IDLE, "volumes": ["data:/d", "/srv:/srv"], "secrets": ["key"]}
+    more = {"volumes": {"data": None}, "secrets": {"key": {"file": "conf/a"}}}
+    old = project("old", {"job": job, "web": web, "db": db}, **more)
+    old.write("app/Dockerfile", "FROM alpine\nRUN touch /old")
+    old.write("conf/a", "a")
+    release = Checkout.of("57f1fcbc", tmp_path_factory.mktemp("release")).folder
+    old.deploy(PYTHONPATH=f"{release / 'controller'}:{release / 'collections'}")
+    tasks = sorted(manager.docker("stack ps -q old").lines)
+    assert {line for line in old.deploy().splitlines() if line.startswith(("+", "-"))} == {
+        "+     labels: swarm.task.compose=true"
+    }
+    assert sorted(manager.docker("stack ps -q old").lines) == tasks
 
 
 def test_two_deployments_at_once_run_one_after_the_other(manager, project):

@@ -98,3 +98,10 @@ def test_a_row_without_addresses_drops_no_connections() -> None:
     """Such a row needs no signature. With a port that does not exist, it made every round fail on every host."""
     ports = (PortRow("udp", 53, 53, "ingress"), PortRow("udp", 53, 70000, "ingress"))
     assert stale([], [("a", EndpointRow("t", "s", "dns", 1, "c", (), ports))]) == []
+
+
+def test_an_early_task_is_the_first_endpoint_of_its_vip() -> None:
+    healthy = row("t", vip="10.0.0.9", protocol="tcp")
+    early = msgspec.structs.replace(healthy, active=False, early=True)
+    assert RepliesFrom("10.0.0.9", "tcp") in stale([], [("a", early)])
+    assert stale([("a", early)], [("a", healthy)]) == []

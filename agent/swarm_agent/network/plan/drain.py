@@ -96,9 +96,10 @@ class _Served:
         for _, row in rows:
             for address in row.addresses:
                 self.tasks[address.ip].add(row.task_id)
+            if row.active or row.early:
+                self.vips.update(address.vip for address in row.addresses if address.vip)
             if row.active and row.addresses:  # a row without addresses is not signed, and its ports lead nowhere
                 self.active.update(address.ip for address in row.addresses)
-                self.vips.update(address.vip for address in row.addresses if address.vip)
                 for port in row.ports:
                     if port.protocol == "udp" and port.published and port.mode != "host":
                         self.udp_ports.add(port.published)

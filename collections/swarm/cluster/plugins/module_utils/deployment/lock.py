@@ -85,17 +85,17 @@ def _take(client: Client, stack: str, timeout: float, waiting: Callable[[str], N
     body = {"Name": name, "Labels": {HOLDER: me}, "Data": base64.b64encode(me.encode()).decode()}
     deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
     while True:
-        try:
-            return str(client.post("/configs/create", body)["ID"])
-        except ApiError as error:
-            if error.status != 409:
-                raise
-        if other := _find(client, name):
+        if other := _find(client, name):  # a read comes first, because it waits out an election
             since = other["CreatedAt"][:19].replace("T", " ")
             text = f"{labels_of(other).get(HOLDER, 'somebody')} has been deploying {stack} since {since} UTC"
             waiting(text)
             if not _outwait(client, other, deadline):
                 raise ClientError(f"{text}, and has not finished; nothing was changed")
+        try:
+            return str(client.post("/configs/create", body)["ID"])
+        except ApiError as error:
+            if error.status != 409:
+                raise
 
 
 def _outwait(client: Client, config: Json, deadline: float) -> bool:

@@ -55,7 +55,7 @@ def test_a_move_that_fails_is_an_error():
 
 
 def test_rm_waits_until_the_record_has_gone():
-    said = run("rm db", {}, replace(READY, state="removing"), CommandError("managed volume db not found"))
+    said = run("rm db", {}, replace(READY, state="removing"), CommandError("managed volume db not found", 404))
     assert said == "volume db is deleted"
 
 

@@ -85,6 +85,8 @@ class Remove:
     successors: tuple[str, ...] = ()
 
 
+# ansible-test checks the syntax for older Pythons than hosts may have.
+# pylint: disable-next=unsupported-binary-operation
 Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | DeclareService | Remove
 
 

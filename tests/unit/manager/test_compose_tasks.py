@@ -51,3 +51,15 @@ def test_work_that_is_repeated_unasked_is_a_problem(labels, policy):
             assert ('restart: "no"' in str(problem)) is (bool(labels) and policy is None)
 
     run(main())
+
+
+def test_a_server_that_has_stopped_still_lacks_its_task(labels):
+    async def main():
+        async with world() as w:
+            policy = RestartPolicy(condition="on-failure")
+            service = await w.create("exits:1", labels=labels, template={"restart_policy": policy})
+            await asyncio.sleep(30)
+            row = summarize(w.store.view(), w.service(service), clock()).row
+            assert (row.running, row.wanted) == (0, 1)
+
+    run(main())

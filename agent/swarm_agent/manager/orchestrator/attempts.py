@@ -52,8 +52,17 @@ def has_done_its_work(service: Service, task: Task) -> bool:
 
 def finished_slots(service: Service, tasks: Sequence[Task]) -> int:
     """How many slots of a Compose project's service want no task, because they have done their work."""
-    slots = by_slot(tasks, mode_of(service.spec)).values() if follows_compose(service.spec.labels) else ()
-    return sum(has_done_its_work(service, history[-1]) for history in slots)
+    if not follows_compose(service.spec.labels) or not _runs_once(service):
+        return 0
+    return sum(has_done_its_work(service, history[-1]) for history in by_slot(tasks, mode_of(service.spec)).values())
+
+
+def _runs_once(service: Service) -> bool:
+    """Restarts or a health check are signs of a server, whose missing task must show."""
+    spec = service.spec.task_template
+    check = spec.container_spec.healthcheck if spec.container_spec is not None else None
+    is_probed = check is not None and check.test[:1] not in ([], ["NONE"])
+    return service.job_status is not None or (restart_policy(spec).condition == "none" and not is_probed)
 
 
 def count_attempts(new: Task, history: Sequence[Task]) -> Attempts | None:

@@ -45,10 +45,10 @@ class ContainerState(_Reply, frozen=True):
 
 class ContainerConfig(_Reply, frozen=True):
     hostname: str = ""
-    user: str = ""
     labels: dict[str, str] | None = None
     exposed_ports: dict[str, Any] | None = None
     healthcheck: Healthcheck | None = None
+    user: str = ""
 
 
 class PortBinding(_Reply, frozen=True):
@@ -88,13 +88,13 @@ class Container(_Reply, frozen=True):
 
     id: str
     name: str = ""
-    created: str = ""
     state: ContainerState = ContainerState()
     config: ContainerConfig = ContainerConfig()
     host_config: HostConfig = HostConfig()
     mount_label: str = ""  # the SELinux label of the files that it may use
     resolv_conf_path: str = ""  # the host file that is mounted as the container's /etc/resolv.conf
     network_settings: NetworkSettings = NetworkSettings()
+    created: str = ""
 
     @property
     def endpoints(self) -> list[EndpointSettings]:

@@ -98,7 +98,8 @@ class ModelEngine:
 
     async def list_containers(self, labels: list[str]) -> list[api.ListedContainer]:
         await self._turns()
-        listed = [api.ListedContainer(box.id, labels=box.labels) for box in self.boxes.values()]
+        keys = {label.partition("=")[0] for label in labels}
+        listed = [api.ListedContainer(it.id, labels=it.labels) for it in self.boxes.values() if keys <= set(it.labels)]
         await self._turns()
         return listed
 

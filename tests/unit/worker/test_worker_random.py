@@ -23,7 +23,7 @@ from swarm_agent.model.rows import EndpointRow
 from swarm_agent.model.session import Assignments, TaskStatusUpdate
 from swarm_agent.model.specs import ContainerSpec, FileTarget, SecretReference, SecretSpec, TaskSpec
 from swarm_agent.model.states import TaskState
-from swarm_agent.worker.container_config import TASK_ID_LABEL
+from swarm_agent.worker.container_config import NODE_ID_LABEL, TASK_ID_LABEL
 from swarm_agent.worker.worker import Worker
 from tests.support.waiting import until
 from tests.unit.worker.model_engine import Box, ModelEngine
@@ -219,7 +219,9 @@ async def test_an_unknown_container_is_removed_although_its_first_inspection_fai
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     story = Story(0, tmp_path)
-    story.engine.boxes["c1"] = Box("c1", "stray", {TASK_ID_LABEL: "t" * 25}, started=True, running=True)
+    story.engine.boxes["c1"] = Box(
+        "c1", "stray", {TASK_ID_LABEL: "t" * 25, NODE_ID_LABEL: story.worker.node_id}, started=True, running=True
+    )
 
     async def refuse(_: str) -> None:
         monkeypatch.undo()

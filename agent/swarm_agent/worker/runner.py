@@ -275,6 +275,7 @@ class Runner:
                 # Not awaited: a slow host must not delay the start.
                 self.row = endpoint_row(self.task, view, active=False)
                 spawn(self.host.background, self.host.networks.activate(self.row), f"announce {self.task.id}")
+                await asyncio.sleep(0)  # lets it publish the row, so that it cannot replace a later one
             case Step.OPEN_EARLY if view is not None:
                 self.row = msgspec.structs.replace(endpoint_row(self.task, view, active=False), early=True)
                 await self.host.networks.activate(self.row)

@@ -61,8 +61,8 @@ class Story:
         return network_id
 
     async def activate(self, row: EndpointRow) -> None:
+        self.rows[row.task_id] = row  # the data plane also publishes first, and then waits
         await asyncio.sleep(0)
-        self.rows[row.task_id] = row
 
     async def deactivate(self, task_id: str) -> None:
         await asyncio.sleep(0)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .backups import BackupState
+from .deployments import Deployment, KeptService, Retired
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .routes import Certificate, Issuers, RouterState, is_router, routing
 from .volumes import HostVolumes, Volume, mounts_of
@@ -95,6 +96,15 @@ KINDS: dict[Kind, Traits] = {
         listed=False,
     ),
     BackupState: Traits(indexes={"node_id": lambda state: _key(state.job.node_id if state.job else "")}, listed=False),
+    Deployment: Traits(indexes={"stack": lambda one: (one.stack,)}, listed=False),
+    KeptService: Traits(
+        indexes={
+            "deployment_id": lambda kept: (kept.deployment_id,),
+            "blob_id": lambda kept: tuple(blob.id for blob in kept.blobs),
+        },
+        listed=False,
+    ),
+    Retired: Traits(listed=False),
     Certificate: Traits(),
     Issuers: Traits(listed=False),
     RouterState: Traits(listed=False),

@@ -1,0 +1,95 @@
+"""The history of a stack. Clients report the beginning and end of a deployment, and the cluster keeps what ran.
+
+    GET    /swarm-agent/v1/deployments?stack=NAME    the history, oldest first
+    POST   /swarm-agent/v1/deployments               Beginning; the answer is the new Deployment
+    POST   /swarm-agent/v1/deployments/ID/end        Ending
+    GET    /swarm-agent/v1/deployments/ID/contents   Contents
+    DELETE /swarm-agent/v1/deployments?stack=NAME    forgets the history
+    POST   /swarm-agent/v1/retired/ID/revive         Revival
+
+A secret or config that a kept deployment needs is *retired* when somebody removes it: clients no longer see it, and a
+rollback can revive it. So no clean-up job breaks a rollback, and no secret leaves the cluster for one.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import ClassVar
+
+import msgspec
+
+from .base import Object, always
+from .objects import Config, Secret, Stored
+from .specs import NetworkSpec, ServiceSpec
+
+KEPT = 5  # successful deployments of a stack that can be restored
+LISTED = 50  # deployments in a stack's history
+ABANDONED = 20  # histories of stacks without services
+
+
+class DeploymentResult(enum.StrEnum):
+    RUNNING = "running"
+    SUCCEEDED = "succeeded"
+    FAILED = "failed"
+    INTERRUPTED = "interrupted"
+    SUBMITTED = "submitted"  # the client did not wait
+    FOUND = "found"  # what ran before the first recorded deployment
+
+
+class Deployment(Stored, frozen=True):
+    """One entry of a history. While it is `kept`, it has a `KeptService` for each service."""
+
+    KIND: ClassVar[str] = "deployment"
+    stack: str = always(str)
+    number: int = always(int)
+    user: str = always(str)
+    commit: str = always(str)
+    result: DeploymentResult = always(lambda: DeploymentResult.RUNNING)
+    restores: int = always(int)  # of a rollback: the deployment's number
+    kept: bool = always(bool)
+    images: list[str] = always(list)  # that its services need, while it is kept
+
+
+class KeptBlob(Object, frozen=True):
+    """A secret or config that a service mounts, or names in a label."""
+
+    kind: str
+    id: str
+    name: str
+
+
+class KeptService(Stored, frozen=True):
+    """A service as a deployment left it. It is an object of its own, because all of them may exceed a log entry."""
+
+    KIND: ClassVar[str] = "kept service"
+    deployment_id: str = always(str)
+    spec: ServiceSpec = always(ServiceSpec)
+    blobs: list[KeptBlob] = always(list)
+    networks: dict[str, NetworkSpec] = always(dict)  # by id
+    volumes: list[str] = always(list)  # the managed ones
+    registry_auth: str = msgspec.field(default="", name="_RegistryAuth")
+
+
+class Retired(Stored, frozen=True):
+    """A removed secret or config, under its own id."""
+
+    KIND: ClassVar[str] = "retired"
+    secret: Secret | None = None
+    config: Config | None = None
+
+
+class Beginning(Object, frozen=True):
+    stack: str = ""
+    user: str = ""
+    commit: str = ""
+    restores: int = 0
+
+
+class Ending(Object, frozen=True):
+    result: DeploymentResult = DeploymentResult.FAILED
+
+
+class Revival(Object, frozen=True):
+    """Another object may have the old name by now."""
+
+    name: str = ""

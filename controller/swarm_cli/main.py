@@ -3,64 +3,81 @@
 from __future__ import annotations
 
 import argparse
+import importlib
+import os
+import signal
 import sys
 from collections.abc import Sequence
+from typing import NoReturn
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
-from .deploy import deploy
+from swarm_agent import __version__
+
+from .arguments import CLUSTER, FLAGS, PROJECT, add_shared, below, merge_shared
 from .output import Output
+from .session import Session
 
-FAILED, INTERRUPTED = 1, 130
-
-
-def _seconds(text: str) -> int:
-    if not text.isdecimal() or not int(text):
-        raise argparse.ArgumentTypeError(f"{text!r} is not a number of seconds above 0")
-    return int(text)
+FAILED = 1
+PROJECT_VERBS = ("deploy",)
+OTHER_MODULES = ("cluster_verbs", "completion")
 
 
-def parser() -> argparse.ArgumentParser:
-    """Return the parser of the command line."""
+def parser(verb: str = "") -> argparse.ArgumentParser:
+    """Return the parser of the command line. For a project's verb it has only that one, which loads much faster."""
     top = argparse.ArgumentParser(prog="swarm", description="Works with a cluster from your own machine.")
-    commands = top.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    summary = "build and deploy a Compose project"
-    one = commands.add_parser("deploy", help=summary, description=f"{summary.capitalize()}, and wait until it runs.")
-
-    project = one.add_argument_group("the project")
-    project.add_argument("-f", "--file", action="append", default=[], help="compose file; repeat it for overrides")
-    project.add_argument("-p", "--project-name", default="", metavar="NAME", help="name of the stack")
-    project.add_argument("--project-directory", metavar="PATH", help="where relative paths start")
-    project.add_argument("--env-file", action="append", default=[], metavar="FILE", help="variables, instead of .env")
-    project.add_argument("--profile", action="append", default=[], metavar="NAME", help="profile to activate")
-
-    cluster = one.add_argument_group("the cluster (default: DOCKER_HOST, or the current Docker context)")
-    target = cluster.add_mutually_exclusive_group()
-    target.add_argument("-H", "--host", metavar="URL", help="a manager, such as ssh://root@192.0.2.11")
-    target.add_argument("-c", "--context", metavar="NAME", help="a Docker context")
-
-    run = one.add_argument_group("the deployment")
-    run.add_argument("--dry-run", action="store_true", help="print the plan and change nothing")
-    run.add_argument("--build", action="store_true", help="build images even if their files have not changed")
-    run.add_argument("--pull", action="store_true", help="use the newest build of each tag, also for base images")
-    run.add_argument("--prune", "--remove-orphans", action="store_true", help="remove services that the files lack")
-    run.add_argument("--no-registry-auth", action="store_true", help="do not give your Docker logins to the cluster")
-    run.add_argument("--timeout", type=_seconds, default=300, metavar="SECONDS", help="wait this long (default: 300)")
+    top.add_argument("--version", action="version", version=f"swarm {__version__}")
+    commands = top.add_subparsers(required=True, metavar="COMMAND")
+    for name in [verb] if verb in PROJECT_VERBS else PROJECT_VERBS:
+        importlib.import_module(f"swarm_cli.project.{name}").add_commands(commands)
+    for one in (top, *below(top)):
+        add_shared(one, PROJECT)
+    for name in () if verb in PROJECT_VERBS else OTHER_MODULES:
+        importlib.import_module(f"swarm_cli.{name}").add_commands(commands)
+    for one in (top, *below(top)):
+        add_shared(one, CLUSTER)
     return top
+
+
+def _verb(words: Sequence[str]) -> str:
+    while words and words[0].partition("=")[0] in FLAGS:
+        words = words[1 if "=" in words[0] else 2 :]
+    return words[0] if words else ""
+
+
+def _interrupt(number: int, _frame: object) -> NoReturn:
+    raise KeyboardInterrupt(number)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
-    options = parser().parse_args(arguments)
-    output = Output(sys.stdout, sys.stderr)
+    top = parser(_verb(sys.argv[1:] if arguments is None else arguments))
+    if "_ARGCOMPLETE" in os.environ:
+        importlib.import_module("swarm_cli.completion").answer(top)
+    options = top.parse_args(arguments)
     try:
-        deploy(options, output)
+        merge_shared(options)
+    except ValueError as error:
+        top.error(str(error))
+    # A closed terminal and a cancelled CI job clean up as Ctrl-C does.
+    if arguments is None:
+        for number in (it for it in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(it) is signal.SIG_DFL):
+            signal.signal(number, _interrupt)
+    return _run(options, Output(sys.stdout, sys.stderr))
+
+
+def _run(options: argparse.Namespace, output: Output) -> int:
+    try:
+        with Session(options, output) as session:
+            code = session.call(options.run)
     except (ClientError, ValueError) as error:
         output.error(str(error))
         return FAILED
-    except KeyboardInterrupt:
-        output.error("interrupted. Updates that have begun go on; run the command again to finish the deployment.")
-        return INTERRUPTED
+    except KeyboardInterrupt as interruption:
+        if advice := getattr(options, "interrupted", ""):
+            output.error(f"interrupted. {advice}")
+        return 128 + int(next(iter(interruption.args), signal.SIGINT))
     except BrokenPipeError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes it once more at the end
         return FAILED
-    return 0
+    return code

@@ -55,6 +55,10 @@ class Output:
         for line in lines:
             self._print(self._out, line, _SIGNS.get(line[:1], ""))
 
+    def aside(self, text: str) -> None:
+        """Tell the user something that does not belong into a pipe."""
+        self._print(self._errors, text, DIM)
+
     def warn(self, warnings: Iterable[str]) -> None:
         """Print the warnings that are new."""
         for warning in warnings:

@@ -13,7 +13,7 @@ from rich.console import Console
 from swarm_agent import __version__
 
 from . import cluster, image, limits, network, route, snapshot, top, ui, volume
-from .client import Agent, CommandError
+from .client import Agent, CommandError, Commands
 
 DEFAULT_SOCKET = Path("/run/swarm-agent/docker.sock")
 UNFOLDED = 400  # output width when not on a terminal: wider than any row
@@ -24,10 +24,14 @@ def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="swarmctl", description="Inspect and manage the cluster from this host.")
     parser.add_argument("--socket", type=Path, default=DEFAULT_SOCKET, help="the agent's socket (default: %(default)s)")
     parser.add_argument("--version", action="version", version=f"swarmctl {__version__}")
-    commands = parser.add_subparsers(required=True, metavar="VERB")
+    add_commands(parser.add_subparsers(required=True, metavar="VERB"))
+    return parser
+
+
+def add_commands(commands: Commands) -> None:
+    """Add all verbs. The command `swarm` adds them too, so they must also run on macOS."""
     for module in (cluster, limits, top, image, route, snapshot, network, volume, ui):
         module.add_commands(commands)
-    return parser
 
 
 def console_for(stream: TextIO) -> Console:

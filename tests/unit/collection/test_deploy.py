@@ -27,7 +27,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation 
 from swarm_cli.endpoint import find_endpoint
 from swarm_cli.main import main
 from swarm_cli.output import Output
-from swarm_cli.plan_text import plan_lines
+from swarm_cli.project.plan_text import plan_lines
 from tests.support.deploying import environment
 from tests.support.waiting import until
 
@@ -179,7 +179,7 @@ async def test_what_cannot_work_is_found_before_any_change(swarm, command, proje
 
 async def test_a_host_that_is_no_manager_is_named(command, door):
     code, output = await command()
-    assert code == 1 and f"cannot deploy to unix://{door.path}: it is not a manager" in output
+    assert code == 1 and f"cannot use unix://{door.path}: it is not a manager" in output
 
 
 def test_the_endpoint_is_found_as_the_docker_cli_finds_it(project, tmp_path, monkeypatch):

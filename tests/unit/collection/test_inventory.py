@@ -9,8 +9,6 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils.ssh import ssh_command
 from ansible_collections.swarm.cluster.plugins.module_utils.stopwatch import Stopwatch
 
 from tests.unit.api.kit import Door, make_node
@@ -61,14 +59,6 @@ async def test_without_a_manager_the_error_lists_each_reason(door: Door, tmp_pat
     assert done.returncode != 0
     for part in ("nothing listens there", "This node is not a swarm manager", "'host1' is not ssh://"):
         assert part in said
-
-
-def test_the_ssh_command_is_built_from_the_url() -> None:
-    command = ssh_command("ssh://joe@h:2222", "/run/a.sock", "-i key", True, 5)
-    assert command[:6] == ["ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-i"]
-    assert command[-4:] == ["-p", "2222", "joe@h", "sudo -n python3 - /run/a.sock 5"]
-    with pytest.raises(ValueError, match="is not ssh"):
-        ssh_command("ssh://", "", "", False, 5)
 
 
 def test_times_of_tasks_with_the_same_name_are_summed() -> None:

@@ -31,7 +31,7 @@ options:
     choices: [swarm.cluster.nodes]
   managers:
     description:
-      - Managers to query, in order. C(ssh://[USER@]HOST[:PORT]) runs Python on the host over SSH to query its socket.
+      - Managers to query, in order. C(ssh://[USER@]HOST[:PORT]) reaches the socket of that host over SSH.
         C(unix:///PATH) is a local socket.
     type: list
     elements: str
@@ -76,14 +76,13 @@ compose:
   ansible_user: "'root'"
 """
 
-import json
-import subprocess
+import shlex
 
 from ansible.errors import AnsibleParserError
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_summary
-from ansible_collections.swarm.cluster.plugins.module_utils.ssh import LIST_NODES_SCRIPT, ssh_command
+from ansible_collections.swarm.cluster.plugins.plugin_utils.tunnel import Tunnel
 
 
 class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
@@ -116,7 +115,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         for manager in self.get_option("managers"):
             try:
                 return self._ask(manager)
-            except (ClientError, OSError, ValueError, subprocess.TimeoutExpired) as error:
+            except (ClientError, OSError, ValueError) as error:
                 failures.append(f"{manager}: {error}")
                 self.display.vvv(f"swarm.cluster.nodes: {failures[-1]}")
         raise AnsibleParserError("cannot list the nodes: every manager failed. " + "; ".join(failures))
@@ -127,15 +126,9 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             return Client(manager.removeprefix("unix://"), timeout).get("/nodes")
         if not manager.startswith("ssh://"):
             raise ValueError(f"{manager!r} is not ssh://[USER@]HOST[:PORT] or unix:///PATH")
-        command = ssh_command(
-            manager, self.get_option("socket"), self.get_option("ssh_args"), self.get_option("become"), timeout
-        )
-        done = subprocess.run(
-            command, input=LIST_NODES_SCRIPT, capture_output=True, text=True, timeout=2 * timeout, check=False
-        )
-        if done.returncode:
-            raise ClientError((done.stderr.strip() or f"ssh ended with code {done.returncode}").splitlines()[-1])
-        return json.loads(done.stdout)
+        options = ["-oBatchMode=yes", f"-oConnectTimeout={timeout}", *shlex.split(self.get_option("ssh_args"))]
+        with Tunnel(manager, self.get_option("socket"), options, self.get_option("become")).opened(timeout) as tunnel:
+            return Client(tunnel.path, timeout).call("GET", "/nodes")
 
     def _fill(self, nodes):
         summaries = [node_summary(node) for node in nodes]

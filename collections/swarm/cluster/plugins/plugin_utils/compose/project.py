@@ -107,6 +107,14 @@ def load(request: Request, findings: Findings) -> Project:
     return Project(name, document, inactive, request, findings)
 
 
+def outline(request: Request) -> tuple[str, list[str]]:
+    """Return the project's name and the services in its own files, without a check of the rest."""
+    loader = _Loader(request, Findings())
+    parsed = [document for source in request.sources for document in loader.parse(source)]
+    services = [name for document in parsed for name, _node in document["services"].items()]
+    return request.name or _name(parsed, request), list(dict.fromkeys(services))
+
+
 def _name(documents: Sequence[Node], request: Request) -> str:
     """Return the last `name` in the files, or else the folder's name."""
     name = os.path.basename(request.folder)

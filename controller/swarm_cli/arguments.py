@@ -1,0 +1,79 @@
+"""The options that several verbs share. They may stand before the verb, as in `docker compose`, or after it."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+from collections.abc import Callable, Iterator
+from typing import Any, TypeAlias
+
+Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+Table: TypeAlias = dict[str, tuple[str, str, str]]
+"""For each option's attribute: its flags, its value and its meaning."""
+
+CLUSTER: Table = {
+    "cluster": ("--cluster", "NAME", "a cluster that `swarm init` has remembered"),
+    "host": ("-H --host", "URL", "a manager, such as ssh://root@192.0.2.11"),
+    "context": ("-c --context", "NAME", "a Docker context"),
+}
+PROJECT: Table = {
+    "files": ("-f --file", "FILE", "compose file; repeat it for overrides"),
+    "project_name": ("-p --project-name", "NAME", "name of the stack"),
+    "project_directory": ("--project-directory", "PATH", "where relative paths start"),
+    "env_files": ("--env-file", "FILE", "variables, instead of .env"),
+    "profiles": ("--profile", "NAME", "profile to activate"),
+}
+FLAGS = {flag for flags, *_rest in (CLUSTER | PROJECT).values() for flag in flags.split()}
+_LISTS = ("files", "env_files", "profiles")
+
+
+def add_shared(parser: argparse.ArgumentParser, table: Table) -> None:
+    """Add options, without the flags that the verb uses otherwise. argparse would let a verb's values replace those
+    before it, so each parser has its own attributes until `merge_shared`."""
+    group = parser.add_argument_group("the cluster" if table is CLUSTER else "the project")
+    for name, (flags, value, meaning) in table.items():
+        if free := [flag for flag in flags.split() if flag not in parser._option_string_actions]:
+            group.add_argument(*free, dest=f"{name} {parser.prog}", action="append", metavar=value, help=meaning)
+
+
+def merge_shared(options: argparse.Namespace) -> None:
+    """Give each shared option one attribute. Raises ValueError."""
+    values = vars(options)
+    for name, (flags, *_rest) in (CLUSTER | PROJECT).items():
+        keys = sorted(key for key in values if key.startswith(f"{name} "))
+        given = [value for key in keys for value in values.pop(key) or ()]
+        if given and name in PROJECT and len(keys) == 1:
+            raise ValueError(f"this command is not about a project, so it takes no {flags.split()[-1]}")
+        values[name] = values.get(name) or (given if name in _LISTS else given[-1] if given else None)
+    if sum(bool(values[name]) for name in CLUSTER) > 1:
+        raise ValueError("choose only one of --cluster, --host and --context")
+
+
+def add_verb(commands: Commands, name: str, run: Callable[..., Any], summary: str) -> argparse.ArgumentParser:
+    """Declare a verb. The docstring of `run` is its help text, and `Session.call` explains its parameters."""
+    as_written = argparse.RawDescriptionHelpFormatter
+    parser = commands.add_parser(name, help=summary, description=inspect.getdoc(run), formatter_class=as_written)
+    parser.set_defaults(run=run)
+    return parser
+
+
+def below(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """The parsers of all commands below this one."""
+    for action in parser._actions:
+        for inner in dict.fromkeys(action.choices.values()) if isinstance(action, argparse._SubParsersAction) else ():
+            yield inner
+            yield from below(inner)
+
+
+def positive(text: str) -> int:
+    """The type of a count or a time in seconds."""
+    if not text.isdecimal() or not int(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number above 0")
+    return int(text)
+
+
+def add_timeout(parser: argparse.ArgumentParser) -> None:
+    """For a verb that waits for services."""
+    parser.add_argument(
+        "--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long (default: 300)"
+    )

@@ -1,0 +1,57 @@
+"""The commands of `swarmctl`, as verbs of `swarm`. They run here, against the socket that leads to a manager."""
+
+from __future__ import annotations
+
+import argparse
+import inspect
+import re
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+
+from swarm_agent.cli import main as swarmctl
+from swarm_agent.cli.client import Agent, CommandError
+
+from .arguments import Commands, below
+from .session import Session
+
+ON_HOSTS_ONLY = {"dns": "it asks that host's DNS server", "snapshot restore": "that host's agent reads the file"}
+_READING = {"status", "top", "explain", "members", "mesh", "ls", "inspect", "ca", "backups"}
+_WITHOUT_QUORUM = {"status", "members", "mesh"}
+
+
+def add_commands(commands: Commands) -> None:
+    known = set(commands.choices)
+    swarmctl.add_commands(commands)
+    for group in (parser for name, parser in commands.choices.items() if name not in known):
+        for parser in (group, *below(group)):
+            parser.description = parser.description and _renamed(parser.description)
+            if command := parser.get_default("run"):
+                parser.set_defaults(run=partial(_run, parser.prog.partition(" ")[2], command))
+
+
+def _renamed(text: str) -> str:
+    return re.sub(rf"(?<!sudo )\bswarmctl (?!{'|'.join(ON_HOSTS_ONLY)})", "swarm ", text)
+
+
+def _run(name: str, command: Callable[..., None], session: Session) -> None:
+    if name in ON_HOSTS_ONLY:
+        raise ClientError(f"run `swarmctl {name}` on a host, because {ON_HOSTS_ONLY[name]}")
+    agent, session.any_host = Agent(swarmctl.DEFAULT_SOCKET), name in _WITHOUT_QUORUM
+    if "agent" in inspect.signature(command).parameters:
+        agent = Agent(Path(session.manager.socket))
+        if name.split()[-1] not in _READING:
+            session.output.aside(f"On {session.manager}")
+    arguments = argparse.Namespace(**{**vars(session.options), "run": command})
+    try:
+        swarmctl.execute(agent, arguments, swarmctl.console_for(sys.stdout))
+    except CommandError as error:
+        text = _renamed(str(error))
+        if str(agent.path) in text:
+            text = text.replace(str(agent.path), session.manager.endpoint.url)
+        if error.status == 404 and text == "page not found":
+            text = f"{session.manager} runs an older release, which lacks `{name}`; see `swarm upgrade`"
+        raise ClientError(text) from None

@@ -1,0 +1,53 @@
+"""Finds and reads the project that the options or the working folder name. The functions raise ComposeError."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import sys
+from dataclasses import replace
+
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.finding import completed
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import ComposeError, Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import (
+    Project,
+    Request,
+    load,
+    outline,
+    read_local,
+)
+
+
+def _request(options: argparse.Namespace, findings: Findings) -> Request:
+    if not re.fullmatch(r"([a-z0-9][a-z0-9_-]*)?", options.project_name or ""):
+        raise ComposeError("a project's name may have only lower-case letters, digits, hyphens and underscores")
+    folder = os.path.abspath(options.project_directory) if options.project_directory else ""
+    files = [os.path.abspath(path) for path in options.files]
+    request = Request(files, folder, options.project_name or "", dict(os.environ), options.profiles)
+    if "-" in options.files:
+        piped, text = os.path.abspath("-"), sys.stdin.buffer.read()
+        request = replace(request, read=lambda path: text if path == piped else read_local(path))
+    return completed(request, os.getcwd(), options.env_files, findings)
+
+
+def read_project(options: argparse.Namespace, findings: Findings) -> Project:
+    """The whole project."""
+    return load(_request(options, findings), findings)
+
+
+def stack_name(options: argparse.Namespace) -> str:
+    """It needs no variable or secret of the services. With a given name, it needs no file at all."""
+    if name := options.project_name or os.environ.get("COMPOSE_PROJECT_NAME"):
+        return str(name)
+    try:
+        if name := outline(_request(options, Findings()))[0]:
+            return name
+        raise ComposeError("the folder's name gives no name for the stack")
+    except ComposeError as error:
+        raise ComposeError(f"{error}\nOr name the stack with --project-name.") from None
+
+
+def service_names(options: argparse.Namespace) -> list[str]:
+    """The services that the files declare themselves."""
+    return outline(_request(options, Findings()))[1]

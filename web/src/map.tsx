@@ -5,7 +5,7 @@
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { count, counted, duration, hue } from "./format";
-import { type Cluster, type Host, type Task, byName, isWanted, look, taskName } from "./model";
+import { type Cluster, type Host, type Service, type Task, byName, isWanted, look, shortName, taskName } from "./model";
 import { Dot, Section, hostLink, serviceLink, still } from "./parts";
 
 const NAMED_TASKS = 60;
@@ -105,8 +105,9 @@ const Column = still(({ title, link, level, note, tasks, labels, named, found, f
           {shown.map((task) => (
             <li key={task.id}>
               <a href={serviceLink(label(task).name)} class={`task ${style(task)}`} ref={(link) => void (link && taskOf.set(link, task))}>
-                <span>{label(task).name}</span>
+                <span>{label(task).short}</span>
                 {task.slot > 0 && <small>{task.slot}</small>}
+                {label(task).stack && <span class="of-stack">{label(task).stack}</span>}
                 {task.state !== "running" && <em>{task.state}</em>}
               </a>
             </li>
@@ -149,18 +150,22 @@ function Squares({ tasks, style }: { tasks: Task[]; style: (task: Task) => strin
 /** What the blocks of a service share. `rank`: its place in the order of names. */
 interface Label {
   name: string;
+  short: string;
+  stack: string;
   hue: string;
   rank: number;
 }
 
-const NAMELESS: Label = { name: "", hue: "", rank: -1 };
+function labelOf(service: Service, rank: number): Label {
+  const { name, stack } = service;
+  return { name, short: shortName(service), stack, hue: hue(name), rank };
+}
+
+const NAMELESS: Label = { name: "", short: "", stack: "", hue: "", rank: -1 };
 
 /** Labels by the services' ids: the same object until a service comes or goes, so that columns are not drawn in vain. */
 function useLabels({ services }: Cluster): Record<string, Label> {
   const all = Object.values(services);
-  const key = all.map(({ id, name }) => `${id} ${name}`).join(" ");
-  return useMemo(
-    () => Object.fromEntries(all.sort(byName).map(({ id, name }, rank) => [id, { name, hue: hue(name), rank }])),
-    [key],
-  );
+  const key = all.map(({ id, name, stack }) => `${id} ${name} ${stack}`).join(" ");
+  return useMemo(() => Object.fromEntries(all.sort(byName).map((service, rank) => [service.id, labelOf(service, rank)])), [key]);
 }

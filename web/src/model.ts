@@ -90,6 +90,17 @@ export interface Route {
   expires: string;
 }
 
+export interface Deployment {
+  id: string;
+  stack: string;
+  number: number;
+  time: string;
+  user: string;
+  commit: string;
+  result: "running" | "succeeded" | "failed" | "interrupted" | "unknown";
+  restores: number;
+}
+
 export interface Happening {
   id: string;
   time: string;
@@ -112,6 +123,7 @@ export interface Overview {
   volumes: Table<Volume>;
   routes: Table<Route>;
   events: Happening[];
+  deployments: Table<Deployment>;
 }
 
 /** What `event: change` brings: only what changed. `null` stands for a removed object. */
@@ -124,6 +136,7 @@ export interface Change {
   volumes?: Table<Volume | null>;
   routes?: Table<Route | null>;
   events?: Happening[];
+  deployments?: Table<Deployment | null>;
 }
 
 /** The overview with its tasks grouped. Groups that a change does not touch stay the same objects, so that their part
@@ -143,16 +156,17 @@ export function begin(overview: Overview, clock: number, old?: Cluster): Cluster
   const tasks = Object.values(overview.tasks);
   return {
     ...overview,
-    volumes: overview.volumes ?? {}, // an older agent sends neither
+    volumes: overview.volumes ?? {}, // an older agent sends none of these
     routes: overview.routes ?? {},
+    deployments: overview.deployments ?? {},
     ofNode: regroup(new Map(), tasks, "node"),
     ofService: regroup(new Map(), tasks, "service"),
     skew: clock - Date.parse(overview.now),
   };
 }
 
-const content = ({ host, summary, nodes, services, tasks, volumes, routes, events }: Overview): string =>
-  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events]);
+const content = ({ host, summary, nodes, services, tasks, volumes, routes, events, deployments }: Overview): string =>
+  JSON.stringify([host, summary, nodes, services, tasks, volumes, routes, events, deployments]);
 
 export function apply(cluster: Cluster, change: Change, clock: number): Cluster {
   const next = { ...cluster, now: change.now, skew: clock - Date.parse(change.now) };
@@ -161,6 +175,7 @@ export function apply(cluster: Cluster, change: Change, clock: number): Cluster 
   if (change.services) next.services = merge(cluster.services, change.services);
   if (change.volumes) next.volumes = merge(cluster.volumes, change.volumes);
   if (change.routes) next.routes = merge(cluster.routes, change.routes);
+  if (change.deployments) next.deployments = merge(cluster.deployments, change.deployments);
   if (change.events?.length) next.events = [...change.events, ...cluster.events].slice(0, EVENTS);
   if (change.tasks) {
     next.tasks = merge(cluster.tasks, change.tasks);
@@ -215,6 +230,9 @@ export function taskName(task: Task, services: Table<Service>): string {
   const name = services[task.service]?.name ?? task.service;
   return task.slot ? `${name}.${task.slot}` : name;
 }
+
+/** A service's name in its compose file: `web` for `shop_web`. */
+export const shortName = ({ name, stack }: Service): string => (stack && name.startsWith(`${stack}_`) && name.slice(stack.length + 1)) || name;
 
 /** Orders names as people do: host2 before host10. */
 export function compare(a: string, b: string): number {

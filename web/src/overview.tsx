@@ -3,9 +3,10 @@
 import { useMemo, useState } from "preact/hooks";
 import { ago, count, counted, shortImage } from "./format";
 import { HostMap } from "./map";
-import { type Cluster, type Port, type Problem, type Route, type Service, byName, fitting } from "./model";
+import { type Cluster, type Port, type Problem, type Route, type Service, byName, fitting, shortName } from "./model";
 import { Count, Dot, type PageProps, Section, Swatch, hostLink, listLink, serviceLink, still, useRows } from "./parts";
 import { RouteLink } from "./routes";
+import { StackRow, byStack } from "./stacks";
 import { Story } from "./events";
 
 const FIRST_PROBLEMS = 5;
@@ -17,6 +18,7 @@ export function Overview({ cluster, now, query }: PageProps & { query: string })
     .filter((service) =>
       fits(
         service.name,
+        service.stack,
         shortImage(service.image),
         ...service.ports.map((port) => `:${port.published}`),
         ...(routes.get(service.id) ?? []).map((route) => route.name),
@@ -108,12 +110,14 @@ const ProblemText = ({ problem }: { problem: Problem }) => (
 
 function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map<string, Route[]>; now: number; query: string }) {
   const { cluster, services, routes, now, query } = props;
-  const [shown, end] = useRows(services);
+  const stacks = byStack(services, Object.values(cluster.deployments), fitting(query));
+  const rows = stacks.some((stack) => stack.name) ? stacks.flatMap((stack) => [stack, ...stack.services]) : services;
+  const [shown, end] = useRows(rows);
   const address = Object.values(cluster.nodes).find((node) => node.name === cluster.host)?.address ?? "";
   return (
     <Section class="services" title="Services" note={count(services.length)}>
-      {services.length ? (
-        <div role="table" aria-label="Services" aria-rowcount={services.length}>
+      {rows.length ? (
+        <div role="table" aria-label="Services" aria-rowcount={rows.length}>
           <div role="row" class="row head">
             <span role="columnheader">Name</span>
             <span role="columnheader">Tasks</span>
@@ -121,9 +125,13 @@ function ServiceList(props: { cluster: Cluster; services: Service[]; routes: Map
             <span role="columnheader">{routes.size ? "Names and ports" : "Ports"}</span>
             <span role="columnheader">Deployed</span>
           </div>
-          {shown.map((service) => (
-            <ServiceRow key={service.id} service={service} routes={routes.get(service.id)} deployed={ago(service.updated, now)} address={address} />
-          ))}
+          {shown.map((row) =>
+            "id" in row ? (
+              <ServiceRow key={row.id} service={row} routes={routes.get(row.id)} deployed={ago(row.updated, now)} address={address} />
+            ) : (
+              <StackRow key={`stack ${row.name}`} stack={row} now={now} />
+            ),
+          )}
           <div ref={end} />
         </div>
       ) : query ? (
@@ -148,7 +156,9 @@ const ServiceRow = still(({ service, routes, deployed, address }: RowProps) => (
   <div role="row" class="row">
     <span role="cell" class="name">
       <Swatch name={service.name} />
-      <a href={serviceLink(service.name)}>{service.name}</a>
+      <a href={serviceLink(service.name)} title={service.name}>
+        {shortName(service)}
+      </a>
     </span>
     <span role="cell" class="count">
       <Count service={service} />

@@ -145,6 +145,20 @@ class RouteRow(Shape, frozen=True):
     expires: str
 
 
+class DeploymentRow(Shape, frozen=True):
+    """A deployment of a stack. `result`: running, succeeded, failed, interrupted or unknown. `restores`: the number of
+    the deployment that a rollback restored, or 0."""
+
+    id: str
+    stack: str
+    number: int
+    time: str
+    user: str
+    commit: str
+    result: str
+    restores: int
+
+
 class EventRow(Shape, frozen=True):
     """An event as a sentence. `service` and `node`: ids, or empty."""
 
@@ -168,6 +182,7 @@ class Overview(Shape, frozen=True):
     volumes: dict[str, VolumeRow]
     routes: dict[str, RouteRow]
     events: list[EventRow]
+    deployments: dict[str, DeploymentRow]
 
 
 class OverviewChange(Shape, frozen=True, omit_defaults=True):
@@ -181,6 +196,7 @@ class OverviewChange(Shape, frozen=True, omit_defaults=True):
     volumes: dict[str, VolumeRow | None] = {}
     routes: dict[str, RouteRow | None] = {}
     events: list[EventRow] = []
+    deployments: dict[str, DeploymentRow | None] = {}
 
 
 # --- one node --------------------------------------------------------------------------------------------------------

@@ -12,14 +12,15 @@ from typing import TypeVar
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
-from swarm_agent.model.objects import Node, Service, Task
+from swarm_agent.model.objects import Node, Secret, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
+from .deployments import deployments
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
 from .routes import RouteRows
-from .schema import EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
+from .schema import DeploymentRow, EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
 from .services import ServiceSummary, summarize
 from .volumes import VolumeRows
 
@@ -46,6 +47,7 @@ class OverviewTracker:
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
         self._volumes, self._routes = VolumeRows(), RouteRows()
+        self._deployments: dict[str, DeploymentRow] = {}
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
@@ -63,6 +65,7 @@ class OverviewTracker:
         self._volumes.refresh(view, (), (), now)
         yield
         self._routes.refresh(view, (), (), now)
+        self._refresh_deployments(view)
         self._summary = self._summarize(view, has_leader)
 
     @property
@@ -81,6 +84,7 @@ class OverviewTracker:
             volumes=self._volumes.rows(),
             routes=self._routes.rows(),
             events=list(reversed(self._events)),
+            deployments=self._deployments,
         )
 
     def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
@@ -95,11 +99,12 @@ class OverviewTracker:
         services, tasks = self._refresh_services(view, service_ids, now)
         volumes = self._volumes.refresh(view, changes, service_ids, now)
         routes = self._routes.refresh(view, changes, service_ids, now)
+        deployed = self._refresh_deployments(view) if any(change.kind is Secret for change in changes) else {}
         events = self._record_events(view, changes, now)
         summary = self._summarize(view, has_leader)
         changed = summary != self._summary
         self._summary = summary
-        if not (changed or nodes or services or tasks or volumes or routes or events):
+        if not (changed or nodes or services or tasks or volumes or routes or events or deployed):
             return None
         return OverviewChange(
             now=times.rfc3339(now),
@@ -110,7 +115,14 @@ class OverviewTracker:
             volumes=volumes,
             routes=routes,
             events=events,
+            deployments=deployed,
         )
+
+    def _refresh_deployments(self, view: Reader) -> dict[str, DeploymentRow | None]:
+        """Recompute all deployments and return those that changed."""
+        old, new = self._deployments, deployments(view.all(Secret))
+        self._deployments = new
+        return {id_: new.get(id_) for id_ in old | new if old.get(id_) != new.get(id_)}
 
     def _refresh_nodes(self, view: Reader, ids: Iterable[str]) -> dict[str, HostRow | None]:
         """Recompute these nodes and return the rows that changed."""

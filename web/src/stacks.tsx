@@ -1,0 +1,76 @@
+// The heading of a stack in the list of services, with its deployments.
+
+import { ago, counted } from "./format";
+import { type Deployment, type Service, byName } from "./model";
+import { Dot } from "./parts";
+
+/** `name` is empty for the services that belong to no stack. `deployments`: the newest first. */
+export interface Stack {
+  name: string;
+  services: Service[];
+  deployments: Deployment[];
+}
+
+/** Stacks by name, then the other services. A stack that has only deployments is listed if its name `fits`. */
+export function byStack(services: Service[], deployments: Deployment[], fits: (name: string) => boolean): Stack[] {
+  const stacks = new Map<string, Stack>();
+  const stack = (name: string) => stacks.get(name) ?? stacks.set(name, { name, services: [], deployments: [] }).get(name)!;
+  for (const service of services) stack(service.stack).services.push(service);
+  for (const deployment of deployments.toSorted((a, b) => b.number - a.number)) {
+    if (stacks.has(deployment.stack) || fits(deployment.stack)) stack(deployment.stack).deployments.push(deployment);
+  }
+  return [...stacks.values()].sort((a, b) => Number(!a.name) - Number(!b.name) || byName(a, b));
+}
+
+export function StackRow({ stack: { name, services, deployments }, now }: { stack: Stack; now: number }) {
+  const [last] = deployments;
+  const title = (
+    <>
+      <h3 title={name}>{name || "Without a stack"}</h3>
+      <span class="size">{counted(services.length, "service")}</span>
+    </>
+  );
+  return (
+    <div role="row" class="stack">
+      <div role="rowheader" aria-colspan={5}>
+        {last ? (
+          <details>
+            <summary class="title">
+              {title}
+              <span class="last">
+                <Dot level={LEVELS[last.result]} />
+                Deployment {last.number} {last.result}, {ago(last.time, now)}
+              </span>
+            </summary>
+            <ol aria-label={`Deployments of ${name}`}>
+              {deployments.map((deployment) => (
+                <DeploymentLine key={deployment.id} deployment={deployment} now={now} />
+              ))}
+            </ol>
+          </details>
+        ) : (
+          <div class="title">{title}</div>
+        )}
+      </div>
+    </div>
+  );
+}
+
+const LEVELS = { running: "busy", succeeded: "ok", failed: "bad", interrupted: "warning", unknown: "idle" };
+
+const DeploymentLine = ({ deployment: { number, result, restores, user, commit, time }, now }: { deployment: Deployment; now: number }) => (
+  <li>
+    <span>
+      <Dot level={LEVELS[result]} />
+      {number} {result}
+      {restores > 0 && `, rollback to ${restores}`}
+    </span>
+    <span title={user}>{user}</span>
+    <span class="commit" title={commit}>
+      {commit.replace(/^(\w{8})\w+/, "$1")}
+    </span>
+    <span class="time" title={time}>
+      {ago(time, now)}
+    </span>
+  </li>
+);

@@ -97,7 +97,7 @@ export interface Deployment {
   time: string;
   user: string;
   commit: string;
-  result: "running" | "succeeded" | "failed" | "interrupted" | "unknown";
+  result: "running" | "succeeded" | "failed" | "interrupted" | "submitted" | "found";
   restores: number;
 }
 

@@ -146,8 +146,7 @@ class RouteRow(Shape, frozen=True):
 
 
 class DeploymentRow(Shape, frozen=True):
-    """A deployment of a stack. `result`: running, succeeded, failed, interrupted or unknown. `restores`: the number of
-    the deployment that a rollback restored, or 0."""
+    """A deployment of a stack. `result`: a `DeploymentResult`. `restores`: the number that a rollback restored."""
 
     id: str
     stack: str

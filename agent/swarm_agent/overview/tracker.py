@@ -12,14 +12,16 @@ from typing import TypeVar
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.events import Event, event_of
 from swarm_agent.model import times
-from swarm_agent.model.objects import Node, Secret, Service, Task
+from swarm_agent.model.deployments import Deployment
+from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 
-from .deployments import deployments
+from .deployments import deployments_of
 from .events import rows_of_event, rows_of_node, rows_of_tasks
 from .hosts import host_of, node_problem, quorum_problem
 from .routes import RouteRows
+from .rows import GroupedRows
 from .schema import DeploymentRow, EventRow, HostRow, Overview, OverviewChange, Problem, ServiceRow, Summary, TaskBlock
 from .services import ServiceSummary, summarize
 from .volumes import VolumeRows
@@ -47,7 +49,7 @@ class OverviewTracker:
         self._nodes: dict[str, HostRow] = {}
         self._services: dict[str, ServiceSummary] = {}
         self._volumes, self._routes = VolumeRows(), RouteRows()
-        self._deployments: dict[str, DeploymentRow] = {}
+        self._deployments = GroupedRows[DeploymentRow]()
         self._node_problems: dict[str, Problem] = {}
         self._events: deque[EventRow] = deque(maxlen=EVENTS)
         self._summary = Summary(state="ok", text="")
@@ -65,7 +67,7 @@ class OverviewTracker:
         self._volumes.refresh(view, (), (), now)
         yield
         self._routes.refresh(view, (), (), now)
-        self._refresh_deployments(view)
+        self._refresh_deployments(view, view.all(Deployment))
         self._summary = self._summarize(view, has_leader)
 
     @property
@@ -84,7 +86,7 @@ class OverviewTracker:
             volumes=self._volumes.rows(),
             routes=self._routes.rows(),
             events=list(reversed(self._events)),
-            deployments=self._deployments,
+            deployments=self._deployments.rows(),
         )
 
     def update(self, view: Reader, changes: Sequence[Change], *, now: int, has_leader: bool) -> OverviewChange | None:
@@ -99,7 +101,7 @@ class OverviewTracker:
         services, tasks = self._refresh_services(view, service_ids, now)
         volumes = self._volumes.refresh(view, changes, service_ids, now)
         routes = self._routes.refresh(view, changes, service_ids, now)
-        deployed = self._refresh_deployments(view) if any(change.kind is Secret for change in changes) else {}
+        deployed = self._refresh_deployments(view, (it.new or it.old for it in changes if it.kind is Deployment))
         events = self._record_events(view, changes, now)
         summary = self._summarize(view, has_leader)
         changed = summary != self._summary
@@ -118,11 +120,12 @@ class OverviewTracker:
             deployments=deployed,
         )
 
-    def _refresh_deployments(self, view: Reader) -> dict[str, DeploymentRow | None]:
-        """Recompute all deployments and return those that changed."""
-        old, new = self._deployments, deployments(view.all(Secret))
-        self._deployments = new
-        return {id_: new.get(id_) for id_ in old | new if old.get(id_) != new.get(id_)}
+    def _refresh_deployments(self, view: Reader, touched: Iterable[Deployment]) -> dict[str, DeploymentRow | None]:
+        """Recompute the stacks of these deployments and return the rows that changed."""
+        changed: dict[str, DeploymentRow | None] = {}
+        for stack in dict.fromkeys(one.stack for one in touched):
+            changed |= self._deployments.put(stack, deployments_of(view, stack))
+        return changed
 
     def _refresh_nodes(self, view: Reader, ids: Iterable[str]) -> dict[str, HostRow | None]:
         """Recompute these nodes and return the rows that changed."""

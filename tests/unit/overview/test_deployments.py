@@ -1,52 +1,29 @@
-"""The page's deployments come from labels that any client can write."""
+"""The page's deployments follow the stacks' histories."""
 
 from __future__ import annotations
 
-import msgspec
-import pytest
-
-from swarm_agent.model.objects import Secret
-from swarm_agent.model.specs import SecretSpec
-from swarm_agent.overview.deployments import NEWEST, PREFIX, deployments
+from swarm_agent.model.deployments import Deployment, DeploymentResult
+from swarm_agent.overview.deployments import LONGEST, NEWEST
+from swarm_agent.overview.tracker import OverviewTracker
 from tests.unit.overview.test_tracker import World
 
-DATA = "aHVudGVyMg=="
 
-
-def record(id_: str = "one", **labels: str) -> Secret:
-    labels = {"stack": "shop", "number": "1", "user": "anna", "commit": "0a1b2c3-dirty", "result": "running", **labels}
-    return Secret(id=id_, spec=SecretSpec(name=id_, data=DATA, labels={PREFIX + key: labels[key] for key in labels}))
-
-
-async def test_the_page_follows_a_record_without_its_data() -> None:
+async def test_the_page_follows_a_deployment() -> None:
     world = await World().start()
-    await world.put(record(), Secret(id="other", spec=SecretSpec(name="other")))
+    await world.put(Deployment(id="one", stack="shop", number=1, user="\u202e" + "u" * 999, commit="0a1b2c3-dirty"))
     [row] = world.look().deployments.values()
-    assert (row.stack, row.number, row.user, row.commit) == ("shop", 1, "anna", "0a1b2c3-dirty")
-    assert row.time == world.get(Secret, "one").created_at
-    await world.put(record(result="failed"))
+    assert (row.stack, row.number, row.user, row.commit) == ("shop", 1, "u" * (LONGEST - 1), "0a1b2c3-dirty")
+    assert row.time == world.get(Deployment, "one").created_at
+    await world.put(Deployment(id="one", stack="shop", number=1, result=DeploymentResult.FAILED))
     assert world.look().deployments["one"].result == "failed"
-    state = msgspec.json.encode(world.tracker.state(0)).decode()
-    assert "anna" in state and DATA not in state
-    await world.store.update(lambda tx: tx.delete(Secret, "one"))
+    await world.store.update(lambda tx: tx.delete(Deployment, "one"))
     assert world.look().deployments == {"one": None}
 
 
-@pytest.mark.parametrize("number", ["", "0", "-1", "1.5", "²", "1\n", pytest.param("9" * 5000, id="huge")])
-def test_a_record_needs_a_number(number: str) -> None:
-    assert deployments([record(number=number)]) == {}
-
-
-@pytest.mark.parametrize("stack", ["", "a\nb", "s" * 65])
-def test_a_record_needs_a_stack(stack: str) -> None:
-    assert deployments([record(stack=stack)]) == {}
-
-
-def test_other_bad_values_are_bounded() -> None:
-    row = deployments([record(user="\u202e" + "u" * 9999, commit="<b>", result="constructor", restores="x")])["one"]
-    assert (row.user, row.commit, row.result, row.restores) == ("u" * 63, "", "unknown", 0)
-
-
-def test_a_long_history_hides_no_other_stack() -> None:
-    rows = deployments([record(stack="blog"), *(record(str(n), number=str(n)) for n in range(1, 101))])
-    assert set(rows) == {"one", *(str(100 - back) for back in range(NEWEST))}
+async def test_a_new_page_gets_the_newest_of_each_stack() -> None:
+    world = await World().start()
+    shop = [Deployment(id=str(number), stack="shop", number=number) for number in range(30, 0, -1)]
+    await world.put(Deployment(id="blog", stack="blog", number=1), *shop)
+    tracker = OverviewTracker("host1")
+    list(tracker.load(world.store.view(), [], now=0, has_leader=True))
+    assert set(tracker.state(0).deployments) == {"blog", *(one.id for one in shop[:NEWEST])}

@@ -40,4 +40,5 @@
 - name: Join the cluster
   ansible.builtin.import_playbook: form_cluster.yml
   vars:
-    form_hosts: add_newcomers
+    # `add_unfinished` lists hosts that an interrupted run may have joined without their labels and router.
+    form_hosts: "{{ ['add_newcomers'] + add_unfinished | default([]) }}"

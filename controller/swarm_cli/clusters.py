@@ -46,7 +46,7 @@ def load(name: str) -> Cluster:
 
 def names() -> list[str]:
     """Return the names of all clusters, also of unfinished ones."""
-    found = (path.parent.name for path in home().glob("clusters/*/inventory.yml"))
+    found = (folder.name for folder in home().glob("clusters/*") if os.path.lexists(folder / "inventory.yml"))
     return sorted(filter(_NAME.fullmatch, found))
 
 

@@ -20,7 +20,7 @@ from .session import Session
 
 FAILED = 1
 PROJECT_VERBS = ("deploy",)
-OTHER_MODULES = ("cluster_verbs", "completion")
+OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion")
 
 
 def parser(verb: str = "") -> argparse.ArgumentParser:

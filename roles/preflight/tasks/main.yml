@@ -2,7 +2,7 @@
 - name: Read facts about the host
   swarm.cluster.swarm_host_facts:
     address: "{{ swarm_cluster_address }}"
-    reached_by: "{{ ansible_host | default('') }}"
+    reached_by: "{{ swarm_cluster_ssh_address | default('') or ansible_host | default('') }}"
     data_path_address: "{{ swarm_cluster_data_path_address }}"
     alone: "{{ groups['managers'] | default([]) | union(groups['workers'] | default([])) | length == 1 }}"
     manager: "{{ 'managers' in group_names }}"

@@ -132,6 +132,12 @@ swarm_variables:
       address if C(ansible_host) is public.
     type: str
     default: ""
+  swarm_cluster_ssh_address:
+    description: >-
+      The host's own address at which ssh arrives, if C(ansible_host) is a name or a NAT address. It takes the place of
+      C(ansible_host) when the cluster address is chosen. C(swarm init) sets it.
+    type: str
+    default: ""
   swarm_cluster_data_path_address:
     description: >-
       Address or interface for a host's container traffic. Empty means the host's cluster address. Takes effect when the

@@ -1,0 +1,73 @@
+"""Declares the verbs for hosts and for remembered clusters."""
+
+from __future__ import annotations
+
+import argparse
+
+from swarm_cli.arguments import Commands, add_verb, positive
+
+from . import joining, listing, maintenance, remembered
+
+_ADDRESS = "[USER@]HOST[:PORT], where HOST may be a name from ~/.ssh/config"
+
+
+def add_commands(commands: Commands) -> None:
+    """Add `init`, `host`, `upgrade` and `cluster`."""
+    init = _with_playbook(add_verb(commands, "init", joining.init, "turn servers into a cluster"))
+    init.add_argument("addresses", nargs="*", metavar="SERVER", help=_ADDRESS)
+    init.add_argument("--managers", type=positive, metavar="N", help="make the first N servers managers")
+    init.add_argument("--no-router", action="store_true", help="leave the ports 80 and 443 free")
+    init.add_argument("--inventory-only", action="store_true", help="write the inventory and change no server")
+
+    _add_host_verbs(_group(commands, "host", "list, add, drain and remove hosts"))
+
+    upgrade = _with_playbook(add_verb(commands, "upgrade", maintenance.upgrade, "install this version on all hosts"))
+    upgrade.add_argument("--drain", action="store_true", help="move each host's tasks away first")
+    upgrade.add_argument("--engine", metavar="VERSION", help="also upgrade Docker Engine, such as 28 or 28.5")
+    upgrade.add_argument("--ignore-service", action="append", metavar="NAME", help="go on even if it lacks tasks")
+    _add_timeout(upgrade)
+
+    _add_cluster_verbs(_group(commands, "cluster", "list and choose the clusters that this machine remembers"))
+
+
+def _add_host_verbs(verbs: Commands) -> None:
+    _add_json(add_verb(verbs, "ls", listing.list_hosts, "list the hosts"))
+    add = _with_playbook(add_verb(verbs, "add", joining.add, "add servers to the cluster"))
+    add.add_argument("addresses", nargs="+", metavar="SERVER", help=_ADDRESS)
+    add.add_argument("--manager", dest="as_manager", action="store_true", help="add managers instead of workers")
+    drain = add_verb(verbs, "drain", maintenance.drain, "move a host's tasks and volumes to the others")
+    activate = add_verb(verbs, "activate", maintenance.activate, "let a drained host run tasks again")
+    remove = add_verb(verbs, "rm", maintenance.remove, "remove a running or dead host")
+    remove.add_argument("--abandon-volumes", action="store_true", help="remove it even if volumes stay on it")
+    for verb in (drain, activate, remove):
+        verb.add_argument("name", metavar="HOST", help="its name, its address in the inventory, or its node's id")
+        _add_timeout(_with_playbook(verb))
+
+
+def _add_cluster_verbs(verbs: Commands) -> None:
+    _add_json(add_verb(verbs, "ls", listing.list_clusters, "list the remembered clusters"))
+    use = add_verb(verbs, "use", remembered.use, "choose the current cluster")
+    add = add_verb(verbs, "add", remembered.add, "remember a cluster that already has an inventory")
+    forget = add_verb(verbs, "forget", remembered.forget, "forget a cluster, which keeps running")
+    for verb in (use, add, forget):
+        verb.add_argument("name", metavar="NAME")
+    add.add_argument("file", metavar="INVENTORY", help="an Ansible inventory with the groups managers and workers")
+
+
+def _group(commands: Commands, name: str, summary: str) -> Commands:
+    parser = commands.add_parser(name, help=summary, description=f"{summary.capitalize()}.")
+    return parser.add_subparsers(required=True, metavar="COMMAND")
+
+
+def _with_playbook(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:
+    parser.set_defaults(interrupted="A step that has begun on a host goes on. Run the same command again to finish.")
+    return parser
+
+
+def _add_timeout(parser: argparse.ArgumentParser) -> None:
+    """It has no default of its own, which would override the inventory's."""
+    parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="wait this long for tasks (default: 300)")
+
+
+def _add_json(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")

@@ -1,0 +1,112 @@
+"""Adds and removes hosts in the text of a YAML inventory. No I/O.
+
+Users edit that file too. So the parser only finds the lines of a host, and all other lines stay as they are. Loading
+and dumping would change the layout, and even ruamel.yaml drops the comments that follow a removed entry.
+"""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+import yaml
+
+_NEW = """\
+---
+# The hosts and settings of a cluster, as an Ansible inventory. After a change, run: swarm init --cluster {name}
+# docs/guide/variables.md lists the variables.
+all:
+  vars:
+    swarm_router: {router}  # whether the hosts serve HTTP and HTTPS on the ports 80 and 443
+    ansible_python_interpreter: auto_silent
+
+# Use an odd number of managers: three tolerate one failure, five tolerate two.
+managers:
+  hosts:
+
+workers:
+  hosts:
+"""
+
+
+def new(name: str, router: bool) -> str:
+    """Return an inventory without hosts."""
+    return _NEW.format(name=name, router=str(router).lower())
+
+
+def with_host(text: str, group: str, name: str, variables: Mapping[str, str | int]) -> str:
+    """Add a host to the end of a group. Raises ValueError."""
+    text = text if text.endswith("\n") else f"{text}\n"
+    entry: dict[str, Any] = {name: dict(variables)}
+    groups = [(key, body) for key, body in _groups(_parse(text)) if key.value == group]
+    lists = [found for _key, body in groups for found in _entries(body, "hosts")]
+    if lists:
+        text = _append(text, *lists[0], entry)
+    elif groups:
+        text = _append(text, *groups[0], {"hosts": entry})
+    else:
+        text += yaml.safe_dump({group: {"hosts": entry}}, sort_keys=False)
+    _parse(text)
+    return text
+
+
+def without_host(text: str, name: str) -> str:
+    """Remove a host from all groups. Raises ValueError."""
+    lines, gone = text.splitlines(keepends=True), set[int]()
+    for _group, body in _groups(_parse(text)):
+        for _key, hosts in _entries(body, "hosts"):
+            for key, _variables in _entries(hosts, name):
+                if hosts.flow_style:
+                    raise ValueError(f"line {key.start_mark.line + 1} is not in YAML's block style")
+                gone.update(range(key.start_mark.line, _end(lines, key)))
+    if not gone:
+        raise ValueError(f"{name} has no entry of its own")
+    text = "".join(line for number, line in enumerate(lines) if number not in gone)
+    _parse(text)  # another host may have used an anchor of this one
+    return text
+
+
+def _parse(text: str) -> yaml.Node:
+    try:
+        root = yaml.compose(text, yaml.SafeLoader)
+    except yaml.YAMLError as error:
+        raise ValueError(f"the result would not be YAML: {getattr(error, 'problem', error)}") from None
+    if not isinstance(root, yaml.MappingNode) or root.flow_style:
+        raise ValueError("it is not in YAML's block style")
+    return root
+
+
+def _entries(node: yaml.Node, name: str | None = None) -> list[tuple[Any, Any]]:
+    pairs = node.value if isinstance(node, yaml.MappingNode) else []
+    return [(key, value) for key, value in pairs if name in (None, key.value)]
+
+
+def _groups(node: yaml.Node) -> Iterator[tuple[Any, Any]]:
+    for key, body in _entries(node):
+        yield key, body
+        for _key, children in _entries(body, "children"):
+            yield from _groups(children)
+
+
+def _end(lines: list[str], key: yaml.Node) -> int:
+    """The number of the line after the last one that is indented below a key."""
+    end: int = key.start_mark.line + 1
+    for number, line in enumerate(lines[end:], end):
+        if line.strip() and len(line) - len(line.lstrip()) > key.start_mark.column:
+            end = number + 1
+        elif line.strip() and not line.lstrip().startswith("#"):
+            break
+    return end
+
+
+def _append(text: str, key: yaml.Node, value: yaml.Node, entry: dict[str, Any]) -> str:
+    lines, at = text.splitlines(keepends=True), key.start_mark.line
+    found = re.fullmatch(r"( *[\w'\"]+ *:)(?: +(?:\{ *\}|null|~))?(\s+(?:#.*)?)", lines[at], re.DOTALL)
+    if not found:
+        raise ValueError(f"line {at + 1} is not in YAML's block style")
+    lines[at] = found[1] + found[2]
+    depth = next((first.start_mark.column for first, _value in _entries(value)), key.start_mark.column + 2)
+    lines.insert(_end(lines, key), textwrap.indent(yaml.safe_dump(entry, sort_keys=False), " " * depth))
+    return "".join(lines)

@@ -1,0 +1,104 @@
+"""`swarm host drain`, `swarm host activate`, `swarm host rm` and `swarm upgrade`."""
+
+from __future__ import annotations
+
+import argparse
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.preflight import manager_warning
+
+from swarm_agent import __version__
+from swarm_cli import clusters
+from swarm_cli.output import Output
+
+from . import inventory
+from .listing import show_nodes
+from .operation import Operation, chosen, operate
+from .server import Server, parse
+
+
+def drain(name: str, timeout: int | None, options: argparse.Namespace, output: Output) -> None:
+    """Move a host's tasks and managed volumes to the other hosts, and wait until all services run.
+
+    The host gets no new tasks until `swarm host activate`.
+    """
+    with operate(chosen(options), output, f"draining {name}") as operation:
+        node = _reach(operation, operation.servers(), name)
+        operation.play("drain", swarm_node=node, swarm_availability="drain", swarm_drain_timeout=timeout)
+    output.heading(f"{node} is drained. To undo it, run: swarm host activate {node}")
+
+
+def activate(name: str, timeout: int | None, options: argparse.Namespace, output: Output) -> None:
+    """Let a drained host run tasks again. Tasks that have moved stay where they are."""
+    with operate(chosen(options), output, f"activating {name}") as operation:
+        node = _reach(operation, operation.servers(), name)
+        operation.play("drain", swarm_node=node, swarm_availability="active", swarm_drain_timeout=timeout)
+    output.heading(f"{node} accepts tasks.")
+
+
+def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argparse.Namespace, output: Output) -> None:
+    """Drain a host, and remove it from the cluster and the inventory. The host may be dead.
+
+    It refuses if the other managers would have no quorum, or if a managed volume would stay on the host.
+    """
+    with operate(chosen(options), output, f"removing {name}") as operation:
+        servers = operation.servers()
+        node = _reach(operation, servers, name)
+        report = operation.play(
+            "remove_node", swarm_node=node, swarm_abandon_volumes=abandon_volumes, swarm_drain_timeout=timeout
+        )
+        [target] = (facts["target_node"] for facts in report.facts.values() if "target_node" in facts)
+        operation.remember([server for server in servers if server.name != target["host"]])
+        show_nodes(report.nodes, output)
+        output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+        output.heading(f"{node} is no longer in the cluster." if target["id"] else f"The cluster has no node {node}.")
+        _strike(operation, target["host"])
+
+
+def upgrade(
+    drain: bool,
+    engine: str | None,
+    ignore_service: list[str] | None,
+    timeout: int | None,
+    options: argparse.Namespace,
+    output: Output,
+) -> None:
+    """Install this command's version of the agent on all hosts, one at a time. Containers keep running.
+
+    Upgrade the command itself first, and make a backup with `swarm snapshot save`.
+    """
+    with operate(chosen(options), output, f"upgrading to {__version__}") as operation:
+        servers = operation.servers()
+        operation.log_in(servers)
+        report = operation.play(
+            "upgrade",
+            swarm_upgrade_drain=drain or None,
+            swarm_upgrade_engine_version=engine,
+            swarm_upgrade_ignore_services=ignore_service,
+            swarm_upgrade_timeout=timeout,
+            swarm_drain_timeout=timeout,
+        )
+        operation.remember(servers)
+        show_nodes(report.nodes, output)
+        operation.warn_of_unlisted(report.nodes)
+
+
+def _reach(operation: Operation, servers: list[Server], name: str) -> str:
+    """Log in to the hosts that a playbook about this one needs. Returns the name for `swarm_node`."""
+    found = [server for server in servers if server.name == name] or list(filter(parse(name).means, servers))
+    if len(found) > 1:
+        raise ClientError(f"{name} is the address of {' and '.join(it.name for it in found)}; use one of these names")
+    operation.log_in((it for it in servers if it.is_manager or it in found or not found), may_be_down=True)
+    return found[0].name if found else name
+
+
+def _strike(operation: Operation, name: str) -> None:
+    path = operation.cluster.inventory
+    if not name:
+        operation.output.warn([f"no host that answers is this node; if {path} lists it, remove it there"])
+        return
+    try:
+        clusters.write(path, inventory.without_host(operation.text(), name))
+    except ValueError as error:
+        raise ClientError(f"cannot edit {path}: {error}. Remove {name} there, or it will be added again.") from None
+    operation.output.diff(["It is removed from the inventory. Its programs and data stay on its disk."])

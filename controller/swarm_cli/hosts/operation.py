@@ -1,0 +1,146 @@
+"""What the verbs that run playbooks share: the choice of the cluster, its inventory, the logins and the log."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import fcntl
+import os
+import shlex
+import tempfile
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any, TextIO
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+
+from swarm_cli import clusters
+from swarm_cli.clusters import Cluster
+from swarm_cli.output import Output
+from swarm_cli.target import find_target
+
+from . import playbook
+from .logins import Login, Logins
+from .report import Report, Result
+from .server import Server
+
+
+def chosen(options: argparse.Namespace) -> Cluster:
+    """Return the cluster that all other verbs would act on. Raises ClientError if that is not a remembered one."""
+    target = find_target(options.host, options.context, options.cluster)
+    if target.cluster:
+        return target.cluster
+    if not clusters.names():
+        raise ClientError(
+            "this machine remembers no cluster. Create one with `swarm init`, or see `swarm cluster add`."
+        )
+    raise ClientError(
+        f"this command needs a cluster's inventory, but --host, DOCKER_HOST or the Docker context selects "
+        f"{target.endpoints[0].url}.\nChoose one of these with --cluster: {', '.join(clusters.names())}"
+    )
+
+
+class Operation:
+    """One verb's work on a cluster. `reached` has the logins by the hosts' names. All methods raise ClientError."""
+
+    def __init__(self, cluster: Cluster, output: Output, folder: Path, log: TextIO) -> None:
+        self.cluster, self.output, self.folder = cluster, output, folder
+        self.logins = Logins(folder)
+        self.reached: dict[str, Login] = {}
+        self._down: set[str] = set()
+        self._log, self._begun = log, time.monotonic()
+
+    def play(self, name: str, *more: Path, **variables: Any) -> Report:
+        """Run a playbook on the inventory and on `more` of them. A variable that is None keeps its value."""
+        # Ansible looks for group_vars beside the real file.
+        own = [self.cluster.inventory.resolve()] if self.cluster.inventory.exists() or not more else []
+        given = {key: value for key, value in variables.items() if value is not None}
+        report = Report(self.output, self._log, self._begun)
+        try:
+            code = playbook.run(name, [*own, *more], given, self.logins, self.folder, report)
+        finally:
+            report.end_task()
+        if failure := report.failure(code, self._down):
+            places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
+            raise ClientError("\n".join([failure, "Fix the cause, and run the same command again.", *places]))
+        return report
+
+    def servers(self, *more: Path) -> list[Server]:
+        """The managers and workers. Ansible reads them, because variables may come from groups, files and vaults."""
+        described = self.play("describe", *more).facts
+        servers = [_server(name, facts) for name, facts in sorted(described.items())]
+        if not any(server.is_manager for server in servers):
+            raise ClientError("the inventory has no host in the group managers")
+        return servers
+
+    def log_in(self, servers: Iterable[Server], may_be_down: bool = False) -> None:
+        """Open the connections that the playbooks will use."""
+        for server in (it for it in servers if it.name not in self.reached):
+            if login := self.logins.open(server):
+                self.reached[server.name] = login
+            elif may_be_down:
+                self._down.add(server.name)
+                self.output.warn([f"cannot log in to {server.name} ({server}); going on without it"])
+            else:
+                raise ClientError(
+                    f"cannot log in to {server}, so no host was changed. Check that `ssh ssh://{server}` works."
+                )
+
+    def text(self) -> str:
+        """The inventory's text."""
+        try:
+            return self.cluster.inventory.read_text(encoding="utf-8")
+        except OSError as error:
+            raise ClientError(f"cannot read {self.cluster.inventory}: {error.strerror}") from None
+
+    def remember(self, servers: Sequence[Server]) -> None:
+        """Tell the other verbs where the managers are."""
+        managers = sorted((it for it in servers if it.is_manager), key=lambda it: it.name in self._down)
+        clusters.remember(self.cluster, (f"ssh://{manager}" for manager in managers))
+        if any(manager.ssh_options for manager in managers):
+            self.output.warn(["`swarm deploy` ignores the inventory's ssh keys and options; use ~/.ssh/config"])
+
+    def warn_of_unlisted(self, nodes: Iterable[Result]) -> None:
+        """After a playbook for all hosts, name the nodes that it has not seen."""
+        if left := {node["hostname"] for node in nodes} - {login.hostname for login in self.reached.values()}:
+            self.output.warn([f"these nodes are not in the inventory, and stay as they are: {', '.join(sorted(left))}"])
+
+
+def _server(name: str, facts: Result) -> Server:
+    about = facts["described"]
+    if not about["connection"].endswith("ssh"):
+        raise ClientError(f"{name} has the ansible_connection {about['connection']}, but this command needs ssh")
+    key = ["-i", os.path.expanduser(about["key"])] if about["key"] else []
+    address, user, port = (str(about[part]) for part in ("address", "user", "port"))
+    options = (*key, *shlex.split(about["options"]))
+    return Server(name, address, user, port, about["manager"], about["router"], options, about["become"])
+
+
+@contextlib.contextmanager
+def locked(cluster: Cluster) -> Iterator[TextIO]:
+    """Keep this machine's other host verbs away from a cluster. Yields the log. Raises ClientError."""
+    path = cluster.inventory.with_name("ansible.log")
+    with contextlib.ExitStack() as stack:
+        try:
+            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            log = stack.enter_context(path.open("a", encoding="utf-8"))
+            fcntl.flock(log, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise ClientError(f"another command is changing the hosts of {cluster.name}; wait until it ends") from None
+        except OSError as error:
+            raise ClientError(f"cannot write {path}: {error.strerror}") from None
+        yield log
+
+
+@contextlib.contextmanager
+def operate(cluster: Cluster, output: Output, title: str) -> Iterator[Operation]:
+    """Say what happens to which cluster, and close all connections afterwards."""
+    # On macOS, a socket's path has at most 103 bytes. ssh takes 58 of them, and TMPDIR would take 49.
+    private = tempfile.TemporaryDirectory(prefix="swarm-", dir="/tmp", ignore_cleanup_errors=True)
+    with private as folder, locked(cluster) as log:
+        log.truncate(0)
+        output.heading(f"Cluster {cluster.name}: {title}")
+        operation = Operation(cluster, output, Path(folder), log)
+        with contextlib.closing(operation.logins):
+            yield operation

@@ -1,0 +1,130 @@
+"""Turns the events of a playbook into a few lines of progress, its results, and the reasons for its failure."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import sys
+import time
+from collections import deque
+from typing import Any, TextIO
+
+from swarm_cli.output import Output, harmless
+
+Result = dict[str, Any]
+
+_SOME_UNREACHABLE = 4  # Ansible's exit code
+# The playbooks' advice, in this command's terms.
+_ADVICE = {
+    "-e swarm_abandon_volumes=true": "--abandon-volumes",
+    "`swarmctl ": "`swarm ",
+    "playbooks/add_nodes.yml": "`swarm host add`",
+    "site.yml": "`swarm init`",
+    "this playbook": "this command",
+}
+
+
+class Report:
+    """Prints a line for each task that changed hosts. A terminal also shows the task that runs.
+
+    `facts` has what each host has set with `set_fact`, and `nodes` the cluster's nodes as last read.
+    """
+
+    def __init__(self, output: Output, log: TextIO, begun: float) -> None:
+        self._output, self._log, self._begun = output, log, begun
+        self.pid = 0
+        self.facts: dict[str, Result] = {}
+        self.nodes: list[Result] = []
+        self._task = ""
+        self._changed: list[str] = []
+        self._failures: dict[tuple[str, str], list[str]] = {}
+        self._other_lines: deque[str] = deque(maxlen=30)
+        self._unreachable: dict[str, str] = {}
+
+    def take(self, event: Result) -> bool:
+        """Handle an event of ansible-runner. Returns False, so that it is not stored."""
+        kind, data, text = event["event"], event.get("event_data", {}), event.get("stdout", "").replace("\r", "")
+        if text:
+            print(text, file=self._log, flush=True)
+        if kind == "playbook_on_start":
+            self.pid = event["pid"]
+        elif kind == "playbook_on_task_start":
+            self.end_task()
+            self._task = data["task"]
+            self.tick()
+        elif kind == "runner_on_ok":
+            self._succeeded(data["host"], data["task_action"].rpartition(".")[2], data.get("res", {}))
+        elif kind == "runner_on_failed" and not data.get("ignore_errors"):
+            # The assertions run once for all hosts, and name those that they mean.
+            hosts = self._failures.setdefault((data["task"], _reason(data["res"])), [])
+            hosts += [] if data["task_action"].endswith("assert") else [data["host"]]
+        elif kind == "runner_on_unreachable":
+            for item in data["res"].get("results") or [data["res"]]:  # a loop over hosts, or one host
+                if item.get("unreachable"):
+                    self._unreachable[str(item.get("item", data["host"]))] = _reason(item)
+        elif kind in ("verbose", "error", "warning"):
+            self._other_lines.extend(filter(str.strip, text.splitlines()))
+        return False
+
+    def _succeeded(self, host: str, module: str, result: Result) -> None:
+        if result.get("changed"):
+            self._changed.append(host)
+        notes = [f"{host}: {_warning(warning)}" for warning in result.get("warnings") or ()]
+        if module == "set_fact":
+            self.facts.setdefault(host, {}).update(result.get("ansible_facts", {}))
+        elif module == "swarm_info":
+            self.nodes = result.get("nodes") or self.nodes
+        elif module == "debug" and self._task != "Show the cluster":
+            notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
+        if notes:
+            _show_briefly("")
+            self._output.warn(map(_in_own_terms, notes))
+
+    def tick(self) -> None:
+        """Show the running task."""
+        _show_briefly(self._task and f"{self._line()} ...")
+
+    def end_task(self) -> None:
+        """Print the task if it has changed a host."""
+        _show_briefly("")
+        if self._changed:
+            self._output.diff([f"{self._line()} ({', '.join(sorted(self._changed))})"])
+        self._task, self._changed = "", []
+
+    def _line(self) -> str:
+        return f"{time.monotonic() - self._begun:4.0f}s  {self._task}"
+
+    def failure(self, code: int, down: set[str]) -> str:
+        """Return why the playbook failed, or "". It may do without the hosts that are known to be `down`."""
+        lines = [
+            f'the step "{task}" failed{" on " if hosts else ""}{", ".join(sorted(hosts))}:\n{_in_own_terms(reason)}'
+            for (task, reason), hosts in self._failures.items()
+        ]
+        lines += [f"cannot reach {host}: {reason}" for host, reason in self._unreachable.items() if host not in down]
+        if not code or (code == _SOME_UNREACHABLE and self._unreachable and not lines):
+            return ""
+        return "\n".join(lines or [f"Ansible ended with code {code}:", *self._other_lines])
+
+
+def _reason(result: Result) -> str:
+    if failed := [item for item in result.get("results") or () if item.get("failed")]:
+        return _reason(failed[0])
+    parts = (str(result.get(key) or "").strip() for key in ("msg", "stderr", "module_stderr", "censored"))
+    return "\n".join(filter(None, parts)).replace("\r", "")
+
+
+def _warning(warning: Any) -> str:
+    """Ansible gives a text or an object, depending on its version."""
+    return str(warning.get("event", warning).get("msg", warning) if isinstance(warning, dict) else warning)
+
+
+def _in_own_terms(text: str) -> str:
+    for theirs, ours in _ADVICE.items():
+        text = text.replace(theirs, ours)
+    return text
+
+
+def _show_briefly(text: str) -> None:
+    """Replace the terminal's last line."""
+    if sys.stdout.isatty() and os.environ.get("TERM") != "dumb":
+        print(f"\r\x1b[2K{harmless(text)[: shutil.get_terminal_size().columns - 1]}", end="", flush=True)

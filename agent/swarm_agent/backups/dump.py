@@ -23,6 +23,7 @@ from typing import Any, BinaryIO
 import aiohttp
 
 from swarm_agent.engine import EngineHttp, decoded, refusal
+from swarm_agent.model.words import size_text
 
 from . import processes, room
 from .errors import BackupError
@@ -137,7 +138,7 @@ async def _frames(content: aiohttp.StreamReader) -> AsyncIterator[tuple[int, byt
 def _append(file: BinaryIO, data: bytearray) -> None:
     try:
         if shutil.disk_usage(file.name).free - len(data) < room.RESERVE:
-            raise BackupError(f"the host's disk has no room for the dump after {file.tell() / 1e6:.0f} MB")
+            raise BackupError(f"the host's disk has no room for the dump after {size_text(file.tell())}")
         file.write(data)
     except OSError as error:  # the engine's client would take it for a broken connection
         raise BackupError(f"cannot write the dump: {error.strerror}") from None

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 from swarm_agent.background import end
+from swarm_agent.model.words import size_text
 
 from .errors import BackupError
 
@@ -29,7 +30,7 @@ def require(folder: Path, size: int, reason: str = "") -> None:
     """Raise NoRoom unless `size` bytes fit besides the reserve."""
     needed, free = size + RESERVE, shutil.disk_usage(folder).free
     if free < needed:
-        raise NoRoom(f"the host needs {needed / 1e6:,.0f} MB free in {folder}, but has {free / 1e6:,.0f} MB{reason}")
+        raise NoRoom(f"the host needs {size_text(needed)} free in {folder}, but has {size_text(free)}{reason}")
 
 
 @contextlib.asynccontextmanager
@@ -47,7 +48,7 @@ async def guarded(*folders: Path) -> AsyncIterator[None]:
             raise
         (full,) = await end(watch)
         raise NoRoom(
-            f"it was stopped, because the disk of {full} had less than {RESERVE / 1e6:,.0f} MB free; "
+            f"it was stopped, because the disk of {full} had less than {size_text(RESERVE)} free; "
             "make room there, or use a repository on another disk"
         ) from None
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from rich.console import Console
 from rich.table import Table
 
+from swarm_agent.model.words import size_text
+
 from . import backup_jobs as jobs
 from . import recover
 from .backup_jobs import Json
@@ -42,7 +44,7 @@ def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) 
     for volume in sorted(started["Volumes"], key=lambda volume: volume != name):
         outcome = jobs.wait(agent, console, volume, started["Job"])
         if written := outcome.get("Snapshot"):
-            console.print(f"{volume}: saved {_size(written['Size'])} as backup {written['ID'][: jobs.ID]}")
+            console.print(f"{volume}: saved {size_text(written['Size'])} as backup {written['ID'][: jobs.ID]}")
         if outcome.get("Error"):
             errors.append(f"{volume}: {outcome['Error']}")
         elif warning := agent.json(jobs.path(volume, "backups"))["Health"].get("Warning"):
@@ -73,7 +75,7 @@ def _table(found: Json) -> Table:
         if host := one.get("Hostname"):
             note = "; ".join(filter(None, (note, f"only on {host}")))
         when = jobs.moment(one["Time"]), jobs.age(one["Time"])
-        table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", _size(one["Size"]), note)
+        table.add_row(one["ID"][: jobs.ID], *when, "dump" if one["Dump"] else "files", size_text(one["Size"]), note)
     return table
 
 
@@ -98,10 +100,3 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
     host = jobs.run(agent, console, name, "restore", request)["Hostname"]
     inside = ", as the file `dump`" if plan["Snapshot"]["Dump"] else ""
     console.print(f"{to or name} on {host} holds {what}{inside}", soft_wrap=True)
-
-
-def _size(amount: int) -> str:
-    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
-        if amount >= factor:
-            return f"{amount / factor:.1f} {unit}"
-    return f"{amount} B"

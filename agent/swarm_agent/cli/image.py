@@ -20,7 +20,7 @@ from rich.console import Console
 from rich.table import Table
 
 from swarm_agent.model.images import SHARING
-from swarm_agent.model.words import counted
+from swarm_agent.model.words import counted, size_text
 
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
@@ -98,6 +98,4 @@ def short(image: str) -> str:
 
 
 def size(amount: int) -> str:
-    if not amount:
-        return ""
-    return f"{amount / 1e9:.2f} GB" if amount >= 1e9 else f"{amount / 1e6:.1f} MB"
+    return size_text(amount) if amount else ""

@@ -28,8 +28,8 @@ from swarm_agent.model.volumes import (
     VolumeInfo,
     VolumeState,
     duration_text,
-    size_text,
 )
+from swarm_agent.model.words import size_text
 
 from . import backup
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table

@@ -483,15 +483,3 @@ def duration_text(seconds: float) -> str:
     if seconds < 1:
         return "less than a second"
     return f"about {seconds:.0f} s" if seconds < 120 else f"about {seconds / 60:.0f} minutes"
-
-
-def size_text(size: int) -> str:
-    """A size for display, in the docker CLI's decimal units."""
-    if size < 0:
-        return "size unknown"
-    amount = float(size)
-    for unit in ("B", "kB", "MB", "GB"):
-        if amount < 999.5:
-            return f"{amount:.3g} {unit}"
-        amount /= 1000
-    return f"{amount:.3g} TB"

@@ -1,4 +1,4 @@
-"""Counts in messages."""
+"""Counts and sizes in messages."""
 
 from __future__ import annotations
 
@@ -12,3 +12,14 @@ def counted(number: float, one: str, many: str = "") -> str:
 def one_line(text: str, most: int) -> str:
     """Another program's text, made fit for a terminal or a log: printable, on one line, at most `most` characters."""
     return "".join(filter(str.isprintable, " ".join(text.split())))[:most]
+
+
+def size_text(size: int, *, binary: bool = False) -> str:
+    """A size for display. As in the docker CLI, disks have decimal units and memory has `binary` ones."""
+    if size < 0:
+        return "size unknown"
+    units = ["B", "KiB", "MiB", "GiB", "TiB"] if binary else ["B", "kB", "MB", "GB", "TB"]
+    amount, step = float(size), 1024 if binary else 1000
+    while amount >= step - 0.5 and units[1:]:
+        amount, units = amount / step, units[1:]
+    return f"{amount:.{4 if binary else 3}g} {units[0]}"

@@ -26,6 +26,7 @@ from typing import IO, Generic, TypeVar
 import msgspec
 
 from swarm_agent.model.transfers import AnswerHeader, Ticket
+from swarm_agent.model.words import size_text
 from swarm_agent.pki.authority import identity_of_der
 
 from . import tickets
@@ -108,7 +109,7 @@ class TransferClient(Generic[R]):
             yield buffer[:count]
             if (now := time.monotonic()) - since > SLOW_SECONDS:
                 if got < SLOW_BYTES and left:
-                    raise SourceError(f"it sent only {got / 1e6:.1f} MB in {now - since:.0f} s")
+                    raise SourceError(f"it sent only {size_text(got)} in {now - since:.0f} s")
                 since, got = now, 0
 
     def _answer(self) -> AnswerHeader:

@@ -30,9 +30,9 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.engine import EngineError, EngineRefusal
-from swarm_agent.images.receiving import format_size
 from swarm_agent.model.errors import reason_of
 from swarm_agent.model.volumes import MovePhase, MoveProgress, NeededImage, Transfer
+from swarm_agent.model.words import size_text
 from swarm_agent.pki.files import write_private
 from swarm_agent.transfers.tunnel import Tunnel
 
@@ -279,8 +279,8 @@ class Reception:
         needed = max(size - self._staged, 0) + self.reserved() + SPARE_BYTES + int(size * SPARE_SHARE)
         if free < needed:
             raise VolumeError(
-                f"not enough free space: the move needs {format_size(needed)} in {self.ownership.store.home}, "
-                f"but only {format_size(free)} are free"
+                f"not enough free space: the move needs {size_text(needed)} in {self.ownership.store.home}, "
+                f"but only {size_text(free)} are free"
             )
 
 

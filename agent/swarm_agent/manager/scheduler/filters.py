@@ -20,7 +20,7 @@ from swarm_agent.model import constraints
 from swarm_agent.model.encryption import can_encrypt, is_encrypted
 from swarm_agent.model.objects import Node, PluginDescription, Task
 from swarm_agent.model.specs import Mount, Placement, Platform, Resources
-from swarm_agent.model.words import counted
+from swarm_agent.model.words import counted, size_text
 
 from . import generic_resources
 from .node_set import NodeInfo, Verdicts, failure_key, host_ports
@@ -179,7 +179,8 @@ def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
         spare = counted(max(info.cpus, 0) / 1e9, "is", "are")
         yield f"the task reserves {counted(demand.cpus / 1e9, 'CPU')}, but only {spare} free"
     if demand.memory and demand.memory > info.memory:
-        yield f"the task reserves {_size(demand.memory)} of memory, but only {_size(max(info.memory, 0))} are free"
+        wanted, free = (size_text(max(size, 0), binary=True) for size in (demand.memory, info.memory))
+        yield f"the task reserves {wanted} of memory, but only {free} are free"
     if demand.generic is None:
         yield "the task requests a generic resource by name; request a number instead"
         return
@@ -205,12 +206,3 @@ def _misplaced(demand: Demand, info: NodeInfo) -> Iterator[str]:
     count, most = info.by_service[demand.service_id], demand.placement.max_replicas
     if most and count >= most:
         yield f"the service allows {counted(most, 'replica')} per node, and the node already has {count}"
-
-
-def _size(count: int) -> str:
-    size, unit = float(count), "B"
-    for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
-        if size < 1024 or unit == "TiB":
-            break
-        size /= 1024
-    return f"{size:.4g} {unit}"

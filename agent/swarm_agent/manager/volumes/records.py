@@ -30,8 +30,8 @@ from swarm_agent.model.volumes import (
     local_mounts,
     mounts_of,
     name_of,
-    size_text,
 )
+from swarm_agent.model.words import size_text
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 

@@ -5,7 +5,7 @@ In a context, `term` is the {id} of the route: an id, a name or an id prefix.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from .engine_queries import EngineClient
 
 H = TypeVar("H")
+Upload = AsyncIterator[bytes]
 
 
 class Context(msgspec.Struct, frozen=True):
@@ -50,6 +51,7 @@ class LocalContext(msgspec.Struct, frozen=True):
     term: str
     node: ClusterNode
     engine: EngineClient
+    upload: Upload | None = None  # in place of the request's body
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
         """The engine's JSON response to a GET in the client's API version. Raises EngineError."""

@@ -24,7 +24,7 @@ from swarm_agent.model.errors import ClusterError
 from swarm_agent.node.cluster_node import ClusterNode
 
 from . import http1, routes
-from .context import LocalContext, LocalHandler
+from .context import LocalContext, LocalHandler, Upload
 from .engine_queries import EngineClient
 from .http1 import RequestHead
 from .message import Request, Response, Stream, error_response, failure, parse_query
@@ -123,7 +123,8 @@ class FrontDoor:
                     await self._proxy(head, reader, writer, target)
                     return False
                 found = target, ""
-            body = await http1.read_body(head, reader, writer)
+            upload = http1.body_pieces(head, reader, writer) if found[0] in routes.UPLOADS else None
+            body = b"" if upload else await http1.read_body(head, reader, writer)
         except ClusterError as error:
             writer.write(self._serialize(error_response(error.status, str(error))))
             await writer.drain()
@@ -139,23 +140,25 @@ class FrontDoor:
             body=body,
             caller=caller,
         )
-        response = await self._handle(request, asked, *found)
+        response = await self._handle(request, asked, *found, upload)
         if isinstance(response, Stream):
             audit.record(head.method, path, caller, status=200, body=body)
             await self._stream(head, reader, writer, response)
             return False
-        writer.write(self._serialize(response, head))
+        writer.write(self._serialize(response, None if upload else head))
         audit.record(head.method, path, caller, status=response.status, body=body)  # after the response is sent
         await writer.drain()
-        return head.keep_alive
+        if upload:  # a refusal has left some of it unread
+            await linger(reader)
+        return head.keep_alive and not upload
 
     async def _handle(
-        self, request: Request, asked: ApiVersion | None, handler: LocalHandler, term: str
+        self, request: Request, asked: ApiVersion | None, handler: LocalHandler, term: str, upload: Upload | None
     ) -> Response | Stream:
         """Handle a request at API version `asked` (None: the newest). Failures become error responses."""
         try:
             request = replace(request, version=check_version(asked, self._engine.version))
-            context = LocalContext(request, term, self._node, self._engine)
+            context = LocalContext(request, term, self._node, self._engine, upload)
             if handler is routes.ask_cluster:
                 return await handler(context)
             with self._engine.serving(request.method):
@@ -172,7 +175,7 @@ class FrontDoor:
                 await splice(head, reader, writer, await connect(self._engine.socket), self._engine.socket)
             else:
                 head = replace(head, target=target.rewrite(head.target))
-                engine = await self._node.connect_engine(target.node_id)
+                engine = await self._node.connect_engine(target.node_id, agent=target.agent)
                 await splice(head, reader, writer, engine, f"node {target.node_id}")
 
     async def _stream(

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections.abc import AsyncIterator, Callable
 from http import HTTPStatus
 
 import msgspec
@@ -24,6 +25,7 @@ MAX_HEAD = limits.REQUEST_HEAD.most
 MAX_BODY = limits.REQUEST_BODY.most
 """Maximum bytes in a body that we parse. The largest config is 1.4 MB in base64; a log entry holds 1.5 MiB."""
 
+PIECE = 256 * 1024  # bytes of a body that are read at once
 MAX_CHUNK_LINE = 4096
 CHUNKED = -1  # in place of a body's length
 
@@ -155,28 +157,31 @@ async def read_head(reader: asyncio.StreamReader) -> RequestHead | None:
 
 async def read_body(head: RequestHead, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bytes:
     """The request's whole body. Raises ProtocolError when it is too large, malformed or cut off."""
-    length = body_length(head)
-    _check_size(length)
+    return b"".join([piece async for piece in body_pieces(head, reader, writer, _check_size)])
+
+
+async def body_pieces(
+    head: RequestHead,
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    check: Callable[[int], None] = lambda size: None,
+) -> AsyncIterator[bytes]:
+    """The request's body as it arrives. `check` gets each announced size of the whole. Raises ProtocolError."""
+    length, total = body_length(head), 0
+    check(length)
     if head.expects_continue and length:
         writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     try:
-        return await (_read_chunks(reader) if length == CHUNKED else reader.readexactly(length))
+        while size := chunk_size(await _line(reader)) if length == CHUNKED else length - total:
+            check(total := total + size)
+            for start in range(0, size, PIECE):
+                yield await reader.readexactly(min(PIECE, size - start))
+            if length == CHUNKED and await reader.readexactly(2) != b"\r\n":
+                raise ProtocolError(400, "malformed chunk")
+        while length == CHUNKED and await _line(reader):
+            pass  # trailers
     except asyncio.IncompleteReadError:
         raise ProtocolError(400, "the request body is incomplete") from None
-
-
-async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
-    parts: list[bytes] = []
-    total = 0
-    while size := chunk_size(await _line(reader)):
-        total += size
-        _check_size(total)
-        parts.append(await reader.readexactly(size))
-        if await reader.readexactly(2) != b"\r\n":
-            raise ProtocolError(400, "malformed chunk")
-    while await _line(reader):
-        pass  # trailers
-    return b"".join(parts)
 
 
 async def _line(reader: asyncio.StreamReader) -> bytes:

@@ -5,6 +5,8 @@ If the local engine does not know a container, the request may refer to a task o
 
 Later requests identify an exec only by its id, so its host is cached. After an agent restart, all hosts are queried.
 
+/swarm-agent/v1/nodes/ID/archives/… and …/execs/… lead to those routes of that node's agent in the same way.
+
 A remote engine gets the path without an API version, because two engines may have no version in common (20.10 supports
 up to 1.41, and 29 starts at 1.44).
 
@@ -39,6 +41,7 @@ SHORTEST = 4  # minimum length of an id prefix that is searched in the cluster
 _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
 _VERSION = re.compile(r"^/v\d+\.\d+(?=/)")
 _EXEC = re.compile(r"/exec/([^/]+)/(start|resize|json)")
+_OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|execs)/.+")
 _NO_TERMS = ("json", "create", "prune")
 _HEX = re.compile(r"[0-9a-f]+")
 
@@ -49,10 +52,13 @@ class RemoteTarget:
 
     node_id: str
     container: str = ""
+    agent: bool = False  # the request is for the node's agent
 
     def rewrite(self, target: str) -> str:
         """A request's path and query with the container's id in place of the term, and without an API version."""
         target = _VERSION.sub("", target)
+        if self.agent:
+            return re.sub(r"/nodes/[^/]+", "", target, count=1)
         if self.container:
             target = re.sub(r"/containers/[^/?]+", f"/containers/{self.container}", target, count=1)
         return target
@@ -72,6 +78,8 @@ class RemoteContainers:
 
         Raises BadRequest if the search term matches the containers of several tasks.
         """
+        if found := _OF_AN_AGENT.fullmatch(path):
+            return RemoteTarget(found[1], agent=True)
         found = _EXEC.fullmatch(path)
         if found is not None:
             node_id = self._execs.get(found[1]) or await self._node_of_exec(found[1])
@@ -87,6 +95,11 @@ class RemoteContainers:
             task = by_short_name(view, term)
         if task is None:
             return None
+        if task.status.state is TaskState.READY and found[2] in (
+            "/attach",
+            "/wait",
+        ):  # it reports no id before its start
+            return RemoteTarget(task.node_id, task.name)
         if not task.node_id or not task.container_id:
             raise NotFound(f"task {task.id} has no container (it is {task.status.state})")
         if (method, found[2]) == ("GET", "/json") and task.id.startswith(term):

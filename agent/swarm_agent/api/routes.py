@@ -15,7 +15,7 @@ from typing import NamedTuple
 from swarm_agent.model.objects import Service, Task
 from swarm_agent.node.cluster_node import ClusterNode
 
-from . import engine_volumes, events, images, logs, networks, plain_containers, system, this_node
+from . import archives, engine_volumes, events, execs, images, logs, networks, plain_containers, system, this_node
 from .context import LocalContext, LocalHandler, match
 from .message import Response, Stream
 
@@ -113,6 +113,14 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("GET", "/distribution/{path}/json"): Route(images.distribution, when=_manager),
     # Calls of swarmctl and the web page, which Swarm does not have
     ("GET", "/swarm-agent/metrics"): Route(this_node.metrics),
+    ("GET", "/swarm-agent/v1/archives/{id}"): Route(archives.download),
+    ("PUT", "/swarm-agent/v1/archives/{id}"): Route(archives.upload),
+    ("GET", "/swarm-agent/v1/deployments"): Route(on_manager="deployments.list_history"),
+    ("POST", "/swarm-agent/v1/deployments"): Route(on_manager="deployments.begin"),
+    ("DELETE", "/swarm-agent/v1/deployments"): Route(on_manager="deployments.forget"),
+    ("POST", "/swarm-agent/v1/deployments/{id}/end"): Route(on_manager="deployments.end"),
+    ("GET", "/swarm-agent/v1/deployments/{id}/services"): Route(on_manager="deployments.list_services"),
+    ("POST", "/swarm-agent/v1/execs/{id}/interrupt"): Route(execs.interrupt),
     ("GET", "/swarm-agent/v1/explain"): Route(this_node.explain),
     ("GET", "/swarm-agent/v1/explain/{id}"): Route(on_manager="operations.explain_object"),
     ("GET", "/swarm-agent/v1/images"): Route(images.list_images),
@@ -128,9 +136,13 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("POST", "/swarm-agent/v1/rebalance"): Route(on_manager="operations.rebalance"),
     ("GET", "/swarm-agent/v1/recovery/{id}"): Route(on_manager="backups.recovery"),
     ("POST", "/swarm-agent/v1/restore"): Route(this_node.restore),
+    ("POST", "/swarm-agent/v1/retired/{id}/revive"): Route(on_manager="deployments.revive"),
     ("GET", "/swarm-agent/v1/routes"): Route(on_manager="http_routes.list_routes"),
     ("GET", "/swarm-agent/v1/routes/ca"): Route(on_manager="http_routes.local_root"),
     ("POST", "/swarm-agent/v1/routes/{id}/renew"): Route(on_manager="http_routes.renew"),
+    ("POST", "/swarm-agent/v1/runs"): Route(on_manager="runs.create"),
+    ("POST", "/swarm-agent/v1/runs/{id}/renew"): Route(on_manager="runs.renew"),
+    ("POST", "/swarm-agent/v1/runs/{id}/start"): Route(on_manager="runs.start"),
     ("GET", "/swarm-agent/v1/samples"): Route(this_node.samples),
     ("POST", "/swarm-agent/v1/services/{id}/pause"): Route(on_manager="operations.pause_update"),
     ("POST", "/swarm-agent/v1/services/{id}/continue"): Route(on_manager="operations.continue_update"),
@@ -153,6 +165,9 @@ ROUTES: dict[tuple[str, str], Route] = {
     ("DELETE", "/swarm-agent/v1/volumes/{id}/move"): Route(on_manager="volumes.cancel_move"),
 }
 """By method and path. `{id}` stands for one part of the path, and `{path}` for one or more."""
+
+UPLOADS = (archives.upload,)
+"""The handlers that read a body of any size themselves."""
 
 _SPANNING = [(method, path.partition("{path}"), found) for (method, path), found in ROUTES.items() if "{path}" in path]
 

@@ -13,6 +13,7 @@ from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.orchestrator.tasks import new_task
 from swarm_agent.model import limits
 from swarm_agent.model.base import Object, always
+from swarm_agent.model.deployments import KeptBlob
 from swarm_agent.model.errors import BadRequest, ClusterError
 from swarm_agent.model.objects import Config, Endpoint, Node, Secret, Service
 from swarm_agent.model.requests import NetworkCreateRequest
@@ -33,6 +34,7 @@ class Proposal(Object, frozen=True):
     config: ConfigSpec | None = None
     service: ServiceSpec | None = None
     remove_service: str = ""
+    revive: KeptBlob | None = None
 
 
 class Proposals(Object, frozen=True):
@@ -70,13 +72,15 @@ def _try(tx: Tx, change: Proposal, gossip_port: int) -> list[Objection]:
         secrets.create(tx, Secret, change.secret, RNG)
     elif change.config is not None:
         secrets.create(tx, Config, change.config, RNG)
+    elif change.revive is not None:
+        secrets.revive(tx, change.revive.id, change.revive.name)
     elif change.remove_service:
         services.remove_service(tx, change.remove_service)
     elif change.service is not None:
         service = _declare(tx, _with_ids(tx, change.service), gossip_port)
         return list(objections(replace(new_task(service, "task", tx.now), slot=1), tx.all(Node)))
     else:
-        raise BadRequest("a change needs one of Network, Secret, Config, Service and RemoveService")
+        raise BadRequest("a change needs one of Network, Secret, Config, Revive, Service and RemoveService")
     return []
 
 

@@ -24,7 +24,6 @@ from swarm_agent.model import times
 from swarm_agent.model.backups import MAX_LISTED, JobAction, JobOrder, Part, PartResult, Snapshot
 from swarm_agent.model.errors import ClusterError, reason_of
 from swarm_agent.volumes import programs
-from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from . import copies, dump, pause, repository, room
 from .download import download
@@ -38,6 +37,8 @@ BACKUPS_AT_ONCE = 2
 
 COMMAND_TURN = 30.0
 """Seconds after which a running command lets the next backup begin. So a hung one holds up no other."""
+
+_ELSEWHERE = ", or use a repository on another disk"
 
 
 class Volumes(Protocol):
@@ -179,7 +180,7 @@ class JobRun:
             if part.plan.keep:
                 self.step(f"removing old backups of {part.name}")
                 try:
-                    async with room.guarded(*await _disks(part, work)):
+                    async with room.guarded(*await _disks(part, work), otherwise=_ELSEWHERE):
                         await restic.expire(part.series, part.plan.keep)
                 except BackupError as failure:
                     error = f"the backup was stored, but the old ones were not removed: {failure}"
@@ -209,10 +210,8 @@ class JobRun:
         return PartResult(volume_id=part.volume_id)
 
     async def _require_only_tasks(self, part: Part) -> None:
-        """The cluster stops only tasks. With another container on the volume, they would stop in vain."""
-        for user in await EngineVolumes(self.shared.engine).running(part.name) if not part.job.to else ():
-            if not user.task_id:
-                raise BackupError(f"container {user.name} uses volume {part.name}; stop it first, or use --to")
+        if not part.job.to:
+            await pause.require_only_tasks(self.shared.engine, part.name, "stop it first, or use --to")
 
 
 def _place(work: Path, part: Part) -> Path:
@@ -232,7 +231,7 @@ async def _disks(part: Part, work: Path) -> list[Path]:
 async def _upload(part: Part, restic: Restic, snapshot: Snapshot, work: Path) -> None:
     """Store the part's copy, and delete it."""
     try:
-        async with room.guarded(*await _disks(part, work)):
+        async with room.guarded(*await _disks(part, work), otherwise=_ELSEWHERE):
             await restic.backup(_place(work, part), part.name, snapshot)
     except room.NoRoom:
         await programs.delete(_place(work, part))

@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.engine import EngineHttp, EngineRefusal
 from swarm_agent.model.backups import COMMAND, MAX_PAUSE
+from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from . import thaw
 from .errors import BackupError
@@ -36,10 +37,17 @@ class _VolumeWriter(NamedTuple):
     starting: bool
 
 
+async def require_only_tasks(engine: EngineHttp, volume: str, advice: str = "stop it first") -> None:
+    """The cluster stops only tasks. With another container on the volume, they would stop in vain."""
+    for user in await EngineVolumes(engine).running(volume):
+        if not user.task_id:
+            raise BackupError(f"container {user.name} uses volume {volume}; {advice}")
+
+
 async def until_started(engine: EngineHttp, volumes: Collection[str], waiting: Callable[[str], None]) -> None:
     """Wait while a writer of the volumes is starting, and tell `waiting` which. Raises BackupError."""
     deadline = time.monotonic() + START_WITHIN
-    while container := _starting(await _writers(engine, volumes)):
+    while container := _starting(await writers_of(engine, volumes)):
         if time.monotonic() > deadline:
             raise _still_starting(container)
         waiting(container)
@@ -62,7 +70,7 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
 
     A container that somebody else has paused stays paused.
     """
-    writers = await _writers(engine, volumes)
+    writers = await writers_of(engine, volumes)
     if container := _starting(writers):
         raise _still_starting(container)
     active = [id_ for id_, writer in writers.items() if writer.running and not writer.paused]
@@ -72,9 +80,9 @@ async def paused(engine: EngineHttp, volumes: Collection[str], folder: Path, sec
     try:
         async with asyncio.timeout(seconds):
             await asyncio.shield(pausing)
-            before = await _writers(engine, volumes)
+            before = await writers_of(engine, volumes)
             yield
-            after = await _writers(engine, volumes)
+            after = await writers_of(engine, volumes)
     except TimeoutError:
         raise BackupError(
             f"the last copy needs a pause of more than {seconds:g} s; raise {MAX_PAUSE}, or use {COMMAND}"
@@ -133,7 +141,7 @@ async def _start_guard(engine: EngineHttp, folder: Path, seconds: float) -> asyn
     return guard
 
 
-async def _writers(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
+async def writers_of(engine: EngineHttp, volumes: Collection[str]) -> dict[str, _VolumeWriter]:
     """All containers that mount one of the volumes writable, also stopped and plain ones."""
     query = {"all": "1", "filters": json.dumps({"volume": list(volumes)})}
     found = {}

@@ -34,7 +34,7 @@ def require(folder: Path, size: int, reason: str = "") -> None:
 
 
 @contextlib.asynccontextmanager
-async def guarded(*folders: Path) -> AsyncIterator[None]:
+async def guarded(*folders: Path, otherwise: str = "") -> AsyncIterator[None]:
     """Interrupt the block with NoRoom as soon as the disk of a folder is down to the reserve."""
     try:
         async with asyncio.timeout(None) as limit:
@@ -49,7 +49,7 @@ async def guarded(*folders: Path) -> AsyncIterator[None]:
         (full,) = await end(watch)
         raise NoRoom(
             f"it was stopped, because the disk of {full} had less than {size_text(RESERVE)} free; "
-            "make room there, or use a repository on another disk"
+            f"make room there{otherwise}"
         ) from None
 
 

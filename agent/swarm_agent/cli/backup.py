@@ -10,7 +10,7 @@ from swarm_agent.model.words import size_text
 from . import backup_jobs as jobs
 from . import recover
 from .backup_jobs import Json
-from .client import Agent, CommandError, Commands, add_command, plain_table
+from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
 
 
 def add_commands(actions: Commands) -> None:
@@ -20,6 +20,7 @@ def add_commands(actions: Commands) -> None:
     either.add_argument("--init", action="store_true", help="create the repository again if it is gone")
     either.add_argument("--cancel", action="store_true", help="end the volume's running backup or restore instead")
     parser = add_command(actions, "backups", backups, "list the backups of a volume")
+    add_json(parser)
     parser.add_argument("name", metavar="VOLUME")
     parser = add_command(actions, "restore", restore, "restore a backup")
     parser.add_argument("name", metavar="VOLUME")
@@ -53,11 +54,14 @@ def backup(agent: Agent, console: Console, name: str, init: bool, cancel: bool) 
         raise CommandError("\n".join(errors))
 
 
-def backups(agent: Agent, console: Console, name: str) -> None:
+def backups(agent: Agent, console: Console, name: str, as_json: bool) -> None:
     """List the backups in a volume's repository, newest first."""
     if not (running := agent.json(jobs.path(name, "backups")).get("Job")) or running["Action"] == "list":
-        jobs.refresh(agent, console, name)
+        jobs.refresh(agent, Console(quiet=True) if as_json else console, name)
     found = agent.json(jobs.path(name, "backups"))
+    if as_json:
+        console.print_json(data=found)
+        return
     console.print(_table(found))
     console.print(f"\nRepository: {found['Repository']}", soft_wrap=True)
     if job := found.get("Job"):
@@ -83,7 +87,7 @@ def restore(agent: Agent, console: Console, name: str, snapshot: str, to: str, n
     """Replace a volume's data with a backup, or with --to create a new volume from it.
 
     The task runs until the backup is downloaded and verified. Then it restarts, and its former data is set aside.
-    The output of a backup command can only go to a new volume, as the file `dump`.
+    The output of a backup command can only go to a new volume, as the file `dump`; `volume dump` prints it.
     """
     request: Json = {"Snapshot": snapshot, "To": to, "Node": node}
     jobs.refresh(agent, console, name, node)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import http.client
 import inspect
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -34,6 +35,11 @@ def add_group(commands: Commands, name: str, summary: str, description: str | No
     """Declare a command that only has subcommands."""
     parser = commands.add_parser(name, help=summary, description=description, formatter_class=_AS_WRITTEN)
     return parser.add_subparsers(required=True, metavar="ACTION")
+
+
+def add_json(parser: argparse.ArgumentParser) -> None:
+    """Give a list the option --json, as the parameter `as_json`."""
+    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
 
 
 def plain_table(*columns: str | Column) -> Table:
@@ -66,20 +72,26 @@ class Agent:
 
     def stream(self, method: str, path: str, body: object = None) -> Iterator[bytes]:
         """Like `call`, but yields the response as it arrives. It can also raise between pieces."""
-        connection = UnixConnection(self.path, self.timeout)
-        try:
+        with self._connected(method, path) as connection:
             if body is None:
                 connection.request(method, path)
             else:
                 connection.request(method, path, json.dumps(body), {"Content-Type": "application/json"})
-            response = connection.getresponse()
-            if response.status >= 400:
-                refusal, status = response.read(), response.status
-                raise CommandError(message_of(refusal) or f"the agent answered {status}", status, kind_of(refusal))
-            while piece := response.read1(PIECE):
-                yield piece
-            if response.length:
-                raise http.client.IncompleteRead(b"", response.length)
+            yield from _pieces(connection.getresponse())
+
+    def upload(self, path: str, pieces: Iterable[bytes]) -> bytes:
+        """Send a PUT with a body of any size. If `pieces` raises, the agent sees that the body is incomplete."""
+        with self._connected("PUT", path) as connection:
+            connection.connect()
+            with contextlib.suppress(ConnectionError):  # a refusal can come before the body's end
+                connection.request("PUT", path, pieces, {"Content-Type": "application/x-tar"})
+            return b"".join(_pieces(connection.getresponse()))
+
+    @contextlib.contextmanager
+    def _connected(self, method: str, path: str) -> Iterator[UnixConnection]:
+        connection = UnixConnection(self.path, self.timeout)
+        try:
+            yield connection
         except FileNotFoundError:
             raise NoAnswer(f"no agent at {self.path}; see: systemctl status swarm-agent") from None
         except PermissionError:
@@ -100,3 +112,13 @@ class Agent:
         labels = {key: text for key, text in (spec.get("Labels") or {}).items() if key != name}
         spec["Labels"] = {**labels, name: value} if value else labels
         self.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", spec)
+
+
+def _pieces(response: http.client.HTTPResponse) -> Iterator[bytes]:
+    if response.status >= 400:
+        refusal, status = response.read(), response.status
+        raise CommandError(message_of(refusal) or f"the agent answered {status}", status, kind_of(refusal))
+    while piece := response.read1(PIECE):
+        yield piece
+    if response.length:
+        raise http.client.IncompleteRead(b"", response.length)

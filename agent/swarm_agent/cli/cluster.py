@@ -12,7 +12,7 @@ from rich.table import Column, Table
 from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.words import counted
 
-from .client import Agent, CommandError, Commands, NoAnswer, add_command, plain_table
+from .client import Agent, CommandError, Commands, NoAnswer, add_command, add_json, plain_table
 from .overlaps import show_overlaps
 from .problems import show_problems
 
@@ -20,7 +20,7 @@ NODES = 20  # maximum number of nodes that `explain` shows
 
 
 def add_commands(commands: Commands) -> None:
-    add_command(commands, "status", status, "show this host's state, the nodes and the services")
+    add_json(add_command(commands, "status", status, "show this host's state, the nodes and the services"))
 
     parser = add_command(commands, "explain", explain, "explain the state of a service, task or node")
     parser.add_argument("term", metavar="SERVICE|TASK|NODE", help="a name, an id, an id prefix, or SERVICE.SLOT")
@@ -37,9 +37,13 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("service", metavar="SERVICE", help="name or id")
 
 
-def status(agent: Agent, console: Console) -> None:
+def status(agent: Agent, console: Console, as_json: bool = False) -> None:
     """Show the cluster in one screen, as this host sees it."""
     swarm = agent.json("/info")["Swarm"]
+    if as_json:
+        lists = {"Nodes": "/nodes", "Services": "/v1.41/services?status=true"} if swarm.get("ControlAvailable") else {}
+        console.print_json(data={"Host": swarm, **{key: agent.json(path) for key, path in lists.items()}})
+        return
     console.print(f"this host: {swarm['LocalNodeState']}")
     if swarm.get("Error"):
         console.print(f"error: {swarm['Error']}")

@@ -22,7 +22,7 @@ from rich.table import Table
 from swarm_agent.model.images import SHARING
 from swarm_agent.model.words import counted, size_text
 
-from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
+from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 
 ID = 12  # characters of an image's id that are shown
 
@@ -30,6 +30,7 @@ ID = 12  # characters of an image's id that are shown
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "image", "show and distribute images", __doc__)
     parser = add_command(actions, "ls", ls, "list the images of all hosts")
+    add_json(parser)
     parser.add_argument("image", metavar="IMAGE", nargs="?", default="", help="show only this image, for each host")
     parser = add_command(actions, "push", push, "send an image to hosts")
     parser.add_argument("image", metavar="IMAGE", help="an image on a manager, or on the --from node")
@@ -44,9 +45,12 @@ def sharing(agent: Agent, console: Console, state: str) -> None:
     console.print(f"image sharing is {state}")
 
 
-def ls(agent: Agent, console: Console, image: str) -> None:
+def ls(agent: Agent, console: Console, image: str, as_json: bool) -> None:
     found = agent.json(f"/swarm-agent/v1/images?name={quote(image, safe='')}")
-    console.print(hosts(found) if image else images(found))
+    if as_json:
+        console.print_json(data=found)
+    else:
+        console.print(hosts(found) if image else images(found))
 
 
 def hosts(found: list[dict[str, Any]]) -> Table:

@@ -6,7 +6,7 @@ from rich.console import Console
 
 from swarm_agent.model.limits import ADJUSTABLE, LABEL_PREFIX
 
-from .client import Agent, CommandError, Commands, add_command, plain_table
+from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
 
 _BY_NAME = {label.removeprefix(LABEL_PREFIX): limit for label, limit in ADJUSTABLE.items()}
 
@@ -15,9 +15,10 @@ def add_commands(commands: Commands) -> None:
     parser = add_command(commands, "limits", limits, "show or change how many objects the cluster accepts")
     parser.add_argument("name", nargs="?", choices=list(_BY_NAME), help="the limit to show or change")
     parser.add_argument("number", metavar="NUMBER|default", nargs="?", help="its new value")
+    add_json(parser)
 
 
-def limits(agent: Agent, console: Console, name: str | None, number: str | None) -> None:
+def limits(agent: Agent, console: Console, name: str | None, number: str | None, as_json: bool) -> None:
     """Show or change how many objects the cluster accepts. A lower limit removes nothing.
 
     swarmctl limits                    show the limits
@@ -29,8 +30,11 @@ def limits(agent: Agent, console: Console, name: str | None, number: str | None)
     if name is not None and number is not None:
         agent.set_label(_BY_NAME[name].label, "" if number == "default" else number)
     labels = agent.json("/swarm")["Spec"].get("Labels") or {}
+    rows = [(known, limit.under(labels), limit.most) for known, limit in _BY_NAME.items() if name in (None, known)]
+    if as_json:
+        console.print_json(data=[dict(zip(("Name", "Limit", "Default"), row, strict=True)) for row in rows])
+        return
     table = plain_table("NAME", "LIMIT", "DEFAULT")
-    for known, limit in _BY_NAME.items():
-        if name in (None, known):
-            table.add_row(known, str(limit.under(labels)), str(limit.most))
+    for row in rows:
+        table.add_row(*map(str, row))
     console.print(table)

@@ -15,7 +15,7 @@ from rich.console import Console
 from swarm_agent.model.extensions import read_duration
 from swarm_agent.model.times import rfc3339
 
-from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
+from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 
 PORT = 7080
 TOKENS = "/swarm-agent/v1/page-tokens"
@@ -28,17 +28,25 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--listen", metavar="[ADDRESS]:PORT", help="serve remote users; they sign in with tokens")
     parser.add_argument("--cert", type=Path, metavar="FILE", help="with --listen: certificate chain (PEM)")
     parser.add_argument("--key", type=Path, metavar="FILE", help="with --listen: private key (PEM)")
+    parser.set_defaults(browse=False)
     actions = add_group(parser.add_subparsers(metavar="token"), "token", "manage the tokens that sign users in")
     create = add_command(actions, "create", create_token, "create a token and print it once")
     create.add_argument("name", metavar="NAME", help="the user's name; appears in the audit log")
     create.add_argument("--role", choices=("view", "operate"), default="view", help="default: %(default)s")
     create.add_argument("--expires", default="90d", help="lifetime: 12h, 30d, … or off (default: %(default)s)")
-    add_command(actions, "ls", list_tokens, "list tokens")
+    add_json(add_command(actions, "ls", list_tokens, "list tokens"))
     add_command(actions, "rm", remove_token, "revoke a token").add_argument("name", metavar="NAME")
 
 
 def ui(
-    agent: Agent, console: Console, port: int, view: bool, listen: str | None, cert: Path | None, key: Path | None
+    agent: Agent,
+    console: Console,
+    port: int,
+    view: bool,
+    listen: str | None,
+    cert: Path | None,
+    key: Path | None,
+    browse: bool,
 ) -> None:
     """Show the cluster on a web page.
 
@@ -47,7 +55,7 @@ def ui(
         swarmctl ui --listen :8443              serve other users too, with TLS and a token for each user
         swarmctl ui token create --role view anna      print a new token; ls and rm manage them
 
-    From your own computer: ssh -t -L 7080:127.0.0.1:7080 HOST sudo swarmctl ui
+    On your own computer, `swarm ui` also opens the browser.
     """
     certificate = (cert, key) if cert and key and listen else None
     if (cert or key) and certificate is None:
@@ -63,7 +71,7 @@ def ui(
         if listen:
             asyncio.run(gateway.serve_all(agent.path, listen, certificate, say=say))
         else:
-            asyncio.run(gateway.serve_one_person(agent.path, port, view=view, say=say))
+            asyncio.run(gateway.serve_one_person(agent.path, port, view=view, say=say, browse=browse))
     except (OSError, ValueError) as error:
         where = listen or f"127.0.0.1:{port}"
         raise CommandError(f"cannot serve the page at {where}: {error}") from None
@@ -89,7 +97,10 @@ def create_token(agent: Agent, console: Console, name: str, role: str, expires: 
     console.print(text)
 
 
-def list_tokens(agent: Agent, console: Console) -> None:
+def list_tokens(agent: Agent, console: Console, as_json: bool) -> None:
+    if as_json:
+        console.print_json(data=[{key: it[key] for key in it if key != "Hash"} for it in agent.json(TOKENS)])
+        return
     table = plain_table("name", "role", "created", "expires")
     for token in agent.json(TOKENS):
         table.add_row(token["Name"], token["Role"], token["CreatedAt"][:10], token.get("ExpiresAt", "never")[:10])

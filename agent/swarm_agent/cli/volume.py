@@ -31,8 +31,8 @@ from swarm_agent.model.volumes import (
 )
 from swarm_agent.model.words import size_text
 
-from . import backup
-from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
+from . import backup, transfer
+from .client import Agent, CommandError, Commands, add_command, add_group, add_json, plain_table
 from .volume_watch import PATH, PATIENCE, follow, path_of, read_info, settled
 
 PROGRESS_EVERY = 2.0  # seconds between lines of progress
@@ -48,10 +48,10 @@ _PHASES: dict[str, str] = {
 def add_commands(commands: Commands) -> None:
     actions = add_group(commands, "volume", "show, move and back up managed volumes", __doc__)
     parser = add_command(actions, "ls", ls, "list the managed volumes")
-    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
+    add_json(parser)
     parser = add_command(actions, "inspect", inspect, "show one volume and its other copies")
     parser.add_argument("name", metavar="VOLUME", help="the volume's name")
-    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")
+    add_json(parser)
     parser = add_command(actions, "move", move, "move a volume and its tasks to another node")
     parser.add_argument("name", metavar="VOLUME", help="the volume's name")
     choice = parser.add_mutually_exclusive_group()
@@ -73,6 +73,7 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument("--default", choices=(MANAGED, LOCAL), help="for new services without the label")
     parser.add_argument("--keep-old", metavar="DURATION", help="how long the source of a move keeps its copy")
     backup.add_commands(actions)
+    transfer.add_commands(actions)
 
 
 # --- showing ---------------------------------------------------------------------------------------------------------

@@ -9,6 +9,8 @@ import os
 import signal
 import socket as sockets
 import ssl
+import threading
+import webbrowser
 from collections.abc import Callable
 from pathlib import Path
 
@@ -26,18 +28,20 @@ ITSELF = User("the web page", Role.VIEW)
 RELOAD = 3600.0  # seconds between reloads of the certificate file, which other programs renew
 
 
-async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say) -> None:
+async def serve_one_person(socket: Path, port: int, *, view: bool, say: Say, browse: bool = False) -> None:
     """Serve the page on 127.0.0.1 for the current user, until Ctrl-C. Raises OSError when the port is taken."""
     name = os.environ.get("SUDO_USER") or getpass.getuser()
     listener = sockets.create_server(("127.0.0.1", port))
-    actual = listener.getsockname()[1]
+    address = f"http://127.0.0.1:{listener.getsockname()[1]}/?token="
 
     def invite(token: str) -> None:
-        say(f"http://127.0.0.1:{actual}/?token={token}")
+        say(address + token)
 
     sign_in = LocalSignIn(User(name, Role.VIEW if view else Role.OPERATE), invite)
     say("Open this address. It works once; a new one then appears here. Ctrl-C stops the server.")
     invite(sign_in.invitation)
+    if browse:
+        threading.Thread(target=webbrowser.open, args=(address + sign_in.invitation,), daemon=True).start()
     await _serve(Gateway(Upstream(socket), sign_in), listener, None)
 
 

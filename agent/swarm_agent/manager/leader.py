@@ -26,6 +26,7 @@ from .gossip_keys import GossipKeys
 from .level_raiser import LevelRaiser
 from .orchestrator.loop import Orchestrator
 from .orchestrator.rebalancer import Rebalancer
+from .orchestrator.runs import RunSweeper
 from .raft_roster import RaftRoster
 from .reconcile.key_loop import Clock
 from .reconcile.single_loop import BackgroundLoop
@@ -74,6 +75,7 @@ class Leader:
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),
             Rebalancer(store, clock=clock, rng=rng),
+            RunSweeper(store),
             VolumeLoop(store, self.dispatcher.reports, clock=clock, rng=rng),
             RootRotation(store, rng=rng),
             RowSigning(store),

@@ -3,7 +3,7 @@
     GET    /swarm-agent/v1/deployments?stack=NAME    the history, oldest first
     POST   /swarm-agent/v1/deployments               Beginning; the answer is the new Deployment
     POST   /swarm-agent/v1/deployments/ID/end        Ending
-    GET    /swarm-agent/v1/deployments/ID/contents   Contents
+    GET    /swarm-agent/v1/deployments/ID/services   its KeptServices
     DELETE /swarm-agent/v1/deployments?stack=NAME    forgets the history
     POST   /swarm-agent/v1/retired/ID/revive         Revival
 
@@ -16,11 +16,10 @@ from __future__ import annotations
 import enum
 from typing import ClassVar
 
-import msgspec
-
 from .base import Object, always
 from .objects import Config, Secret, Stored
-from .specs import NetworkSpec, ServiceSpec
+from .requests import NetworkCreateRequest
+from .specs import ServiceSpec
 
 KEPT = 5  # successful deployments of a stack that can be restored
 LISTED = 50  # deployments in a stack's history
@@ -33,6 +32,7 @@ class DeploymentResult(enum.StrEnum):
     FAILED = "failed"
     INTERRUPTED = "interrupted"
     SUBMITTED = "submitted"  # the client did not wait
+    REMOVED = "removed"  # the client took the stack down
     FOUND = "found"  # what ran before the first recorded deployment
 
 
@@ -65,9 +65,8 @@ class KeptService(Stored, frozen=True):
     deployment_id: str = always(str)
     spec: ServiceSpec = always(ServiceSpec)
     blobs: list[KeptBlob] = always(list)
-    networks: dict[str, NetworkSpec] = always(dict)  # by id
+    networks: dict[str, NetworkCreateRequest] = always(dict)  # by id
     volumes: list[str] = always(list)  # the managed ones
-    registry_auth: str = msgspec.field(default="", name="_RegistryAuth")
 
 
 class Retired(Stored, frozen=True):

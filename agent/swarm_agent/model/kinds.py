@@ -13,6 +13,7 @@ from .backups import BackupState
 from .deployments import Deployment, KeptService, Retired
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
 from .routes import Certificate, Issuers, RouterState, is_router, routing
+from .runs import is_run
 from .volumes import HostVolumes, Volume, mounts_of
 
 Kind = type[Any]
@@ -71,6 +72,7 @@ KINDS: dict[Kind, Traits] = {
     Service: _named(
         "name conflicts with an existing object: service {} already exists",
         network_id=_network_ids,
+        run=lambda service: ("yes",) if is_run(service) else (),
         http_host=_http_hosts,
         routed=lambda service: ("yes",) if _http_hosts(service) else (),
     ),

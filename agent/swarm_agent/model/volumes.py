@@ -463,6 +463,16 @@ class AdoptRequest(Object, frozen=True):
     copy: str = ""
     empty: bool = False
     force: bool = False
+    generation: int | None = None  # the consent holds only for this one; 0 means no data
+
+
+class Unpacked(Object, frozen=True):
+    """An archive that has become a `copy` on a host. `uid` owns its top folder, and `former_uid` the volume's."""
+
+    copy: str = always(str)
+    size: int = always(int)
+    uid: int = always(int)
+    former_uid: int = always(int)
 
 
 class DataWarning(Object, frozen=True):

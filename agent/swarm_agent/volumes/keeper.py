@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import secrets
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -79,6 +80,7 @@ class VolumeKeeper:
         self._holder = Holder(self.engine)
         self._use_changed = asyncio.Event()
         self._pruning = asyncio.Lock()
+        self._scratch: set[str] = set()  # the folders in use
         self._stamp_at = 0.0  # when the stamps rise next
 
     def order(self, orders: VolumeOrders) -> None:
@@ -129,6 +131,20 @@ class VolumeKeeper:
             await ownership.stamp(order)
         self._wake.set()
         return ownership.store.data(order.name)
+
+    @contextlib.asynccontextmanager
+    async def scratch(self) -> AsyncIterator[Path]:
+        """A new folder on the volumes' file system. It is deleted after the block, or by the next agent."""
+        self._scratch.add(entry := secrets.token_hex(6))
+        try:
+            yield await asyncio.to_thread((await self._owner()).store.create, "scratch", entry)
+        finally:
+            self._scratch.remove(entry)
+            self._wake.set()
+
+    async def add_copy(self, name: str, folder: Path) -> str:
+        """Keep a scratch folder's `data` as a copy of a volume. Returns the copy's id."""
+        return await asyncio.to_thread((await self._owner()).store.add_copy, name, folder)
 
     # --- for clean-ups -----------------------------------------------------------------------------------------------
 
@@ -281,7 +297,7 @@ class VolumeKeeper:
         if orders != self._orders:
             return False
         try:
-            await asyncio.to_thread(_throw_away, orders, ownership.store)
+            await asyncio.to_thread(_throw_away, orders, ownership.store, self._scratch)
         except OSError as error:  # the leader must still get the report
             log.warning("cannot delete a copy of a volume: %s", error)
         self._jobs.empty_trash(ownership.store)
@@ -372,7 +388,9 @@ def _require_open(held: Holding, volume_id: str, generation: int, stamp: int) ->
         raise VolumeBusy(sealed_text(held.name, held.marker))
 
 
-def _throw_away(orders: VolumeOrders, store: VolumeStore) -> None:
+def _throw_away(orders: VolumeOrders, store: VolumeStore, scratch: Container[str]) -> None:
+    for entry in (it for it in store.entries("scratch") if it not in scratch):
+        store.throw_away(store.folder("scratch", entry))
     wanted = {it.copy_id for it in orders.receive} | {it.copy_id for it in orders.own}
     for entry in set(store.entries("moves")) - wanted:
         store.keep_staging(entry)

@@ -7,6 +7,7 @@
         markers/NAME/stamp.json              see stamps.py
         moves/ID/data, copy.json, verified   the staging folder of a move
         backups/ID/data                      the same for a restore
+        scratch/ID/data                      an import or export under way
         set-aside/ID/data, copy.json         data that was taken out of the engine
         trash/                               what is being deleted
 
@@ -139,6 +140,12 @@ class VolumeStore:
                     folder.rmdir()
             raise
         return folder / "data"
+
+    def add_copy(self, name: str, folder: Path) -> str:
+        """Set aside a folder that has the entry `data`, as a copy of this volume. Returns the copy's id."""
+        write_private(folder / "copy.json", msgspec.json.encode(SetAside(id=folder.name, name=name)))
+        rename(folder, self.create("set-aside", folder.name))
+        return folder.name
 
     def create_staging(self, order: Transfer) -> Path:
         folder = self.create("moves", order.copy_id)

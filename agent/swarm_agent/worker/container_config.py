@@ -21,6 +21,7 @@ from swarm_agent.model.addresses import ip_of, is_address, mac_of
 from swarm_agent.model.extensions import task_options
 from swarm_agent.model.objects import NetworkAttachment, Task
 from swarm_agent.model.rows import attachment_configs
+from swarm_agent.model.runs import RUN_OF
 from swarm_agent.model.times import SECOND
 
 TASK_LABEL = "com.docker.swarm.task"
@@ -124,6 +125,7 @@ def _config(task: Task, spec: specs.ContainerSpec) -> dict[str, Any]:
             "User": spec.user,
             "Tty": spec.tty,
             "OpenStdin": spec.open_stdin,
+            "StdinOnce": spec.open_stdin and RUN_OF in task.service_labels,  # its client's end of input reaches it
             "StopSignal": spec.stop_signal,
             "ExposedPorts": {_port_key(port): {} for port in host_ports(task)},
             "Entrypoint": spec.command,

@@ -12,7 +12,8 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from swarm_agent.model import limits
-from swarm_agent.model.errors import BadRequest, InvalidArgument, UnknownError
+from swarm_agent.model.deployments import KeptService, Retired
+from swarm_agent.model.errors import BadRequest, InvalidArgument, NotFound, UnknownError
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Config, Secret, Service, Version
 from swarm_agent.model.specs import ConfigSpec, SecretSpec
@@ -75,6 +76,20 @@ def remove(tx: Tx, kind: type[S], term: str) -> None:
         routes.check_unused(tx, obj)
         backup_plans.check_unused(tx, obj)
     tx.delete(kind, obj.id)
+    if tx.find(KeptService, blob_id=obj.id):
+        held: dict[str, Any] = {kind.KIND: obj}
+        tx.create(Retired(id=obj.id, **held))
+
+
+def revive(tx: Tx, id_: str, name: str) -> None:
+    """Bring a retired secret or config back under this name. Raises NotFound, InvalidArgument, AlreadyExists."""
+    validate_object_name(name)
+    if (retired := tx.get(Retired, id_)) is None:
+        raise NotFound(f"no kept deployment has a removed secret or config {id_}")
+    obj: Any = retired.secret or retired.config
+    check_room(tx, type(obj))
+    tx.delete(Retired, id_)
+    tx.create(replace(obj, spec=replace(obj.spec, name=name)))
 
 
 def _references(kind: type[Any], service: Service) -> set[str]:

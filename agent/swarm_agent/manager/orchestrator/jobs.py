@@ -25,6 +25,7 @@ from swarm_agent.manager.predicates import evicts_tasks, has_ended, is_live
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.extensions import MISSED, OVERLAP, schedule
 from swarm_agent.model.objects import JobStatus, Task, Version
+from swarm_agent.model.runs import is_run
 from swarm_agent.model.specs import ReplicatedJob
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
@@ -32,6 +33,7 @@ from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from .attempts import should_restart
 from .reaper import reap_history
 from .restart import heal
+from .runs import plan_run
 from .service_plan import ServicePlan
 from .tasks import Cause, iteration_of
 
@@ -41,6 +43,9 @@ ON_TIME = 60 * SECOND
 
 def plan_job(plan: ServicePlan) -> None:
     """Plan one reconciliation step for a job of either mode."""
+    if is_run(plan.service):
+        plan_run(plan)
+        return
     released = _follow_schedule(plan)
     present = iteration_of(plan.service)
     plan.remove([it for it in plan.tasks.values() if it.job_iteration and it.job_iteration.index != present])

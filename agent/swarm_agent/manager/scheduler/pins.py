@@ -13,8 +13,9 @@ from typing import Protocol
 
 from swarm_agent.manager.predicates import is_live, node_is_lost, occupies_node
 from swarm_agent.model.objects import Node, Task, VolumeClaim
+from swarm_agent.model.runs import RUN_OF
 from swarm_agent.model.states import TaskState
-from swarm_agent.model.volumes import LABEL, SHARED, DataOrigin, Volume, VolumeState, is_managed, mounts_of
+from swarm_agent.model.volumes import LABEL, MANAGED, SHARED, DataOrigin, Volume, VolumeState, is_managed, mounts_of
 from swarm_agent.store.view import Change, Reader
 
 from .node_set import NodeSet
@@ -168,12 +169,21 @@ def rival_of(ledger: Ledger, task: Task) -> str:
                 continue  # it has other data, and a user has decided that those do not count
             if not is_live(other) or must_stop(ledger, other):
                 return f"task {other.name} must stop first, because it writes to volume {volume.name}"
+            if other.desired_state is not TaskState.READY and (_stands_in(other, task) or _stands_in(task, other)):
+                return f"task {other.name} must end first, because it writes to volume {volume.name}"
             if other.service_id == task.service_id and _excludes(other, task):
                 return (
                     f"task {other.name} writes to volume {volume.name}; "
                     f"to allow several writers, label the service {LABEL}={SHARED}"
                 )
     return ""
+
+
+def _stands_in(run: Task, task: Task) -> bool:
+    """Whether the first is a run that is the only writer, in place of the second's service."""
+    labels, others = run.service_labels, task.service_labels
+    is_related = labels.get(RUN_OF) == others.get(RUN_OF, task.service_name)
+    return is_related and labels.get(LABEL) == others.get(LABEL) == MANAGED
 
 
 def _excludes(replica: Task, task: Task) -> bool:

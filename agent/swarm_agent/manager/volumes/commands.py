@@ -125,6 +125,8 @@ def adopt(tx: Tx, name: str, request: AdoptRequest, rng: random.Random) -> Volum
     host = hostname(tx, node.id)
     if node_is_lost(node):
         raise FailedPrecondition(f"{host} is down; it must be up to take volume {name}")
+    if request.generation not in (None, volume.generation if volume is not None else 0):
+        raise FailedPrecondition(f"volume {name} has changed since the consent was given")
     origin = DataOrigin.EMPTY if request.empty else DataOrigin.COPY if request.copy else DataOrigin.ADOPT
     _check_source(tx, name, node, origin, request.copy)
     if volume is not None and origin is DataOrigin.ADOPT and _has_it(tx, volume, node):

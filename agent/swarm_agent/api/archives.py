@@ -1,0 +1,47 @@
+"""A volume of this host as a tar archive. A manager reaches these routes on any node (remote.py).
+
+PUT /swarm-agent/v1/archives/NAME                      unpacks the body as a copy that `adopt` can choose
+GET /swarm-agent/v1/archives/NAME?id=ID&generation=N   one instant of the data; `max_pause` is a duration
+"""
+
+from __future__ import annotations
+
+import re
+
+from swarm_agent.backups import archives
+from swarm_agent.model.errors import BadRequest, Unavailable
+from swarm_agent.model.extensions import read_duration
+from swarm_agent.model.times import SECOND
+from swarm_agent.model.volumes import NAME
+from swarm_agent.volumes.keeper import VolumeKeeper
+
+from .context import LocalContext
+from .message import Response, Stream, json_response
+
+
+def _keeper(context: LocalContext) -> VolumeKeeper:
+    if not NAME.fullmatch(context.term):
+        raise BadRequest(f"{context.term!r} is not a volume name; use two or more letters, digits, '_', '.' and '-'")
+    if context.node.volumes is None:
+        raise Unavailable("this host is in no cluster")
+    return context.node.volumes
+
+
+async def upload(context: LocalContext) -> Response:
+    """With `owner`, all files get that UID:GID."""
+    owner = context.request.query.get("owner", "")
+    if not re.fullmatch(r"([0-9]{1,9}(:[0-9]{1,9})?)?", owner):
+        raise BadRequest(f"{owner!r} is not UID or UID:GID, in numbers")
+    assert context.upload is not None
+    return json_response(await archives.unpack(_keeper(context), context.term, context.upload, owner), status=201)
+
+
+async def download(context: LocalContext) -> Stream:
+    query = context.request.query
+    try:
+        generation, pause = int(query.get("generation", "")), read_duration(query.get("max_pause", "30s")) / SECOND
+    except ValueError as error:
+        raise BadRequest(f"invalid generation or max_pause: {error}") from None
+    parts = archives.pack(_keeper(context), context.term, query.get("id", ""), generation, pause)
+    await anext(parts)  # an error up to here still has its status
+    return Stream(parts, "application/x-tar")

@@ -1,0 +1,64 @@
+"""The routes of stacks' histories. model/deployments.py lists them."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+from swarm_agent.manager import history
+from swarm_agent.manager.control import secrets
+from swarm_agent.model.deployments import Beginning, Deployment, DeploymentResult, Ending, KeptService, Revival
+from swarm_agent.model.errors import BadRequest
+from swarm_agent.store.store import Store
+
+from .context import Context
+from .message import EMPTY, Response, json_response
+from .objects import RNG
+
+
+def _stack(context: Context) -> str:
+    if not (stack := context.request.query.get("stack")):
+        raise BadRequest("name the stack with ?stack=NAME")
+    return stack
+
+
+async def list_history(context: Context) -> Response:
+    return json_response(history.of_stack(await context.store.read(), _stack(context)))
+
+
+async def list_services(context: Context) -> Response:
+    view = await context.store.read()
+    return json_response(view.find(KeptService, deployment_id=history.find(view, context.term).id))
+
+
+async def begin(context: Context) -> Response:
+    """A stack that runs without a history gets its present state as the first entry."""
+    request, store = context.request.json(Beginning), context.store
+    view = await store.read()
+    if not history.of_stack(view, request.stack) and history.services_of(view, request.stack):
+        found = await store.update(lambda tx: history.begin(tx, Beginning(stack=request.stack), RNG))
+        await _finish(store, found.id, DeploymentResult.FOUND)
+    return json_response(await store.update(lambda tx: history.begin(tx, request, RNG)), status=201)
+
+
+async def end(context: Context) -> Response:
+    result = context.request.json(Ending).result
+    return json_response(await _finish(context.store, context.term, result))
+
+
+async def _finish(store: Store, id_: str, result: DeploymentResult) -> Deployment:
+    view = await store.read()
+    services = history.services_of(view, history.find(view, id_).stack) if result in history.RESTORABLE else []
+    await asyncio.gather(*(store.update(partial(history.keep, id_, service)) for service in services))
+    return await store.update(lambda tx: history.finish(tx, id_, result))
+
+
+async def forget(context: Context) -> Response:
+    await context.store.update(partial(history.forget, stack=_stack(context)))
+    return EMPTY
+
+
+async def revive(context: Context) -> Response:
+    name = context.request.json(Revival).name
+    await context.store.update(lambda tx: secrets.revive(tx, context.term, name))
+    return EMPTY

@@ -1,0 +1,26 @@
+"""The routes of runs. model/runs.py lists them."""
+
+from __future__ import annotations
+
+from swarm_agent.manager.control import runs
+from swarm_agent.model.runs import RunRequest
+
+from .context import Context
+from .message import EMPTY, Response, json_response
+from .objects import RNG
+
+
+async def create(context: Context) -> Response:
+    request = context.request.json(RunRequest)
+    job, warnings = await context.store.update(lambda tx: runs.create(tx, request, RNG))
+    return json_response({"ID": job.id, "Name": job.spec.name, "Warnings": warnings}, status=201)
+
+
+async def start(context: Context) -> Response:
+    await context.store.update(lambda tx: runs.renew(tx, context.term, start=True))
+    return EMPTY
+
+
+async def renew(context: Context) -> Response:
+    await context.store.update(lambda tx: runs.renew(tx, context.term, start=False))
+    return EMPTY

@@ -1,0 +1,114 @@
+"""Turns a tar archive into a copy of a volume, and a volume into an archive.
+
+GNU tar does the work, with sparse files and extended attributes. In a new folder it writes nowhere else: it refuses
+`..`, drops a leading slash, and makes symbolic links last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from pathlib import Path
+
+from swarm_agent.model.volumes import Unpacked
+from swarm_agent.model.words import one_line
+from swarm_agent.volumes import programs
+from swarm_agent.volumes.engine_volumes import EngineVolumes
+from swarm_agent.volumes.keeper import VolumeKeeper
+from swarm_agent.volumes.store import is_empty
+
+from . import copies, pause, room
+from .errors import BackupError
+
+PIECE = 256 * 1024
+_END = bytes(1024)  # tar itself accepts an archive that was cut between two files
+_EXACT = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux", "--file=-")
+
+
+@contextlib.contextmanager
+def _pipe() -> Iterator[tuple[socket.socket, socket.socket]]:
+    ours, theirs = socket.socketpair()
+    ours.setblocking(False)
+    with ours, theirs:
+        yield ours, theirs
+
+
+async def unpack(volumes: VolumeKeeper, name: str, pieces: AsyncIterator[bytes], owner: str) -> Unpacked:
+    """The copy exists only when it is whole and on disk. The volume stays as it is. Raises ClusterError, OSError."""
+    await pause.require_only_tasks(volumes.engine, name)
+    async with volumes.scratch() as folder:
+        room.require(folder, 0)
+        (data := folder / "data").mkdir()
+        data.chmod(0o755)
+        async with room.guarded(folder):
+            await _extract(pieces, data)
+        if is_empty(data):
+            raise BackupError("there are no files to import")
+        if owner:
+            await programs.succeed("chown", "--recursive", "--no-dereference", owner, data)
+        size, uid = (await programs.measure(data)).size, data.stat().st_uid
+        await programs.sync_disk(folder)
+        await pause.require_only_tasks(volumes.engine, name)
+        present = await EngineVolumes(volumes.engine).find(name)
+        former = _owner(Path(present.mountpoint)) if present else 0
+        return Unpacked(copy=await volumes.add_copy(name, folder), size=size, uid=uid, former_uid=former)
+
+
+def _owner(folder: Path) -> int:
+    return folder.stat().st_uid if folder.is_dir() else 0
+
+
+async def _extract(pieces: AsyncIterator[bytes], target: Path) -> None:
+    # A folder that the archive only implies gets its mode from the umask.
+    command = ("-c", 'umask 022; exec tar "$@"', "tar", "--extract", "--ignore-zeros", "--warning=none", *_EXACT)
+    tail, loop = b"", asyncio.get_running_loop()
+    with _pipe() as (ours, theirs):
+        async with programs.started("sh", *command, "--directory", target, stdin=theirs) as running:
+            theirs.close()
+            with contextlib.suppress(ConnectionError):  # tar or the client has given up
+                last = b""
+                async for piece in pieces:
+                    await loop.sock_sendall(ours, piece)
+                    last = (last + piece[-len(_END) :])[-len(_END) :]
+                tail = last
+            ours.close()
+            outcome = await asyncio.shield(running)
+    if outcome.status:
+        raise BackupError(f"cannot unpack the archive: {one_line(outcome.errors, 400)}")
+    if tail != _END:
+        raise BackupError("the archive is cut off, or is no tar archive")
+
+
+async def pack(
+    volumes: VolumeKeeper, name: str, volume_id: str, generation: int, max_pause: float
+) -> AsyncGenerator[bytes, None]:
+    """Yield b"" when the archive is about to begin, and then the archive. Raises ClusterError, OSError.
+
+    With a writer it packs a copy, which is made as for a backup. Otherwise it needs no room on the disk."""
+    source, writers = await volumes.data_of(volume_id, generation), await pause.writers_of(volumes.engine, [name])
+    is_live = any(writer.running for writer in writers.values())
+    async with volumes.scratch() as folder:
+        if is_live:
+            await pause.until_started(volumes.engine, [name], lambda _container: None)
+            await copies.make(volumes.engine, {name: (source, folder / "data")}, folder, max_pause, lambda _step: None)
+            await volumes.data_of(volume_id, generation)
+        command = ("--create", "--sparse", *_EXACT, "--directory", folder / "data" if is_live else source, ".")
+        with _pipe() as (ours, theirs):
+            async with programs.started("tar", *command, stdout=theirs) as running:
+                theirs.close()
+                # The end is held back, so that a reader of a failed export finds the archive cut off.
+                yield (held := b"")
+                while piece := await asyncio.get_running_loop().sock_recv(ours, PIECE):
+                    held += piece
+                    yield held[:-PIECE]
+                    held = held[-PIECE:]
+                outcome = await asyncio.shield(running)
+        if outcome.status:
+            raise BackupError(f"cannot pack volume {name}: {one_line(outcome.errors, 400)}")
+        if not is_live:
+            await volumes.data_of(volume_id, generation)
+            if (await pause.writers_of(volumes.engine, [name])).items() - writers.items():
+                raise BackupError(f"a container has started on volume {name} during its export")
+    yield held

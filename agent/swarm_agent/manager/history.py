@@ -1,0 +1,172 @@
+"""Records the deployments of stacks (model/deployments.py). Each function that takes `tx` is one transaction.
+
+The services of a stack may exceed a log entry. So `keep` stores each by itself, and `finish` makes them count.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.deployments import (
+    ABANDONED,
+    KEPT,
+    LISTED,
+    Beginning,
+    Deployment,
+    DeploymentResult,
+    KeptBlob,
+    KeptService,
+    Retired,
+)
+from swarm_agent.model.errors import BadRequest, Conflict, NotFound
+from swarm_agent.model.ids import new_id
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.objects import Network, Secret, Service
+from swarm_agent.model.project_folders import images_of
+from swarm_agent.model.requests import IPAMRequest, IPAMRequestConfig, NetworkCreateRequest
+from swarm_agent.model.specs import ContainerSpec, NetworkSpec, ServiceSpec
+from swarm_agent.model.words import one_line
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+from .control import levels
+from .control.names import validate_object_name
+from .volumes import records
+
+RESTORABLE = (DeploymentResult.SUCCEEDED, DeploymentResult.SUBMITTED, DeploymentResult.FOUND)
+_LONGEST = 200  # characters of a user or commit
+
+
+def of_stack(view: Reader, stack: str) -> list[Deployment]:
+    """Oldest first."""
+    return sorted(view.find(Deployment, stack=stack), key=lambda one: one.number)
+
+
+def services_of(view: Reader, stack: str) -> list[Service]:
+    return [
+        it for it in view.all(Service) if it.spec.labels.get(STACK) == stack and it.spec.name.startswith(f"{stack}_")
+    ]
+
+
+def find(view: Reader, id_: str) -> Deployment:
+    if (found := view.get(Deployment, id_)) is None:
+        raise NotFound(f"deployment {id_} not found")
+    return found
+
+
+def begin(tx: Tx, request: Beginning, rng: random.Random) -> Deployment:
+    """An earlier entry that never ended has lost its client. Raises InvalidArgument, FailedPrecondition."""
+    levels.require(tx, V0_6, "the history of a stack")
+    validate_object_name(request.stack)
+    earlier = of_stack(tx, request.stack)
+    for one in (it for it in earlier if it.result is DeploymentResult.RUNNING):
+        _drop_contents(tx, replace(one, result=DeploymentResult.INTERRUPTED))
+    for one in (it for it in earlier[: 1 - LISTED] if not it.kept):
+        tx.delete(Deployment, one.id)
+    _forget_abandoned(tx, request.stack)
+    user, commit = one_line(request.user, _LONGEST), one_line(request.commit, _LONGEST)
+    number = earlier[-1].number + 1 if earlier else 1
+    return tx.create(
+        Deployment(
+            id=new_id(rng), stack=request.stack, number=number, user=user, commit=commit, restores=request.restores
+        )
+    )
+
+
+def _running(view: Reader, id_: str) -> Deployment:
+    found = find(view, id_)
+    if found.result is not DeploymentResult.RUNNING:
+        raise Conflict(f"deployment {found.number} of {found.stack} has ended already: {found.result}")
+    return found
+
+
+def keep(id_: str, service: Service, tx: Tx) -> None:
+    """Store a service with what it refers to. Raises NotFound, Conflict."""
+    joined = (tx.get(Network, it.target) for it in service.spec.task_template.networks)
+    kept = KeptService(
+        id=f"{_running(tx, id_).id}.{service.id}",
+        deployment_id=id_,
+        spec=service.spec,
+        blobs=list(dict.fromkeys(_blobs(tx, service.spec))),
+        networks={it.id: _request_for(it.spec) for it in joined if it is not None and it.is_overlay},
+        volumes=sorted(name for name in records.names_of(tx, service) if records.by_name(tx, name)),
+    )
+    if tx.get(KeptService, kept.id) is None:
+        tx.create(kept)
+
+
+def _blobs(view: Reader, spec: ServiceSpec) -> Iterator[KeptBlob]:
+    """The labels of routes and backups name secrets too."""
+    container = spec.task_template.container_spec or ContainerSpec()
+    yield from (KeptBlob(kind="secret", id=it.secret_id, name=it.secret_name) for it in container.secrets)
+    yield from (KeptBlob(kind="config", id=it.config_id, name=it.config_name) for it in container.configs)
+    for text in (text for label, text in spec.labels.items() if label.startswith(("swarm.http.", "swarm.backup."))):
+        named = (view.by_name(Secret, word.strip()) for word in text.split(","))
+        yield from (KeptBlob(kind="secret", id=it.id, name=it.spec.name) for it in named if it is not None)
+
+
+def _request_for(spec: NetworkSpec) -> NetworkCreateRequest:
+    ranges = [
+        IPAMRequestConfig(
+            subnet=it.subnet, ip_range=it.range, gateway=it.gateway, auxiliary_addresses=it.auxiliary_addresses
+        )
+        for it in (spec.ipam_options.configs if spec.ipam_options else ())
+    ]
+    return NetworkCreateRequest(
+        name=spec.name,
+        driver="overlay",
+        scope="swarm",
+        enable_ipv6=spec.ipv6_enabled,
+        ipam=IPAMRequest(config=ranges) if ranges else None,
+        internal=spec.internal,
+        attachable=spec.attachable,
+        options=spec.driver_configuration.options if spec.driver_configuration else {},
+        labels=spec.labels,
+    )
+
+
+def finish(tx: Tx, id_: str, result: DeploymentResult) -> Deployment:
+    """A deployment that repeats the one before takes its place among the kept ones. Raises NotFound, Conflict."""
+    if result is DeploymentResult.RUNNING:
+        raise BadRequest("a deployment cannot end as running")
+    ended = replace(_running(tx, id_), result=result)
+    specs = _specs(tx, ended)
+    if result not in RESTORABLE or not specs:
+        return _drop_contents(tx, ended)
+    earlier = [it for it in of_stack(tx, ended.stack) if it.kept]
+    repeated = [earlier.pop()] if earlier and _specs(tx, earlier[-1]) == specs else []
+    for one in (*repeated, *earlier[: 1 - KEPT]):
+        _drop_contents(tx, one)
+    images = sorted({image for spec in specs for image in images_of(spec.task_template)})
+    return tx.update(replace(ended, kept=True, images=images))
+
+
+def _specs(view: Reader, deployment: Deployment) -> list[ServiceSpec]:
+    return sorted((it.spec for it in view.find(KeptService, deployment_id=deployment.id)), key=lambda it: it.name)
+
+
+def _drop_contents(tx: Tx, deployment: Deployment) -> Deployment:
+    for kept in tx.find(KeptService, deployment_id=deployment.id):
+        tx.delete(KeptService, kept.id)
+        for blob in kept.blobs:
+            if tx.get(Retired, blob.id) and not tx.find(KeptService, blob_id=blob.id):
+                tx.delete(Retired, blob.id)
+    return tx.update(replace(deployment, kept=False, images=[]))
+
+
+def forget(tx: Tx, stack: str) -> None:
+    """Delete a history, with the secrets and configs that only it has."""
+    for one in of_stack(tx, stack):
+        tx.delete(Deployment, _drop_contents(tx, one).id)
+
+
+def _forget_abandoned(tx: Tx, spared: str) -> None:
+    """Stacks that come and go, such as one for each branch, must not fill the store. Each new one pushes out two."""
+    alive = {spared, *(it.spec.labels.get(STACK) for it in tx.all(Service))}
+    newest_first = sorted(tx.all(Deployment), key=lambda it: -it.version.index)
+    for stack in list(dict.fromkeys(it.stack for it in newest_first if it.stack not in alive))[ABANDONED:][-2:]:
+        forget(tx, stack)

@@ -77,3 +77,14 @@ def add_timeout(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--timeout", type=positive, default=300, metavar="SECONDS", help="wait this long (default: 300)"
     )
+
+
+def add_services(parser: argparse.ArgumentParser) -> None:
+    """For a verb about some or all services."""
+    parser.add_argument("services", metavar="SERVICE", nargs="*", help="names in the compose file (default: all)")
+
+
+def add_format(parser: argparse.ArgumentParser, default: str = "table") -> None:
+    """Give a list the parameter `form`."""
+    parser.add_argument("--format", dest="form", choices=(default, "json"), default=default, help=f"default: {default}")
+    parser.add_argument("--json", dest="form", action="store_const", const="json", help="print JSON")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import inspect
+import os
 import re
 import sys
 from collections.abc import Callable
@@ -26,6 +27,10 @@ _WITHOUT_QUORUM = {"status", "members", "mesh"}
 def add_commands(commands: Commands) -> None:
     known = set(commands.choices)
     swarmctl.add_commands(commands)
+    has_screen = sys.platform == "darwin" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")))
+    commands.choices["ui"].add_argument(
+        "--no-browser", dest="browse", action="store_false", default=has_screen, help="only print the address"
+    )
     for group in (parser for name, parser in commands.choices.items() if name not in known):
         for parser in (group, *below(group)):
             parser.description = parser.description and _renamed(parser.description)

@@ -19,8 +19,8 @@ from .output import Output
 from .session import Session
 
 FAILED = 1
-PROJECT_VERBS = ("deploy",)
 OTHER_MODULES = ("hosts.commands", "cluster_verbs", "completion")
+PROJECT_VERBS = ("deploy", "ps", "logs", "exec", "run", "restart", "config", "down", "history", "rollback")
 
 
 def parser(verb: str = "") -> argparse.ArgumentParser:

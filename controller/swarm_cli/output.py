@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
+import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TextIO
 
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment import progress
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import Status
 
@@ -40,10 +43,10 @@ class Output:
         self._begun = 0.0
         self._sections = 0
 
-    def _print(self, stream: TextIO, text: str, colour: str = "") -> None:
-        text = harmless(text).encode(stream.encoding, "replace").decode(stream.encoding)
+    def _print(self, stream: TextIO, text: str, colour: str = "", rest: str = "") -> None:
+        text, rest = (harmless(it).encode(stream.encoding, "replace").decode(stream.encoding) for it in (text, rest))
         coloured = colour and _is_terminal(stream) and not os.environ.get("NO_COLOR")
-        print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, file=stream, flush=True)
+        print(f"\x1b[{colour}m{text}\x1b[0m" if coloured else text, rest, sep="", file=stream, flush=True)
 
     def heading(self, text: str) -> None:
         """Start a section."""
@@ -54,6 +57,35 @@ class Output:
         """Print lines in the colours of their signs."""
         for line in lines:
             self._print(self._out, line, _SIGNS.get(line[:1], ""))
+
+    def line(self, text: str, colour: str = "") -> None:
+        """Print one line."""
+        self._print(self._out, text, colour)
+
+    def log(self, prefix: str, colour: str, text: str) -> None:
+        """Print a line of a task behind its coloured name."""
+        self._print(self._out, prefix, colour, text)
+
+    def table(self, titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
+        """Print columns without lines, as the docker CLI does."""
+        cells = [[" ".join(harmless(str(cell)).split()) for cell in row] for row in (titles, *rows)]
+        widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+        for row in cells:
+            self.line("   ".join(map(str.ljust, row, widths)).rstrip())
+
+    def json(self, value: object) -> None:
+        """Print a value for programs."""
+        print(json.dumps(value, indent=2), file=self._out, flush=True)
+
+    def confirm(self, question: str, given: bool) -> None:
+        """Raise ClientError unless the user agrees, or has done so with --yes."""
+        if given:
+            return
+        if not sys.stdin.isatty():
+            raise ClientError("nothing was changed; consent with --yes")
+        print(f"{question} [y/N] ", end="", file=self._errors, flush=True)
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+            raise ClientError("nothing was changed")
 
     def aside(self, text: str) -> None:
         """Tell the user something that does not belong into a pipe."""

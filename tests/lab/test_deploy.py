@@ -1,8 +1,6 @@
 """`swarm deploy` takes a project that was written for `docker compose up` through its life on three hosts."""
 
 import json
-import os
-import shutil
 import signal
 import socket
 import threading
@@ -29,14 +27,7 @@ def manager(lab, tmp_path):
 
 @pytest.fixture
 def laptop(lab, manager, tmp_path):
-    """The variables of a user who reaches the manager by ssh."""
-    ssh = tmp_path / "bin" / "ssh"
-    ssh.parent.mkdir()
-    options = f"-F /dev/null -i {lab.home.directory}/id_ed25519 -o UserKnownHostsFile={lab.home.known_hosts}"
-    ssh.write_text(f'#!/bin/sh\nexec {shutil.which("ssh")} {options} "$@"\n')
-    ssh.chmod(0o755)
-    path = f"{ssh.parent}:{os.environ['PATH']}"
-    return deploying.environment(PATH=path, DOCKER_HOST=f"ssh://root@{manager.address}", DOCKER_CONFIG=str(tmp_path))
+    return deploying.laptop(lab, tmp_path, manager)
 
 
 def page(host):
@@ -105,6 +96,7 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
 
     # A new version, by Ansible: its migration comes first, and no request is lost.
     (project / "app" / "version").write_text("2")
+    append(project / ".env", "EDITION=second\n")
     (project / "texts" / "greeting").write_text("welcome")
     append(project / "app" / "schema.sql", "insert into migrations values (2) on conflict do nothing;\n")
     stack = {"name": "shop", "file": str(project / "compose.yaml"), "mode": "compose", "wait_timeout": 900}
@@ -125,6 +117,18 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     assert set(answers) == {new} and versions(manager)["shop_web"] == second["shop_web"]
     assert web_tasks(manager) == serving
     assert versions(manager)["shop_db"] == first["shop_db"]
+
+    # Another laptop goes back to the first version. The failed migration does not hold it back, and no old one runs.
+    other = deploying.RemoteProject(manager, tmp_path / "elsewhere", laptop)
+    results = [entry["Result"] for entry in json.loads(other.type("swarm -p shop history --json"))]
+    assert results == ["interrupted", "succeeded", "succeeded", "failed"]
+    runs = manager.docker("service ps -q shop_migrate").out
+    with requests_to(lab) as answers:
+        output = other.type("swarm -p shop rollback 2 --yes")
+    assert set(answers) == {new, migrated} and "No migration or other job runs: migrate" in output
+    assert manager.docker("service ps -q shop_migrate").out == runs and page(manager) == migrated
+    assert versions(manager)["shop_web"]["TaskTemplate"] == first["shop_web"]["TaskTemplate"]
+    assert other.type("swarm -p shop exec web sh -c 'echo $EDITION $(cat /run/secrets/key)'") == "first first"
 
     manager.docker("stack rm shop")
     assert manager.docker("service ls -q").out == manager.docker("config ls -q").out == ""

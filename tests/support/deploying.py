@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import textwrap
@@ -59,6 +60,24 @@ def project_cluster(lab):
             host.exec("rm -rf /var/lib/docker/swarm-volumes/*")
 
 
+def laptop(lab, folder, manager, user="root"):
+    """Return the variables of a user who reaches a manager by ssh. `folder/ssh_config` is that user's configuration."""
+    (folder / "bin").mkdir()
+    (folder / "ssh_config").write_text(
+        f"IdentityFile {lab.home.directory}/id_ed25519\nUserKnownHostsFile {lab.home.known_hosts}\n"
+    )
+    for name, command in (
+        ("ssh", f"{shutil.which('ssh')} -F {folder}/ssh_config"),
+        ("swarm", f"{sys.executable} -m swarm_cli"),
+    ):
+        (folder / "bin" / name).write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        (folder / "bin" / name).chmod(0o755)
+    homes = {"DOCKER_CONFIG": str(folder), "XDG_CONFIG_HOME": str(folder)}
+    return environment(
+        PATH=f"{folder}/bin:{os.environ['PATH']}", DOCKER_HOST=f"ssh://{user}@{manager.address}", **homes
+    )
+
+
 class Project:
     """A folder that is deployed to a manager's socket. Its name is the stack's."""
 
@@ -84,3 +103,36 @@ class Project:
     def inside(self, service, script):
         """The script's output in each running task."""
         return [self.manager.docker("exec", task["id"], "sh", "-c", script).out for task in self.running(service)]
+
+
+class RemoteProject(Project):
+    """A project whose user has a `laptop`, and types commands in its folder."""
+
+    variables = None
+
+    def __init__(self, manager, folder, variables):
+        super().__init__(manager, folder)
+        self.variables = variables
+        folder.mkdir(exist_ok=True)
+
+    @contextlib.contextmanager
+    def started(self, script, **streams):
+        """Yield a script's process. It leads a group, as in a terminal."""
+        streams = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "stdin": subprocess.DEVNULL, **streams}
+        command = ["env", "--default-signal", "bash", "-eo", "pipefail", "-c", script]
+        with subprocess.Popen(
+            command, cwd=self.folder, env=self.variables, text=True, start_new_session=True, **streams
+        ) as process:
+            try:
+                yield process
+            finally:
+                if process.poll() is None:
+                    os.killpg(process.pid, signal.SIGKILL)
+
+    def type(self, script, code=0):
+        """Run a script and check its exit code. Returns its output, and after a failure also its errors."""
+        with self.started(script) as process:
+            output, errors = process.communicate()
+        print(f"$ {script}\n{errors}{output[:3000]}")
+        assert process.returncode == code, output + errors
+        return (output + errors if code else output).strip()

@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.run impor
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import Build
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+from ansible_collections.swarm.cluster.plugins.plugin_utils.origin import origin_of
 
 from swarm_cli.arguments import Commands, add_timeout, add_verb
 from swarm_cli.endpoint import Endpoint
@@ -44,8 +45,8 @@ def add_commands(commands: Commands) -> None:
 
 def deploy(session: Session, options: argparse.Namespace, output: Output) -> None:
     """Build and deploy a Compose project, and wait until it runs."""
-    desired, builds = _read(session)
-    deployment = Deployment(session.client, desired, _options(options))
+    desired, builds, folder = _read(session)
+    deployment = Deployment(session.client, desired, _options(options, folder))
     outcome = deployment.outcome
     terminal = _Terminal(output, session.manager, desired, builds, outcome.warnings)
     try:
@@ -60,24 +61,25 @@ def deploy(session: Session, options: argparse.Namespace, output: Output) -> Non
     output.diff(address_lines(outcome.addresses, outcome.urls, desired.name))
 
 
-def _read(session: Session) -> tuple[Desired, dict[str, Build]]:
+def _read(session: Session) -> tuple[Desired, dict[str, Build], str]:
     """Most errors in the files are found without a login."""
     findings = Findings()
     try:
         project = read_project(session.options, findings)
         found = translate(project, lambda: recall_folders(session.client, project.name))
-        return Desired(project.name, contents=found.contents, **found.desired), found.builds
+        return Desired(project.name, contents=found.contents, **found.desired), found.builds, project.request.folder
     finally:
         session.output.warn(findings.warnings)
 
 
-def _options(options: argparse.Namespace) -> Options:
+def _options(options: argparse.Namespace, folder: str) -> Options:
     return Options(
         prune=options.prune,
         resolve_image="always" if options.pull else "changed",
         rebuild=options.build or options.pull,
         pull_bases=options.pull,
         timeout=options.timeout,
+        origin=origin_of(folder),
         logins={"with_registry_auth": not options.no_registry_auth},
     )
 

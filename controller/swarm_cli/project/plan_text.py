@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes i
     RelabelBlob,
     Remove,
     Repeat,
+    Revive,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import COMPOSE_LABEL, Json
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import shown
@@ -26,7 +27,7 @@ _NEW_SERVICE = ("image", "replicas", "publish", "mounts", "placement.constraints
 _OWN_LABELS = ("swarm.publish.", "swarm.task.", "swarm.http.", "swarm.backup.", "swarm.volumes")
 _WEB_PORTS = {**dict.fromkeys((80, 3000, 5000, 8000, 8080), "http://"), 443: "https://", 8443: "https://"}
 _MOST_PORTS = 20
-_URL_NOTES = {"pending": " (not ready yet; see swarmctl route ls)", "failing": " (DOES NOT WORK; see the warning)"}
+_URL_NOTES = {"pending": " (not ready yet; see swarm route ls)", "failing": " (DOES NOT WORK; see the warning)"}
 
 
 def plan_lines(plan: Plan) -> list[str]:
@@ -44,6 +45,8 @@ def _lines(change: Change) -> Iterator[str]:
             yield f"+ network {change.name}"
         case CreateBlob():
             yield f"+ {change.kind} {change.name}"
+        case Revive():
+            yield f"+ {change.kind} {change.name} (from the history)"
         case RelabelBlob():
             yield f"~ {change.kind} {change.name}"
         case Remove():

@@ -4,6 +4,7 @@ x-app: &app
   environment:
     PGHOST: db
     PGUSER: postgres
+    EDITION: ${EDITION}
     PGPASSWORD: ${DB_PASSWORD:?set it in .env}
 
 services:
@@ -34,6 +35,7 @@ services:
       - 8080-8081:8000
     volumes:
       - ./texts:/app/texts:ro
+    secrets: [key]
     deploy:
       replicas: 2
     healthcheck:
@@ -43,6 +45,10 @@ services:
     depends_on:
       migrate:
         condition: service_completed_successfully
+
+secrets:
+  key:
+    environment: EDITION
 
 volumes:
   data:

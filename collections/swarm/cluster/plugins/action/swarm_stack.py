@@ -19,6 +19,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load, read_local
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 from ansible_collections.swarm.cluster.plugins.plugin_utils.declaring import Declaring
+from ansible_collections.swarm.cluster.plugins.plugin_utils.origin import origin_of
 
 
 class ActionModule(Declaring):
@@ -55,6 +56,7 @@ class ActionModule(Declaring):
             is_stack_file,
             self._bytes if compose is None else lambda path: self._on_host(path, task_vars),
         )
+        options["origin"] = origin_of(request.folder if compose is None else "")
         env_files = self._found(options.get("env_files"))
         return {**options, **self._translated(request, env_files, lambda: self._recalled(options, task_vars))}
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import base64
 import time
 
-from ansible_collections.swarm.cluster.plugins.module_utils import networks
+from ansible_collections.swarm.cluster.plugins.module_utils import history, networks, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import (
     BACKUP_PASSWORD,
     SECRET_LABELS,
@@ -80,9 +80,28 @@ class Stack(Declaration):
         self.rolled_out = []
         self._orphans = []  # the stack's services that are not in the file
         self._removed = set()
+        self._recorder = None  # during a deployment
+
+    def note(self, action, before=None, after=None):
+        """Record a change. The first one begins an entry in the stack's history."""
+        if self._recorder:
+            self._recorder.begin()
+        super().note(action, before, after)
 
     def present(self):
         """Create or update everything that the file declares, and wait until the services run."""
+        if self.check:
+            self._deploy()
+            return
+        self._recorder = history.Recorder(self.client, self.name, self.params.get("origin") or {}, self.warnings)
+        with self._recorder.ending(history.success_of(self.params["wait"])):
+            self._recorder.resume(self._history())
+            self._deploy()
+
+    def _history(self):
+        return history.read_history(self.client, self.name, volumes.level_of(self.client) if self.ask("/swarm") else 0)
+
+    def _deploy(self):
         desired = self.params["desired"]
         names = self._objects()
         wanted = {f"{self.name}_{short}" for short in desired["services"]}
@@ -104,6 +123,8 @@ class Stack(Declaration):
         for service in self._mine("/services"):
             self._remove_service(service)
         self._remove_rest(lambda kind, item: True)
+        if not self.check and self._history():
+            history.forget(self.client, self.name)
 
     def result(self):
         """Return each service's running and desired task counts."""

@@ -43,6 +43,8 @@ def action_of(change: changes.Change) -> tuple[str, Json, Json]:
         case changes.RelabelBlob(kind, name, found, labels):
             subject = f"{kind} {name}"
             return f"set labels of {subject}", {subject: {"labels": own_labels(found)}}, {subject: {"labels": labels}}
+        case changes.Revive(kind, name):
+            return f"restored {kind} {name}", {}, {f"{kind} {name}": "present"}
         case changes.Remove(kind, name):
             return f"removed {kind} {name}", {f"{kind} {name}": "present"}, {f"{kind} {name}": None}
     subject = f"service {change.name}"
@@ -75,6 +77,7 @@ class ComposeProject(Declaration):
             timeout=params["wait_timeout"],
             lenient=self.check,
             logins=params,
+            origin=params["origin"] or {},
         )
         self._deployment = Deployment(self.client, self._desired, options)
 

@@ -120,6 +120,11 @@ options:
       - Build contexts on the host. For internal use only; the controller sets this option.
     type: dict
     version_added: 0.5.0
+  origin:
+    description:
+      - User and commit for the stack's history. For internal use only; the controller sets this option.
+    type: dict
+    version_added: 0.6.0
   recall:
     description:
       - Only return the kinds of the deployed folders. For internal use only; the controller sets this option.
@@ -234,6 +239,7 @@ def main():
             "profiles": {"type": "list", "elements": "str"},
             "env_files": {"type": "list", "elements": "path"},
             "contexts": {"type": "dict"},
+            "origin": {"type": "dict"},
             "recall": {"type": "bool"},
             "file": {"type": "list", "elements": "path"},
             "definition": {"type": "dict"},

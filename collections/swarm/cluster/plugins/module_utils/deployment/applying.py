@@ -14,7 +14,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.declare import ATTEM
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
 
-from .changes import Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove
+from .changes import Change, CreateBlob, CreateNetwork, DeclareService, RelabelBlob, Remove, Revive
 from .desired import Options
 from .lock import Lock
 
@@ -41,6 +41,8 @@ class Applier:
             case RelabelBlob(kind, _name, found, labels):
                 spec = blobs.relabelled(found, labels)
                 self._client.post(f"/{kind}s/{found['ID']}/update", spec, version=found["Version"]["Index"])
+            case Revive():
+                self._client.post(f"/swarm-agent/v1/retired/{change.id}/revive", {"Name": change.name})
             case DeclareService():
                 self._declare(change)
             case Remove("service"):

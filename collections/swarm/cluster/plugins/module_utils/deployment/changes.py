@@ -52,6 +52,15 @@ class RelabelBlob:
     labels: Json
 
 
+@dataclass(frozen=True)
+class Revive:
+    """Brings back a removed secret or config that a kept deployment has."""
+
+    kind: str
+    name: str
+    id: str
+
+
 class Repeat(enum.Enum):
     """Why a service gets new tasks, whether or not its spec changes."""
 
@@ -87,7 +96,7 @@ class Remove:
 
 # ansible-test checks the syntax for older Pythons than hosts may have.
 # pylint: disable-next=unsupported-binary-operation
-Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | DeclareService | Remove
+Change = BuildImage | CreateNetwork | CreateBlob | RelabelBlob | Revive | DeclareService | Remove
 
 
 @dataclass

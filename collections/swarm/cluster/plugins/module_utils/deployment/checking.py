@@ -6,15 +6,16 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
 
-from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove
-from .desired import Desired, Json
+from .changes import Change, CreateBlob, CreateNetwork, DeclareService, Plan, Remove, Revive
+from .desired import Json
 
 
-def refusals_of(client: Client, plan: Plan, desired: Desired) -> list[str]:
-    """What the cluster or its engines would refuse, each with its line. Agents of earlier releases cannot tell."""
+def refusals_of(client: Client, plan: Plan, at: Callable[[str, str, str], str]) -> list[str]:
+    """What the cluster or its engines would refuse, worded by `Desired.at`. Older agents cannot tell."""
     asked = [(change, proposal) for change in plan.changes if (proposal := _proposal(change))]
     try:
         found = client.post("/swarm-agent/v1/validate", {"Changes": [it for _change, it in asked]}) if asked else []
@@ -24,8 +25,9 @@ def refusals_of(client: Client, plan: Plan, desired: Desired) -> list[str]:
         return []
     refused = [(asked[it["Change"]][0], it["Part"], it["Message"]) for it in found]
     objects = [f"{it.place}: {text}" for it, _part, text in refused if isinstance(it, CreateNetwork | CreateBlob)]
+    objects += [f"{it.kind} {it.name}: {text}" for it, _part, text in refused if isinstance(it, Revive)]
     # A refused object is missing for its services, which is no news.
-    return objects or [desired.at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
+    return objects or [at(it.short, part, text) for it, part, text in refused if isinstance(it, DeclareService)]
 
 
 def _proposal(change: Change) -> Json | None:
@@ -36,6 +38,8 @@ def _proposal(change: Change) -> Json | None:
             # The cluster reads certificates and keys in secrets. It never reads a config.
             data = base64.b64encode(change.wanted.data if change.kind == "secret" else b" ").decode()
             return {change.kind.capitalize(): {"Name": change.name, "Labels": change.wanted.labels, "Data": data}}
+        case Revive():
+            return {"Revive": {"Kind": change.kind, "ID": change.id, "Name": change.name}}
         case DeclareService():
             return {"Service": change.spec}
         case Remove() if change.successors:

@@ -12,6 +12,8 @@ Json = dict[str, Any]
 STARTED = "running"
 """The condition of a plain `depends_on`."""
 COMPOSE_LABEL = "swarm.task.compose"
+RUN_OF, RUN_STACK = "swarm.run.of", "swarm.run.stack"
+"""The labels of a job that runs one command for a service."""
 
 
 class Step(TypedDict):
@@ -92,4 +94,5 @@ class Options:
     wait: bool = True
     timeout: int = 300
     lenient: bool = False
+    origin: Json = field(default_factory=dict)  # as history.Recorder takes it
     logins: Json = field(default_factory=dict, repr=False)  # as registry_logins.Logins reads them

@@ -76,6 +76,12 @@ def _claims(group: list[str], desired: Desired, state: State, pinned: dict[str, 
     for name, service in state.services.items():  # also one that has left the files, as after a rename
         if (used := _shared(local, _sources(service["Spec"]))) and (host := _host_of(service, state)):
             yield host, f"{used[0]} of {name}"
+    known = {read(node, "Description.Hostname") for node in state.nodes}
+    in_use = [it for service in state.services.values() for it in _sources(service["Spec"])]
+    for name, service in state.departed.items():  # the stack was taken down, perhaps through another manager
+        used = _shared([it for it in local if not _shared([it], in_use)], _sources(service["Spec"]))
+        if used and (host := former_host(service["Spec"])) in known:
+            yield host, f"{used[0]} of {name}"
     for name in local:
         if len(having := [it["Hostname"] for it in state.volume_hosts.get(name, []) if "Volume" in it]) == 1:
             yield having[0], f"volume {name}"

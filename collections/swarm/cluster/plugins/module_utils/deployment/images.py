@@ -88,6 +88,9 @@ class BuiltImages:
         """Build the missing images, each after its bases, and give all local ones their names."""
         for digest, build in self._builds.items():
             if digest not in self.found:
+                # A forced build takes the tag. Without another one, a prune would delete what a rollback needs.
+                if displaced := self._inspect(f"{self._repository}:{digest}"):
+                    self._tag(displaced, f"{self._repository}:{displaced['Id'][-12:]}")
                 builder(digest, self._command(digest))
                 self.found[digest] = self._client.get(f"/images/{self._repository}:{digest}/json")
             image = self.found[digest]
@@ -141,3 +144,14 @@ def pull_image(client: Client, image: str) -> None:
     for line in client.call("POST", "/images/create", {"fromImage": image}, raw=True).splitlines():
         if line.strip() and (error := json.loads(line).get("error")):
             raise ClientError(error)
+
+
+def is_available(client: Client, image: str) -> bool:
+    """Whether a host has this image, or its registry. `client` has the registry's credentials, if any."""
+    if any(host.get("ID") for host in client.get("/swarm-agent/v1/images", name=image)):
+        return True
+    try:
+        client.get(f"/distribution/{image}/json")
+    except ApiError:
+        return False
+    return True

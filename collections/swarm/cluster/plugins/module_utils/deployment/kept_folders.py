@@ -135,5 +135,5 @@ def left_over(
         if not volume["Services"] or f"{found[1]}.{_SLOT}.{found[3]}" not in templates:
             yield (
                 f"volume {volume['Name']} has the data of a folder of service {found[1]}, but no task will use it. To "
-                f"use it, declare a volume with that name. To delete it, run `swarmctl volume rm {volume['Name']}`."
+                f"use it, declare a volume with that name. To delete it, run `swarm volume rm {volume['Name']}`."
             )

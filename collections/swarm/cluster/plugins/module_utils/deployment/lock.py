@@ -27,13 +27,13 @@ EXPIRY, RENEWAL, POLL = 30.0, 5.0, 0.5  # seconds
 HOLDER = "swarm.deploy.holder"
 
 
-def this_client() -> str:
-    """Who deploys, for those who must wait."""
+def this_user() -> str:
+    """Who deploys."""
     try:
         user = getpass.getuser()
     except (KeyError, OSError):  # a container's user may have no name
         user = str(os.getuid())
-    return f"{user}@{socket.gethostname()} (process {os.getpid()})"
+    return f"{user}@{socket.gethostname()}"
 
 
 def _find(client: Client, term: str) -> Json | None:
@@ -81,7 +81,7 @@ def locked(client: Client, stack: str, timeout: float, waiting: Callable[[str], 
 
 
 def _take(client: Client, stack: str, timeout: float, waiting: Callable[[str], None]) -> str:
-    name, me = f"{stack[:52]}.deploy-lock", this_client()
+    name, me = f"{stack[:52]}.deploy-lock", f"{this_user()} (process {os.getpid()})"
     body = {"Name": name, "Labels": {HOLDER: me}, "Data": base64.b64encode(me.encode()).decode()}
     deadline = time.monotonic() + max(timeout, 2 * EXPIRY)
     while True:

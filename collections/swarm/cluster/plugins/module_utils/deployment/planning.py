@@ -46,8 +46,8 @@ def make_plan(desired: Desired, state: State, options: Options) -> Plan:
         ):
             declared[short] = change
             plan.warnings += password_warnings(change.name, state.spec(short), change.spec)
-    plan.needs = _order(desired, declared)
-    _add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
+    plan.needs = start_order({short: dict(step["after"]) for short, step in desired.steps.items()}, declared)
+    add_services([declared[short] for short in plan.needs if short in declared], orphans, options, plan)
     if options.wait:  # otherwise a rollback may need the old versions
         plan_removals(desired, state, names, options, plan)
     _tell_about_restarts(desired, state, plan)
@@ -102,10 +102,9 @@ def _with_storage(desired: Desired, state: State, untouched: set[str], plan: Pla
     return found
 
 
-def _order(desired: Desired, declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
+def start_order(needs: dict[str, dict[str, str]], declared: dict[str, DeclareService]) -> dict[str, dict[str, str]]:
     """A service waits for its dependencies, and for one that gives it a port or a route. If those two conflict, the
     cluster's check names the port."""
-    needs = {short: dict(step["after"]) for short, step in desired.steps.items()}
     for giver, taker in itertools.permutations(declared.values(), 2):
         if giver.current and hands_over(giver.current["Spec"], giver.spec, taker.spec):
             trial = {**needs, taker.short: {**needs[taker.short], giver.short: "healthy"}}
@@ -117,7 +116,8 @@ def _order(desired: Desired, declared: dict[str, DeclareService]) -> dict[str, d
     return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
 
 
-def _add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:
+def add_services(declared: list[DeclareService], orphans: dict[str, Json], options: Options, plan: Plan) -> None:
+    """Add the changes in their order, and the removals of the services that the stack should no longer have."""
     removals = []
     for name, orphan in orphans.items():
         if options.prune:

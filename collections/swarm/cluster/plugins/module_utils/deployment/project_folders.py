@@ -100,11 +100,7 @@ def _notes(folder: ProjectFolder, is_new: bool) -> Iterator[str]:
         yield f"{path} is data: its files on this machine stay here, and the tasks use volume {volume}."
     if folder["kind"] == DATA and folder["has_files"] and is_new:
         quoted = f"~/{shlex.quote(path[2:])}" if path.startswith("~/") else shlex.quote(path)
-        yield (
-            f'To import them, fill the volume before its first task starts (see "Import data" in the manual): '
-            f"tar -c --numeric-owner -C {quoted} . | "
-            f"docker -H ssh://HOST run -i --rm -v {volume}:/to alpine tar -x -C /to"
-        )
+        yield f"To import them, run: swarm volume import {volume} {quoted}"
 
 
 def _left_behind(desired: Desired, state: State) -> Iterator[str]:
@@ -114,7 +110,7 @@ def _left_behind(desired: Desired, state: State) -> Iterator[str]:
         if path := path_of(state.stack, name := volume["Name"]):
             yield (
                 f"volume {name} has the data of {shown(path)}, but the files no longer mount it. To use it, declare a "
-                f"volume with that name. To delete it, run `swarmctl volume rm {name}`."
+                f"volume with that name. To delete it, run `swarm volume rm {name}`."
             )
     for short, given in desired.services.items():
         before = {it["Target"]: it.get("Source") for it in mounts_in(state.spec(short)) if PATH not in _labels(it)}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ansible_collections.swarm.cluster.plugins.module_utils import networks, patch, volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import history, networks, patch, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read, write
@@ -40,16 +40,20 @@ def read_stack(access: Access, stack: str) -> State:
 def read_state(access: Access, services: Services, built: BuiltImages, desired: Desired, options: Options) -> State:
     """Raises ClientError."""
     state = read_stack(access, desired.name)
+    manager = read(access.ask("/info", {}), "Swarm.NodeID") or ""
     built.look_up(image_ids(state.services.values(), "Spec"))
     state = replace(
         state,
-        manager=read(access.ask("/info", {}), "Swarm.NodeID") or "",
+        manager=manager,
         nodes=access.ask("/nodes", []),
         tasks=access.ask("/tasks", [], filters=of_stack(desired.name)),
         networks=_networks(access, desired, options),
         blobs={kind: _blobs(access, kind, desired) for kind in KINDS},
         built=dict(built.found),
+        history=history.read_history(access.client, desired.name, state.level if manager else 0),
     )
+    if not all(map(state.service, desired.services)):
+        state = with_departed(access, state)
     images = {short: _image(services, desired, short, state, options) for short in desired.services}
     if not state.manager or state.level < LEVEL:
         return replace(state, images=images)
@@ -59,6 +63,13 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
         folders = declared.get(images[short].reference)
         images[short] = replace(images[short], folders=folders, is_unread=folders is None)
     return replace(state, images=images, volume_hosts=_volume_hosts(access, desired, state))
+
+
+def with_departed(access: Access, state: State) -> State:
+    """The state with the services that have gone since the last kept deployment."""
+    kept = [it for it in state.history if it["Kept"]]
+    former = history.services_in(access.client, kept[-1]) if kept else {}
+    return replace(state, departed={name: former[name] for name in sorted(former.keys() - state.services.keys())})
 
 
 def _networks(access: Access, desired: Desired, options: Options) -> dict[str, Json]:

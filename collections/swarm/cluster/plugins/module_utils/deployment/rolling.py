@@ -13,8 +13,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 from . import progress
 from .applying import Applier
-from .changes import Plan, Remove
-from .desired import STARTED, Desired, Json, Options
+from .changes import BuildImage, DeclareService, Plan, Remove
+from .desired import STARTED, Json, Options
 from .progress import FAILED, READY, UP, WAITING, Status, Watch
 from .reading import of_stack
 from .reports import addresses_of, failure_of
@@ -37,8 +37,8 @@ def awaited(short: str, needs: dict[str, dict[str, str]], statuses: dict[str, St
 class Rollout:
     """`statuses` and `services` are the latest, by the names in the file."""
 
-    def __init__(self, client: Client, desired: Desired, state: State, plan: Plan) -> None:
-        self._client, self._desired, self._plan = client, desired, plan
+    def __init__(self, client: Client, state: State, plan: Plan) -> None:
+        self._client, self._state, self._plan = client, state, plan
         self._due = plan.services
         self._earlier = progress.ended_ids(state.tasks)
         self._watches: dict[str, Watch] = {}
@@ -48,7 +48,19 @@ class Rollout:
         self.addresses: list[Json] = []
 
     def run(self, applier: Applier, options: Options, show: Callable[[dict[str, Status]], None]) -> None:
-        """Raises ClientError, with the failing task's log and the version that each service has now."""
+        """Apply the plan: objects, then services, then removals. Raises ClientError, with the failing task's log and
+        the version that each service has now."""
+        for change in self._plan.changes:
+            if not isinstance(change, BuildImage | DeclareService | Remove):
+                applier.apply(change)
+        applier.adopt(self._plan.adoptions if self._plan.changes else {})
+        if self.statuses:
+            self._roll(applier, options, show)
+        for change in self._plan.changes:
+            if isinstance(change, Remove):
+                applier.apply(change)
+
+    def _roll(self, applier: Applier, options: Options, show: Callable[[dict[str, Status]], None]) -> None:
         deadline = time.monotonic() + options.timeout
         try:
             while True:
@@ -79,11 +91,11 @@ class Rollout:
             self._watches[short] = Watch(short in self._due, self._earlier)
 
     def _observe(self) -> None:
-        listed = self._client.get("/services", filters=of_stack(self._desired.name), status=True)
+        listed = self._client.get("/services", filters=of_stack(self._state.stack), status=True)
         found = {service["Spec"]["Name"]: service for service in listed}
-        if gone := [name for name in map(self._desired.full, self._watches) if name not in found]:
+        if gone := [name for name in map(self._state.full, self._watches) if name not in found]:
             raise ClientError(f"service {gone[0]} was removed during the deployment")
-        self.services = {short: found[self._desired.full(short)] for short in self._watches}
+        self.services = {short: found[self._state.full(short)] for short in self._watches}
         filters = {"service": {it["ID"]: True for it in self.services.values()}, "_up-to-date": {"true": True}}
         tasks, nodes = self._client.get("/tasks", filters=filters), self._client.get("/nodes")
         for short, service in self.services.items():
@@ -96,7 +108,7 @@ class Rollout:
         self.addresses = addresses_of(list(self.services.values()), tasks, nodes)
 
     def _failure(self, short: str, cause: str) -> ClientError:
-        lines = [f"service {self._desired.full(short)}: {cause}{self.statuses[short].text}"]
+        lines = [f"service {self._state.full(short)}: {cause}{self.statuses[short].text}"]
         lines += failure_of(self._client, self.services[short], self._earlier) if short in self.services else []
         return ClientError("\n".join(lines))
 

@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from ansible_collections.swarm.cluster.plugins.module_utils import volumes
+from ansible_collections.swarm.cluster.plugins.module_utils import history, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
 from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL, route_list
@@ -23,7 +23,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service import Servi
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import image_name
 
 from .applying import Applier
-from .changes import BuildImage, Change, CreateBlob, CreateNetwork, Plan, RelabelBlob, Remove
+from .changes import BuildImage, Change, Plan
 from .checking import refusals_of
 from .desired import Desired, Json, Options
 from .images import BuiltImages, image_ids, pull_image
@@ -93,28 +93,41 @@ class Deployment:
             state, plan = self._plan()
             frontend.planned(plan)
             builds = [change for change in plan.changes if isinstance(change, BuildImage)]
-            try:
+            recorder = history.Recorder(self._client, state.stack, self._options.origin, self.outcome.warnings)
+            with recorder.ending(history.success_of(self._options.wait)), self._untagging(lock):
+                recorder.resume(state.history)
+                if plan.changes:
+                    recorder.begin()
                 self._images.build(frontend.build)
                 self.outcome.done += builds
                 if self._pull_unread(state, plan) or builds:
                     state, plan = self._plan()
                     frontend.planned(plan)
                 self._apply(state, plan, lock, frontend)
-            except ClientError:
-                with contextlib.suppress(ClientError):  # the first error matters
-                    lock.confirm()
-                    self._untag()
-                raise
+                lock.confirm()
             self._report(plan)
-            lock.confirm()
             if builds and self._options.wait:
-                self._images.remove_old(image_ids(self._own_services(), "Spec", "PreviousSpec"))
+                lock.confirm()
+                self._images.remove_old(self._needed_images("Spec", "PreviousSpec"))
+
+    @contextlib.contextmanager
+    def _untagging(self, lock: Lock) -> Iterator[None]:
+        try:
+            yield
+        except ClientError:
+            with contextlib.suppress(ClientError):  # the first error matters
+                lock.confirm()
+                self._untag()
+            raise
+
+    def _needed_images(self, *specs: str) -> set[str]:
+        return image_ids(self._own_services(), *specs) | history.kept_image_ids(self._client, self._desired.name)
 
     def _plan(self) -> tuple[State, Plan]:
         state = read_state(self._access, self._services, self._images, self._desired, self._options)
         plan = self.outcome.plan = make_plan(self._desired, state, self._options)
         self.outcome.warnings += plan.warnings
-        refusals = plan.refusals or (refusals_of(self._client, plan, self._desired) if state.manager else [])
+        refusals = plan.refusals or (refusals_of(self._client, plan, self._desired.at) if state.manager else [])
         if self._options.lenient and not plan.refusals:  # earlier tasks of the play may remove the causes
             self.outcome.warnings += [f"the cluster would refuse this now: {text}" for text in refusals]
         elif refusals:
@@ -140,17 +153,10 @@ class Deployment:
             if change.short in plan.unread
         ]
         applier = Applier(self._access, self._services, lock, self._options, self.outcome.done)
-        for change in plan.changes:
-            if isinstance(change, CreateNetwork | CreateBlob | RelabelBlob):
-                applier.apply(change)
-        applier.adopt(plan.adoptions if plan.changes else {})
-        rollout = Rollout(self._client, self._desired, state, plan)
+        rollout = Rollout(self._client, state, plan)
         self.outcome.statuses = rollout.statuses
         rollout.run(applier, self._options, frontend.progress)
         self.outcome.addresses = rollout.addresses
-        for change in plan.changes:
-            if isinstance(change, Remove):
-                applier.apply(change)
 
     def _own_services(self) -> list[Json]:
         return list(self._client.get("/services", filters=of_stack(self._desired.name)))
@@ -161,7 +167,7 @@ class Deployment:
         builds = [(step["build"], states.get(short)) for short, step in self._desired.steps.items() if step["build"]]
         self._images.take_names_back({digest for digest, state in builds if state not in (UP, READY)})
         broken = {digest for digest, state in builds if state == FAILED}
-        self._images.discard(broken, image_ids(self._own_services(), "Spec"))
+        self._images.discard(broken, self._needed_images("Spec"))
 
     def _report(self, plan: Plan) -> None:
         """Look at what a running task does not show: its volumes, its routes, and what its predecessor wrote."""

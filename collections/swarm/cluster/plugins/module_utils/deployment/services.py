@@ -37,7 +37,7 @@ def plan_service(short: str, given: Json, names: Names, desired: Desired, state:
     present = labels_of(current or {})
     if present.get(volumes.LABEL) == volumes.MANAGED == state.labels.get(volumes.LABEL):
         params["labels"].setdefault(volumes.LABEL, volumes.MANAGED)  # the cluster's default would keep it
-    repeat = _repeat(service, state) if service else None
+    repeat = repeat_of(service, state) if service else None
     # Any update runs a job again. Our own label and new credentials are no reason for that.
     is_old_job = params["mode"].endswith("-job") and service is not None and not repeat
     if is_old_job and COMPOSE_LABEL not in present and not _change(name, params, current, state.images[short]).changed:
@@ -97,7 +97,8 @@ def _change(name: str, params: Json, current: Json | None, image: Image) -> patc
     return change
 
 
-def _repeat(service: Json, state: State) -> Repeat | None:
+def repeat_of(service: Json, state: State) -> Repeat | None:
+    """Why a service needs new tasks even with the same spec."""
     if progress.CRON_LABEL in labels_of(service):
         return None
     ended = progress.ended_slots(service, state.tasks_of(service))

@@ -46,6 +46,8 @@ class State:
     volume_hosts: dict[str, list[Json]] = field(default_factory=dict)  # of external volumes and those with options
     built: dict[str, Json] = field(default_factory=dict)  # by digest
     images: dict[str, Image] = field(default_factory=dict)  # by the service's name in the file
+    history: list[Json] = field(default_factory=list)
+    departed: dict[str, Json] = field(default_factory=dict)  # services of the last kept deployment that are gone
 
     def is_own(self, item: Json) -> bool:
         """Whether an object belongs to the stack."""
@@ -56,9 +58,17 @@ class State:
         """The stack's services."""
         return {service["Spec"]["Name"]: service for service in self.all_services if self.is_own(service)}
 
+    def full(self, short: str) -> str:
+        """A service's name in the cluster."""
+        return f"{self.stack}_{short}"
+
+    def short(self, name: str) -> str:
+        """A service's name in the file."""
+        return name.removeprefix(f"{self.stack}_")
+
     def service(self, short: str) -> Json | None:
         """The service that has this one's name, even if it lacks the stack's label."""
-        name = f"{self.stack}_{short}"
+        name = self.full(short)
         return next((service for service in self.all_services if service["Spec"]["Name"] == name), None)
 
     def spec(self, short: str) -> Json | None:

@@ -1,0 +1,101 @@
+# Copyright: swarm.cluster contributors
+# GNU General Public License v3.0 or later (see https://www.gnu.org/licenses/gpl-3.0.txt)
+# SPDX-License-Identifier: GPL-3.0-or-later
+"""Works on a stack as it stands in the cluster, without its files: reads it, and plans its restart or removal."""
+
+from __future__ import annotations
+
+import copy
+import graphlib
+from collections.abc import Iterable
+from dataclasses import replace
+
+from ansible_collections.swarm.cluster.plugins.module_utils import blobs, history, networks, patch
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
+from ansible_collections.swarm.cluster.plugins.module_utils.service import force
+from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS
+
+from . import progress
+from .changes import DeclareService, Plan, Remove
+from .desired import RUN_OF, RUN_STACK, STARTED, Json
+from .reading import of_stack, read_stack, with_departed
+from .state import State
+
+DEPENDS_ON = "swarm.task.depends_on"
+
+
+def read_standing(access: Access, stack: str) -> State:
+    """It has all networks, secrets and configs of the cluster. Raises ClientError."""
+    state = read_stack(access, stack)
+    state = replace(
+        state,
+        tasks=access.ask("/tasks", filters=of_stack(stack)),
+        networks={it["Name"]: it for it in access.ask("/networks", filters={"scope": {"swarm": True}})},
+        blobs={kind: {it["Spec"]["Name"]: it for it in access.ask(f"/{kind}s")} for kind in KINDS},
+        history=history.read_history(access.client, stack, state.level),
+    )
+    return with_departed(access, state)
+
+
+def dependencies(spec: Json) -> dict[str, str]:
+    """The condition for each name in a spec's label."""
+    parts = (part.partition(":") for part in spec["Labels"].get(DEPENDS_ON, "").split(",") if part.strip())
+    return {name.strip(): word.strip() or STARTED for name, _colon, word in parts}
+
+
+def needs_among(specs: dict[str, Json]) -> dict[str, dict[str, str]]:
+    """What these services wait for among themselves, in the order of their starts."""
+    needs = {
+        short: {it: word for it, word in dependencies(specs[short]).items() if it in specs} for short in sorted(specs)
+    }
+    return {short: needs[short] for short in graphlib.TopologicalSorter(needs).static_order()}
+
+
+def is_one_shot(service: Json, state: State) -> bool:
+    """Whether it is meant to run once, or has done so."""
+    present = state.services.get(service["Spec"]["Name"])
+    states = {task["Status"]["State"] for task in state.tasks_of(present)} if present else set()
+    is_done = "complete" in states and progress.is_finite(service) and not progress.serves(service)
+    return progress.runs_once(service) or (is_done and "running" not in states)
+
+
+def plan_restart(state: State, names: Iterable[str]) -> Plan:
+    """New tasks for these services. Without names, for all that keep running: a migration must not run by surprise."""
+    chosen = list(names) or [name for name, service in state.services.items() if not is_one_shot(service, state)]
+    plan = Plan(needs=needs_among({state.short(name): state.services[name]["Spec"] for name in chosen}))
+    for short in plan.needs:
+        service = state.services[state.full(short)]
+        force(change := patch.Plan(copy.deepcopy(service["Spec"])))
+        plan.changes.append(DeclareService(short, state.full(short), change.wanted, service, {}, {}))
+    return plan
+
+
+def plan_down(state: State, named: list[Json]) -> Plan:
+    """Removes these services and their runs, each before what it depends on. Without any, removes the whole stack."""
+    chosen = {it["Spec"]["Name"]: it for it in named} or state.services
+    runs = [it for it in state.all_services if labels_of(it).get(RUN_STACK) == state.stack]
+    order = list(needs_among({state.short(name): it["Spec"] for name, it in chosen.items()}))
+    leaving = [
+        it for it in runs if not named or (labels_of(it).get(RUN_OF) in chosen and it["Spec"]["Name"] not in chosen)
+    ]
+    leaving += sorted(chosen.values(), key=lambda it: -order.index(state.short(it["Spec"]["Name"])))
+    plan = Plan([Remove("service", it["Spec"]["Name"], it) for it in leaving])
+    others = [it for it in state.all_services if it not in leaving]
+    for kind, items in () if named else (*state.blobs.items(), ("network", state.networks)):
+        for name, item in ((name, item) for name, item in items.items() if state.is_own(item)):
+            if (
+                users := networks.users_of(item["Id"], others)
+                if kind == "network"
+                else blobs.users_of(kind, item, others)
+            ):
+                plan.notes.append(f"The {kind} {name} stays for {', '.join(users)}.")
+            elif kind == "secret" and name in _of_backups([*chosen.values(), *state.departed.values()]):
+                plan.notes.append(f"The secret {name} stays, because it opens backups.")
+            else:
+                plan.changes.append(Remove(kind, name, item))
+    return plan
+
+
+def _of_backups(services: Iterable[Json]) -> set[str]:
+    return {labels_of(it).get(label) for it in services for label in (blobs.BACKUP_PASSWORD, "swarm.backup.keys")}

@@ -1,0 +1,52 @@
+"""What `restart`, `rollback` and `down` share: they change a deployed stack under its lock, without its files."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+
+from ansible_collections.swarm.cluster.plugins.module_utils.declare import Access
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.applying import Applier
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Options
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.lock import locked, this_user
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rolling import Rollout
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.standing import read_standing
+from ansible_collections.swarm.cluster.plugins.module_utils.history import Recorder
+from ansible_collections.swarm.cluster.plugins.module_utils.service import Services
+
+from swarm_cli.session import Session
+
+from .stack import Stack
+
+
+class Changing:
+    """Holds the lock until the session ends. So no deployment comes between a plan and the user's consent."""
+
+    def __init__(self, session: Session, stack: Stack, lock: bool = True) -> None:
+        self._output, self._options = session.output, Options(timeout=session.options.timeout)
+        self._access, self._warnings = Access(stack.client, False, self._options.timeout), list[str]()
+        session.callback(self._output.warn, self._warnings)
+        held = locked(
+            stack.client, stack.name, self._options.timeout, lambda it: self._output.heading(f"Waiting: {it}")
+        )
+        self._lock = session.enter_context(held) if lock else None
+        self.state = read_standing(self._access, stack.name)
+
+    def services(self, logins: bool = False) -> Services:
+        """With `logins`, the services get the user's registry credentials."""
+        return Services(self._access.client, False, {"with_registry_auth": logins}, self._warnings)
+
+    def apply(self, plan: Plan, logins: bool = False) -> None:
+        """Raises ClientError."""
+        assert self._lock is not None
+        applier = Applier(self._access, self.services(logins), self._lock, self._options, [])
+        Rollout(self._access.client, self.state, plan).run(applier, self._options, self._output.progress)
+
+    @contextlib.contextmanager
+    def recorded(self, success: str, **origin: object) -> Iterator[None]:
+        """Make the block an entry of the history."""
+        recorder = Recorder(self._access.client, self.state.stack, {"User": this_user(), **origin}, self._warnings)
+        with recorder.ending(success):
+            recorder.begin()
+            yield

@@ -1,0 +1,69 @@
+"""`swarm config`: the project as a deployment reads it."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+import yaml
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import image_of
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+
+from swarm_cli.arguments import Commands, add_format, add_services, add_verb
+from swarm_cli.output import Output
+
+from .files import read_project
+
+_LISTS = ("services", "volumes", "networks", "images")
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "config", config, "print the merged compose files")
+    add_services(parser)
+    choice = parser.add_mutually_exclusive_group()
+    for kind in _LISTS:
+        choice.add_argument(f"--{kind}", dest="listed", action="store_const", const=kind, help=f"print only the {kind}")
+    choice.add_argument("-q", "--quiet", action="store_true", help="only check the files")
+    add_format(parser, "yaml")
+
+
+def config(options: argparse.Namespace, output: Output) -> None:
+    """Print the project after overrides, variables, profiles and env files. It shows the values of all variables.
+
+    It needs no cluster. `swarm deploy --dry-run` also checks whether the project can run on one.
+    """
+    findings = Findings()
+    try:
+        project = read_project(options, findings)
+    finally:
+        output.warn(findings.warnings)
+    services = dict(project.document["services"].items())
+    for name in (it for it in options.services if it not in services):
+        raise ClientError(f"the project has no active service {name}; it has {', '.join(services)}")
+    services = {name: services[name] for name in options.services or services}
+    document = {"name": "", **project.document.plain()} | {"name": project.name}
+    document["services"] = {name: _without_empty(node.plain()) for name, node in services.items()}
+    document = {key: value for key, value in _escaped(_without_empty(document)).items() if key != "include"}
+    if options.listed:
+        images = (image_of(name, node, project) for name, node in services.items())
+        names = list(dict.fromkeys(images if options.listed == "images" else document.get(options.listed, ())))
+        (output.json if options.form == "json" else output.diff)(names)
+    elif options.form == "json" and not options.quiet:
+        output.json(document)
+    elif not options.quiet:
+        output.line(yaml.safe_dump(document, sort_keys=False).rstrip("\n"))
+
+
+def _without_empty(entries: Json) -> Json:
+    return {key: value for key, value in entries.items() if value not in (None, {})}
+
+
+def _escaped(value: Any) -> Any:
+    """The output is a compose file again."""
+    if isinstance(value, dict):
+        return {key: _escaped(part) for key, part in value.items()}
+    if isinstance(value, list):
+        return list(map(_escaped, value))
+    return value.replace("$", "$$") if isinstance(value, str) else value

@@ -1,0 +1,77 @@
+"""`swarm down`: removes a project from the cluster, and keeps its data."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import re
+from collections.abc import Iterator
+from functools import partial
+
+from ansible_collections.swarm.cluster.plugins.module_utils import history
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.standing import plan_down
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of
+
+from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+
+from .changing import Changing
+from .plan_text import plan_lines
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "down", down, "remove the project's services, and keep its data")
+    add_services(parser)
+    add = partial(parser.add_argument, action="store_true")
+    add("--dry-run", help="print the plan and change nothing")
+    add("--forget", help="also delete the history, with the old secrets in it")
+    add("--remove-orphans", help="the default")
+    add("-y", "--yes", help="do not ask about data that is outside of the volumes")
+    add("-v", "--volumes", help=argparse.SUPPRESS)
+    add_timeout(parser)
+    parser.set_defaults(interrupted="Run the command again to remove the rest.")
+
+
+def down(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Remove the project's services, networks, secrets and configs, and wait until its tasks have ended.
+
+    Volumes, backups and the history stay. `swarm deploy` or `swarm rollback` brings the project back.
+    """
+    if options.volumes:
+        raise ClientError("`down` never deletes data; afterwards, delete each volume with `swarm volume rm`")
+    stack = Stack(session)
+    changing = Changing(session, stack, lock=not options.dry_run)
+    named = stack.services(options.services, runs=True) if options.services else []
+    state, plan = changing.state, plan_down(changing.state, named)
+    leaving = {getattr(change, "name", "") for change in plan.changes} & state.services.keys()
+    plan.notes += [
+        f"Volume {it['Name']} stays on {it['Hostname']}." for it in state.volumes if leaving & set(it["Services"])
+    ]
+    output.heading(f"Taking down {stack}")
+    output.diff(plan_lines(plan))
+    losses = list(_losses(stack, [state.services[name] for name in sorted(leaving)]))
+    output.warn(losses)
+    if options.dry_run:
+        return
+    output.confirm("Remove it anyway?", options.yes or not losses)
+    with changing.recorded("removed") if leaving else contextlib.nullcontext():
+        changing.apply(plan)
+    if options.forget and state.level >= history.LEVEL:
+        history.forget(stack.client, stack.name)
+
+
+def _losses(stack: Stack, services: list[Json]) -> Iterator[str]:
+    """A task's anonymous volumes go with it. `swarm deploy` avoids most of them, but `docker stack deploy` does not."""
+    running = {it["ServiceID"]: it["ID"] for it in stack.tasks(services) if it["Status"]["State"] == "running"}
+    for service in (it for it in services if it["ID"] in running):
+        scratch = {it.strip().rstrip("/") for it in labels_of(service).get("swarm.volumes.scratch", "").split(",")}
+        with contextlib.suppress(ApiError):  # its host is down
+            for mount in stack.client.get(f"/containers/{running[service['ID']]}/json")["Mounts"]:
+                if re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")) and scratch.isdisjoint(
+                    {"all", mount["Destination"]}
+                ):
+                    yield f"{mount['Destination']} of {stack.short(service)} is in no named volume, and would be lost"

@@ -1,0 +1,36 @@
+"""`swarm restart`: new tasks with the deployed settings."""
+
+from __future__ import annotations
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.standing import plan_restart
+
+from swarm_cli.arguments import Commands, add_services, add_timeout, add_verb
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+
+from .changing import Changing
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "restart", restart, "replace the tasks of the project's services")
+    add_services(parser)
+    add_timeout(parser)
+    parser.add_argument("--no-deps", action="store_true", help="the default")
+    parser.set_defaults(interrupted="Restarts that have begun go on.")
+
+
+def restart(session: Session, output: Output, services: list[str]) -> None:
+    """Replace tasks as an update does, and wait for the new ones. A job runs again only if you name it.
+
+    It does not read changed files; `swarm deploy` does.
+    """
+    stack = Stack(session)
+    changing = Changing(session, stack)
+    names = [it["Spec"]["Name"] for it in stack.services(services)]
+    plan = plan_restart(changing.state, names if services else [])
+    if not plan.changes:
+        raise ClientError(f"{stack} has only jobs; name those that should run again")
+    output.heading(f"Restarting {', '.join(plan.needs)} of {stack}")
+    changing.apply(plan)

@@ -1,0 +1,84 @@
+"""`swarm rollback`: restores an earlier deployment from what the cluster keeps."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from functools import partial
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.changes import Plan
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.checking import refusals_of
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.images import is_available
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.rollback import choose, plan_rollback
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.state import mounts_in
+from ansible_collections.swarm.cluster.plugins.module_utils.history import services_in
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import registry_of
+from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, Services
+
+from swarm_cli.arguments import Commands, add_timeout, add_verb, positive
+from swarm_cli.output import Output
+from swarm_cli.session import Session
+
+from .changing import Changing
+from .history import time_of
+from .plan_text import plan_lines
+from .stack import Stack
+
+
+def add_commands(commands: Commands) -> None:
+    parser = add_verb(commands, "rollback", rollback, "restore an earlier deployment")
+    parser.add_argument("number", metavar="N", nargs="?", type=positive, help="its number in `swarm history`")
+    add = partial(parser.add_argument, action="store_true")
+    add("-y", "--yes", help="do not ask")
+    add("--dry-run", help="print the plan and change nothing")
+    add("--no-registry-auth", help="do not give your Docker logins to services that come back")
+    add_timeout(parser)
+    parser.set_defaults(interrupted="Updates that have begun go on; run `swarm rollback N` with the same N to finish.")
+
+
+def rollback(session: Session, options: argparse.Namespace, output: Output) -> None:
+    """Restore a deployment's images, settings, configs and secrets. It builds nothing, runs no job and changes no data.
+
+    Without N, it undoes the last deployment, whether that has succeeded or failed.
+    """
+    stack = Stack(session)
+    stack.require_level("rollback")
+    changing = Changing(session, stack, lock=not options.dry_run)
+    entry = choose(changing.state, options.number)
+    plan = plan_rollback(changing.state, services_in(stack.client, entry))
+    about = ", ".join(filter(None, (time_of(entry), entry["User"], entry["Commit"])))
+    output.heading(f"Restoring deployment {entry['Number']} ({about}) of {stack}")
+    output.diff(plan_lines(plan))
+    output.warn(plan.warnings)
+    if refusals := (
+        plan.refusals
+        or refusals_of(stack.client, plan, lambda short, _part, text: f"service {short}: {text}")
+        or list(_missing_images(changing.services(not options.no_registry_auth), plan))
+    ):
+        raise ClientError("\n".join([*refusals, "nothing was changed"]))
+    if options.dry_run:
+        return
+    output.confirm("Roll back?", options.yes or not plan.changes)
+    with changing.recorded("succeeded", Commit=entry["Commit"], Restores=entry["Number"]):
+        changing.apply(plan, logins=_needs_logins(plan) and not options.no_registry_auth)
+    output.heading(f"Stack {stack.name} runs deployment {entry['Number']}")
+
+
+def _missing_images(services: Services, plan: Plan) -> Iterator[str]:
+    """A service that stops first would stay down."""
+
+    def images(spec: Json | None) -> set[str]:
+        return {read(spec, IMAGE), *(it["Source"] for it in mounts_in(spec) if it.get("Type") == "content")}
+
+    needed = {image for it in plan.services.values() for image in images(it.spec) - images(read(it.current, "Spec"))}
+    for image in (it for it in sorted(needed) if not is_available(services.client_for(it), it)):
+        yield f"no host has {image}, and no registry gives it; log in to its registry, or deploy that commit again"
+
+
+def _needs_logins(plan: Plan) -> bool:
+    """Otherwise the services keep their credentials, which are known to work."""
+    pairs = [(read(it.current, f"Spec.{IMAGE}"), read(it.spec, IMAGE)) for it in plan.services.values()]
+    return any(not now or registry_of(now) != registry_of(then) for now, then in pairs)

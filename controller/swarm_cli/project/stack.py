@@ -1,0 +1,93 @@
+"""Finds a deployed project's services and tasks by the names in its files."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable, Sequence
+from datetime import datetime
+from functools import cached_property
+
+from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import RUN_STACK, Json
+from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.volumes import level_of
+
+from swarm_cli.session import Session
+
+from .files import stack_name
+
+LEVEL = 4  # with runs and histories
+
+
+class Stack:
+    """The methods raise ClientError."""
+
+    def __init__(self, session: Session) -> None:
+        self.name = stack_name(session.options)
+        self.manager, self.client = session.manager, session.client
+
+    def __str__(self) -> str:
+        return f"stack {self.name} on {self.manager}"
+
+    def short(self, service: Json) -> str:
+        """A service's name in the file."""
+        return str(service["Spec"]["Name"]).removeprefix(f"{self.name}_")
+
+    def listed(self, runs: bool = False) -> list[Json]:
+        """The stack's services now, by name. With `runs`, also the jobs of `swarm run`."""
+        labels = ["com.docker.stack.namespace", *([RUN_STACK] if runs else [])]
+        found = [
+            it
+            for label in labels
+            for it in self.client.get("/services", filters={"label": {f"{label}={self.name}": True}})
+        ]
+        return sorted(found, key=self.short)
+
+    def services(self, names: Sequence[str] = (), runs: bool = False) -> list[Json]:
+        """The named services, or else all. A dot in the file is a dash in the cluster."""
+        found = {self.short(it): it for it in self.listed(runs)}
+        if not found:
+            raise ClientError(f"there is no {self}; `swarm deploy` creates it")
+        for name in (it for it in names if it.replace(".", "-") not in found):
+            raise ClientError(f"{self} has no service {name}; it has {', '.join(found)}")
+        return [found[name.replace(".", "-")] for name in dict.fromkeys(names or found)]
+
+    def tasks(self, services: Iterable[Json]) -> list[Json]:
+        """Their tasks, with the ended ones, oldest first."""
+        ids = {it["ID"]: True for it in services}
+        return sorted(
+            self.client.get("/tasks", filters={"service": ids}) if ids else [], key=lambda it: moment(it["CreatedAt"])
+        )
+
+    @cached_property
+    def nodes(self) -> dict[str, Json]:
+        """By id."""
+        return {it["ID"]: it for it in self.client.get("/nodes")}
+
+    def host(self, task: Json) -> str:
+        """The name of a task's host; "" if it has none."""
+        return str(read(self.nodes.get(task.get("NodeID", "")), "Description.Hostname") or task.get("NodeID", "")[:12])
+
+    def label(self, service: Json, task: Json) -> str:
+        """A replica's name, as in web.2. That of a global service has its host."""
+        is_global = any(mode.startswith("Global") for mode in service["Spec"]["Mode"])
+        return ".".join(
+            map(str, filter(None, [self.short(service), self.host(task) if is_global else task.get("Slot")]))
+        )
+
+    def require_level(self, verb: str) -> None:
+        """Refuse a cluster of an older release."""
+        if level_of(self.client) < LEVEL:
+            raise ClientError(f"`swarm {verb}` needs release 0.6 on all hosts of {self.manager}; run `swarm upgrade`")
+
+
+def moment(text: str) -> datetime:
+    """A time of the API."""
+    return datetime.fromisoformat(text)
+
+
+def age(text: str) -> str:
+    """How long ago that was."""
+    seconds = max(0, int(time.time() - moment(text).timestamp()))
+    unit, length = next((it for it in (("d", 86400), ("h", 3600), ("min", 60)) if seconds >= 2 * it[1]), ("s", 1))
+    return f"{seconds // length} {unit}"

@@ -3,12 +3,12 @@
 import json
 import re
 import socket
+import sys
 
 import pytest
 
 from tests.support import deploying
 from tests.support.checkouts import Checkout
-from tests.support.labkit import run
 from tests.support.playbooks import play
 from tests.support.waiting import eventually
 
@@ -124,8 +124,8 @@ def test_folders_last_through_an_import_a_prune_a_drain_a_reboot_a_rename_and_a_
 
     # The plan's command for the import works as it is printed.
     [advice] = [line for line in site.deploy("--dry-run").splitlines() if "To import them" in line]
-    command = advice[advice.index("tar -c") :].replace("ssh://HOST", f"unix://{owner.socket('engine.sock')}")
-    run(["sh", "-c", command], cwd=site.folder)
+    command = f"{sys.executable} -m swarm_cli {advice.partition('run: swarm ')[2]} --yes --node {owner.name}"
+    deploying.RemoteProject(manager, site.folder, site.variables).type(command)
     site.deploy()
     site.inside("app", "printf b > /up/new; echo draft > /www/draft")
 

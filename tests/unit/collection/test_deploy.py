@@ -278,5 +278,5 @@ async def test_a_deployment_that_another_client_overtakes_fails(upgraded, comman
 
 
 def test_the_deployment_does_not_import_ansible():
-    script = "import sys, swarm_cli.main; sys.exit('ansible' in sys.modules)"
+    script = "import sys, swarm_cli.main; swarm_cli.main.parser(); sys.exit('ansible' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", script], env=environment()).returncode == 0

@@ -1,0 +1,192 @@
+"""A stack's history, `swarm rollback` and `swarm down` against the agent's API. Tasks run in tests/lab."""
+
+import asyncio
+import base64
+import json
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.deployment.progress import READY, Status, Watch
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import Request, load
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
+
+from swarm_agent.model.deployments import ABANDONED, KEPT, LISTED, Deployment, KeptService, Retired
+from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.volumes import Volume
+from swarm_cli.main import main
+from swarm_cli.project import rollback
+from tests.support.labkit import run
+from tests.unit.api.kit import make_node
+
+PATH = "/swarm-agent/v1/deployments"
+
+
+class Shop:
+    def __init__(self, door, folder, capsys):
+        self.door, self.folder, self._capsys = door, folder, capsys
+
+    async def __call__(self, line, code=0):
+        result = await asyncio.to_thread(main, ["--host", f"unix://{self.door.path}", *line.split()])
+        output = "".join(self._capsys.readouterr())
+        assert result == code, output
+        return output
+
+    def write(self, version, others=(), **more):
+        web = {"image": f"web:{version}", "environment": {f"V{version}": "hidden"}, "secrets": ["key"], **more}
+        services = {"web": web, **dict(others)}
+        document = {"services": services, "secrets": {"key": {"file": "key"}}, "volumes": {"a": None, "b": None}}
+        (self.folder / "compose.yaml").write_text(json.dumps(document))
+        (self.folder / "key").write_text(f"key {version}")
+
+    async def deploy(self, *arguments, **more):
+        self.write(*arguments, **more)
+        return await self("deploy --prune")
+
+    async def history(self, key):
+        return [entry[key] for entry in json.loads(await self("history --json"))]
+
+    def spec(self, name="web"):
+        return self.door.store.view().by_name(Service, f"shop_{name}").spec
+
+    def key(self):
+        [mounted] = self.spec().task_template.container_spec.secrets
+        return base64.b64decode(self.door.store.view().get(Secret, mounted.secret_id).spec.data).decode()
+
+    def count(self, kind):
+        return len(self.door.store.view().all(kind))
+
+
+@pytest.fixture
+def shop(upgraded, tmp_path, monkeypatch, capsys):
+    """No task runs here, so each service counts as ready, and each image as present."""
+    (tmp_path / "shop").mkdir()
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    monkeypatch.setattr(Watch, "status", lambda *_: Status(READY, ""))
+    monkeypatch.setattr("ansible_collections.swarm.cluster.plugins.module_utils.deployment.run.SETTLE_SECONDS", 0)
+    monkeypatch.setattr(rollback, "is_available", lambda _client, image: image != "web:lost")
+    return Shop(upgraded, tmp_path / "shop", capsys)
+
+
+async def test_a_rollback_restores_the_spec_and_a_removed_secret_and_then_goes_further_back(shop):
+    specs = [await shop.deploy(version) and shop.spec() for version in (1, 2, 3)]
+    assert shop.count(Secret) == 1
+    plan = await shop("rollback", code=1)
+    assert "--yes" in plan and "-     env: V3" in plan and "hidden" not in plan and shop.spec() == specs[2]
+    for version in (2, 1):
+        await shop("rollback --yes")
+        assert (shop.spec(), shop.key(), shop.count(Secret)) == (specs[version - 1], f"key {version}", 1)
+    assert "no earlier deployment" in await shop("rollback --yes", code=1)
+    assert await shop.history("Restores") == [0, 0, 0, 2, 1]
+
+
+async def test_a_secret_comes_back_under_another_name_if_other_content_has_its_own(shop):
+    await shop.deploy(1)
+    await shop("down")
+    await shop.deploy(2)
+    assert "+ secret shop_key_v2" in await shop("rollback 1 --yes") and shop.key() == "key 1"
+    await shop.deploy(2)
+    assert shop.key() == "key 2"
+
+
+async def test_only_changes_count_and_old_secrets_leave_with_their_deployments(shop):
+    for version in (*range(KEPT + 1), KEPT):
+        await shop.deploy(version)
+    assert await shop.history("Kept") == [False] + [True] * KEPT and shop.count(Retired) == KEPT - 1
+    assert "the cluster keeps 2, 3, 4, 5, 6" in await shop("rollback 1", code=1)
+    await shop("down --forget")
+    assert [shop.count(kind) for kind in (Secret, Retired, KeptService, Deployment)] == [0] * 4
+
+
+async def test_failures_and_abandoned_stacks_are_bounded_and_push_out_nothing_good(shop):
+    await shop.deploy(1)
+    for stack in (*["shop"] * 2 * LISTED, *(f"branch{number}" for number in range(2 * ABANDONED))):
+        await shop.door.call("POST", PATH, {"Stack": stack})
+    assert await shop.history("Result") == ["succeeded", *["interrupted"] * (LISTED - 1), "running"]
+    assert shop.count(Deployment) == LISTED + 1 + ABANDONED + 1
+    assert "Restoring deployment 1" in await shop("rollback --dry-run")
+
+
+async def test_the_history_begins_with_what_ran_before_and_names_the_commit(shop):
+    await shop.deploy(1)
+    await shop.door.call("DELETE", f"{PATH}?stack=shop")
+    script = "git init -q; git add .; git -c user.name=t -c user.email=t@test commit -qm 1; git rev-parse HEAD"
+    commit = run(["sh", "-c", script], cwd=shop.folder).out
+    await shop.deploy(2)
+    assert await shop.history("Commit") == ["", f"{commit[:12]}-dirty"]
+    await shop("rollback --yes")
+    assert shop.key() == "key 1"
+
+
+@pytest.mark.parametrize("mode", ["stack", "compose"])
+async def test_the_module_records_its_deployments(shop, module, mode):
+    for version, check in ((1, False), (2, False), (2, False), (3, True)):
+        shop.write(version)
+        request = Request([str(shop.folder / "compose.yaml")], str(shop.folder), "shop", stack_file=mode == "stack")
+        found = translate(load(request, Findings()))
+        given = {"desired": found.desired, "contents": found.contents, "wait": False, "origin": {"User": "ci"}}
+        await module("swarm_stack", check=check, name="shop", mode=mode, definition={"x": 1}, versioned=True, **given)
+    assert await shop.history("User") == ["ci", "ci"]
+    await shop("rollback --yes")
+    assert shop.key() == "key 1"
+    await module("swarm_stack", name="shop", state="absent")
+    assert shop.count(Retired) == shop.count(Deployment) == 0
+
+
+async def test_no_job_runs_again_and_a_rename_is_undone(shop):
+    def others(version, name):
+        image = {"image": f"web:{version}"}
+        nightly = {**image, "deploy": {"mode": "replicated-job", "labels": {"swarm.job.cron": "@daily"}}}
+        return {
+            "migrate": image,
+            "seed": {**image, "restart": "no"},
+            "nightly": nightly,
+            name: {**image, "ports": ["81:80"]},
+        }
+
+    after = {"migrate": {"condition": "service_completed_successfully"}}
+    await shop.deploy(1, others(1, "old"), depends_on=after)
+    await shop.deploy(2, others(2, "new"), depends_on=after)
+    assert "Restarting new, web of" in await shop("restart")
+    output = await shop("rollback --yes")
+    assert (
+        output.index("- service shop_new") < output.index("+ service shop_old")
+        and "shop_seed is not restored" in output
+    )
+    images = [shop.spec(name).task_template.container_spec.image for name in ("migrate", "seed", "nightly", "web")]
+    assert images == ["web:2", "web:2", "web:1", "web:1"] and "swarm.task.depends_on" not in shop.spec().labels
+
+
+async def test_a_service_stays_with_data_that_it_has_gained(shop):
+    await shop.deploy(1)
+    await shop.deploy(2, volumes=["a:/data", "/srv:/srv"])
+    before = shop.spec()
+    assert "keeps shop_a at /data" in await shop("rollback --yes")
+    after = shop.spec()
+    assert after.task_template.container_spec.mounts == before.task_template.container_spec.mounts
+    assert (after.task_template.placement, after.update_config) == (
+        before.task_template.placement,
+        before.update_config,
+    )
+    assert after.labels["swarm.volumes"] == "managed"
+
+
+async def test_a_missing_volume_or_image_is_refused_before_any_change(shop):
+    await shop.door.store.update(lambda tx: tx.create(Volume(id="v", name="shop_a")))
+    await shop.deploy(1, volumes=["a:/data"])
+    await shop.deploy("lost", volumes=["b:/data"])
+    await shop.deploy(3, volumes=["b:/data"])
+    assert "goes back to shop_a, without the data of shop_b" in await shop("rollback 1 --dry-run")
+    await shop.door.store.update(lambda tx: tx.delete(Volume, "v"))
+    assert "volume shop_a is gone" in await shop("rollback 1 --yes", code=1)
+    assert "no host has web:lost" in await shop("rollback 2 --yes", code=1)
+    assert shop.key() == "key 3" and shop.count(Deployment) == 3
+
+
+async def test_after_down_a_service_returns_to_the_host_that_has_its_path(shop):
+    await shop.door.store.update(lambda tx: tx.create(make_node("n2", "second")))
+    await shop.deploy(1, volumes=["/srv:/srv"], deploy={"placement": {"constraints": ["node.hostname==second"]}})
+    assert "never deletes data" in await shop("down -v", code=1)
+    await shop("down")
+    await shop.deploy(1, volumes=["/srv:/srv"])
+    assert shop.spec().task_template.placement.constraints == ["node.hostname==second"]

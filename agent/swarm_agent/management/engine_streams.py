@@ -29,6 +29,7 @@ from swarm_agent.engine import EngineGone, EngineHttp, connect, hung_up
 from swarm_agent.model.errors import ClusterError, Unavailable, reason_of
 from swarm_agent.model.session import OpenStream
 
+from .keepalive import until_dead, until_sent
 from .management_client import WEBSOCKET_ERRORS, open_websocket
 
 if TYPE_CHECKING:
@@ -129,10 +130,12 @@ def socket_pair() -> tuple[socket.socket, socket.socket]:
 async def pump(remote: WebSocket, sock: socket.socket) -> None:
     """Copy bytes both ways until both directions have ended or either side is gone. Then close both."""
     sock.setblocking(False)
-    enable_keepalive(remote, DEAD_AFTER)
+    line = remote.get_extra_info("socket")
     write_closed = asyncio.Event()  # the remote's direction has ended, or the socket accepts no more
     try:
-        results = await race(_out(remote, sock, write_closed), _in(remote, sock, write_closed))
+        results = await race(
+            _out(remote, sock, write_closed), _in(remote, sock, write_closed), until_dead(line, DEAD_AFTER)
+        )
     finally:
         sock.close()
         with contextlib.suppress(ConnectionError, aiohttp.ClientError):
@@ -150,6 +153,7 @@ async def _out(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Eve
     await remote.send_bytes(b"")
     if not hung_up(sock):
         await write_closed.wait()
+    await until_sent(remote.get_extra_info("socket"))  # closing has a time limit, and a slow reader has none
 
 
 async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Event) -> None:
@@ -166,15 +170,3 @@ async def _in(remote: WebSocket, sock: socket.socket, write_closed: asyncio.Even
         except OSError:
             pass  # the socket accepts no more data; its answer may still be on the way to the remote
         write_closed.set()
-
-
-def enable_keepalive(remote: WebSocket, dead_after: int) -> None:
-    """Let the kernel close the connection when the other host has not answered for `dead_after` seconds."""
-    sock = remote.get_extra_info("socket")
-    if sock is None:
-        return
-    with contextlib.suppress(OSError):
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, dead_after // 2)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, dead_after * 1000)  # overrides TCP_KEEPCNT

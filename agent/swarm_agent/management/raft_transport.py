@@ -18,7 +18,7 @@ import aiohttp
 from swarm_agent.background import end, race
 from swarm_agent.model.errors import reason_of
 
-from .engine_streams import enable_keepalive
+from .keepalive import enable_keepalive
 from .management_client import WEBSOCKET_ERRORS, open_websocket
 
 log = logging.getLogger(__name__)
@@ -110,7 +110,7 @@ class _PeerConnection:
                     if problem:
                         log.info("raft peer %x at %s is reachable again", self._member, address)
                     backoff, problem = FIRST_BACKOFF, ""
-                    enable_keepalive(socket, DEAD_AFTER)
+                    enable_keepalive(socket.get_extra_info("socket"), DEAD_AFTER)
                     # The peer sends nothing, but only a read detects a broken connection.
                     await race(self._send_all(socket), socket.receive())
             except WEBSOCKET_ERRORS as error:

@@ -234,6 +234,9 @@ bench-outage: hosts ## for each kind of fault, the longest gap between two good 
 bench-deploy: $(VENV)/.made ## `swarm deploy` beside `docker compose up` and `docker stack deploy` (ROUNDS=3)
 	$(BIN)/python -m tests.bench.deploy --rounds $(ROUNDS)
 
+bench-remote: $(VENV)/.made ## `swarm ps` and `swarm deploy` beside the docker CLI over ssh, also on a slow link (ROUNDS=3)
+	$(BIN)/python -m tests.bench.remote --rounds $(ROUNDS)
+
 bench-router: $(VENV)/.made ## five minutes: the router beside Traefik on the same host (ROUNDS=3)
 	$(BIN)/python -m tests.bench.router --rounds $(ROUNDS)
 

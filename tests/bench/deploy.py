@@ -48,7 +48,7 @@ def prepared(folder: Path) -> tuple[Path, Path]:
     for service in document["services"].values():
         service["image"] = "shop-web" if service.pop("build", None) else service["image"]
         service["environment"] = {name: "x" if "$" in text else text for name, text in service["environment"].items()}
-        for key in ("depends_on", "ports"):
+        for key in ("depends_on", "ports", "secrets"):
             service.pop(key, None)
         service["deploy"] = {"replicas": 0}
     (folder / "stack.json").write_text(json.dumps({key: document[key] for key in ("services", "volumes")}))

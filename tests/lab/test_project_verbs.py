@@ -92,7 +92,8 @@ def test_a_command_has_the_services_settings_and_exact_pipes(shop, lab, verb):
     assert shop.type(f"swarm {verb} web.app head -c 5 < noise | wc -c") == "5"
     assert "Traceback" not in shop.type(f"swarm {verb} web.app yes | head -1", code=1)
     assert "No space left" in shop.type(f"swarm {verb} web.app echo a > /dev/full", code=1)
-    assert "not found" in shop.type(f"! swarm {verb} web.app missing 2>&1")
+    assert "missing" in shop.type(f"! swarm {verb} web.app missing 2>&1")
+    assert "stranger" in shop.type(f"! swarm {verb} -u stranger web.app true 2>&1")
     eventually(lambda: not leftovers(shop, lab))
 
 
@@ -204,3 +205,13 @@ def test_a_dump_is_piped_into_a_task_after_a_move_down_and_a_rollback(shop):
     shop.type("swarm volume dump shop_data | swarm exec db sh -c 'cat >> /data/rows'")
     assert in_db(shop, "cat /data/rows") == "later\nsaved" and "no changes" in shop.deploy()
     eventually(lambda: "dump" not in shop.type("swarm volume ls"))
+
+
+def test_a_command_fails_when_its_host_is_cut_off(shop, lab):
+    with shop.started("while echo a; do sleep 0.2; done | swarm exec web.app cat") as process:
+        assert process.stdout.readline() == "a\n"
+        lab.cut("host2")
+        try:
+            assert "may be incomplete" in process.communicate(timeout=120)[1]
+        finally:
+            lab.restore()

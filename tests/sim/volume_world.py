@@ -17,6 +17,7 @@ from swarm_agent.manager.control.lookup import find
 from swarm_agent.manager.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.orchestrator.loop import Orchestrator
 from swarm_agent.manager.orchestrator.rebalancer import Rebalancer
+from swarm_agent.manager.orchestrator.runs import RunSweeper
 from swarm_agent.manager.predicates import is_live
 from swarm_agent.manager.scheduler.core import Scheduler
 from swarm_agent.manager.volumes import commands, listing, orders, records
@@ -110,6 +111,7 @@ class World:
         store = self.store
         dispatcher = Dispatcher(store, clock=clock, liveness=self._is_alive, feeds=[orders.FEED])
         self._loops = [
+            RunSweeper(store),
             Orchestrator(store, clock=clock, rng=self.rng, is_connected=dispatcher.is_connected),
             Allocator(store, clock=clock),
             Scheduler(store, clock=clock),

@@ -41,7 +41,7 @@ SHORTEST = 4  # minimum length of an id prefix that is searched in the cluster
 _CONTAINER = re.compile(r"/containers/([^/]+)(/.*)?")
 _VERSION = re.compile(r"^/v\d+\.\d+(?=/)")
 _EXEC = re.compile(r"/exec/([^/]+)/(start|resize|json)")
-_OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|execs)/.+")
+OF_AN_AGENT = re.compile(r"/swarm-agent/v1/nodes/([a-z0-9]+)/(archives|execs)/.+")
 _NO_TERMS = ("json", "create", "prune")
 _HEX = re.compile(r"[0-9a-f]+")
 
@@ -78,7 +78,7 @@ class RemoteContainers:
 
         Raises BadRequest if the search term matches the containers of several tasks.
         """
-        if found := _OF_AN_AGENT.fullmatch(path):
+        if found := OF_AN_AGENT.fullmatch(path):
             return RemoteTarget(found[1], agent=True)
         found = _EXEC.fullmatch(path)
         if found is not None:

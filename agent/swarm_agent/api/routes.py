@@ -18,6 +18,7 @@ from swarm_agent.node.cluster_node import ClusterNode
 from . import archives, engine_volumes, events, execs, images, logs, networks, plain_containers, system, this_node
 from .context import LocalContext, LocalHandler, match
 from .message import Response, Stream
+from .remote import OF_AN_AGENT
 
 Condition = Callable[[ClusterNode, str], bool]
 """Whether a route applies to this node and this query string."""
@@ -179,6 +180,8 @@ def route(node: ClusterNode, method: str, path: str, query: str) -> tuple[LocalH
     """Return a request's handler and search term, or None if it goes to the engine. `path` has no version prefix."""
     if found := find(method, path):
         return (found[0].here, found[1]) if found[0].when(node, query) else None
+    if OF_AN_AGENT.fullmatch(path):
+        return None
     return (ask_cluster, "") if path.removeprefix("/").partition("/")[0] in _OF_THE_CLUSTER else None
 
 

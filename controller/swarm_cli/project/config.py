@@ -10,6 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.desired import Json
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.builds import image_of
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings
+from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project import KINDS
 
 from swarm_cli.arguments import Commands, add_format, add_services, add_verb
 from swarm_cli.output import Output
@@ -45,6 +46,9 @@ def config(options: argparse.Namespace, output: Output) -> None:
     services = {name: services[name] for name in options.services or services}
     document = {"name": "", **project.document.plain()} | {"name": project.name}
     document["services"] = {name: _without_empty(node.plain()) for name, node in services.items()}
+    for entry in (it for kind in KINDS[1:] for it in (document.get(kind) or {}).values() if it):
+        if isinstance(entry.get("external"), str):  # the old form, which has the name inside
+            entry.update(name=entry["external"], external=True)
     document = {key: value for key, value in _escaped(_without_empty(document)).items() if key != "include"}
     if options.listed:
         images = (image_of(name, node, project) for name, node in services.items())

@@ -106,7 +106,7 @@ async def test_lists_have_json(upgraded, capsys, line):
 def test_the_printed_project_reads_as_itself(name, tmp_path, capsys):
     assert main(["--project-directory", str(ROOT / "tests/compat/compose_corpus" / name), "config"]) == 0
     (tmp_path / "compose.yaml").write_text(printed := capsys.readouterr().out)
-    assert main(["config"]) == 0
+    assert main(["config", "--profile=*"]) == 0
     assert capsys.readouterr().out == printed and "image:" in printed
 
 

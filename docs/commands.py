@@ -15,7 +15,7 @@ import json
 import re
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -26,7 +26,8 @@ from swarm_agent.identity import settings  # noqa: E402
 from swarm_cli.main import parser as swarm_parser  # noqa: E402
 
 WRITTEN = "Written by `docs/commands.py`; do not edit it."
-SWARM = "It comes with the controller's package. [Deploy](deploy.md) is its guide."
+SWARM = """Its guides are [install](install.md), [deploy](deploy.md) and [daily work](daily-work.md).
+These options may stand before or after a command. After `logs`, `-f` means `--follow`."""
 SWARMCTL = "It is on every host, and needs root or the group `docker`. Commands about the whole cluster need a manager."
 SETTINGS = f"""# Settings of the agent
 
@@ -73,7 +74,7 @@ def spelling(action: argparse.Action) -> str:
     """An argument as users type it. argparse's own formatting differs between Python versions."""
     if action.option_strings:
         return ", ".join(action.option_strings) + ("" if action.nargs == 0 else f" {value_of(action)}")
-    form = {"?": "[{}]", "*": "[{} …]", "+": "{} …"}.get(str(action.nargs), "{}")
+    form = {"?": "[{}]", "*": "[{} …]", "+": "{} …", "...": "{} …"}.get(str(action.nargs), "{}")
     return form.format(value_of(action))
 
 
@@ -81,6 +82,7 @@ def arguments(parser: argparse.ArgumentParser) -> str:
     """The table of a command's arguments, or "" if it has none."""
     hidden = (argparse._HelpAction, argparse._SubParsersAction, argparse._VersionAction)
     shown = [one for one in parser._actions if not isinstance(one, hidden) and one.help != argparse.SUPPRESS]
+    shown = [one for one in shown if one.dest.count(" ") < 2]  # swarm's shared options are listed once
     rows = [row(f"`{spelling(one)}`", (one.help or "") % vars(one)) for one in shown]
     return "".join(["\n", row("Argument", "Meaning"), row("---", "---"), *rows]) if rows else ""
 
@@ -97,13 +99,17 @@ def section(parser: argparse.ArgumentParser, summary: str) -> str:
     return f"\n{'#' * len(parser.prog.split())} {parser.prog}\n\n{text}\n{arguments(parser)}"
 
 
-def command_page(parser: argparse.ArgumentParser, where: str) -> str:
-    """The reference of a program."""
-    listed = [row(f"[`{one.prog}`](#{one.prog.replace(' ', '-')})", summary) for one, summary in subcommands(parser)]
+def command_page(parser: argparse.ArgumentParser, where: str, borrowed: Container[str] = ()) -> str:
+    """The reference of a program. The `borrowed` commands link to swarmctl's."""
+
+    def link(prog: str) -> str:
+        verb = prog.split()[1]
+        return f"swarmctl.md#swarmctl-{verb}" if verb in borrowed else f"#{prog.replace(' ', '-')}"
+
+    own = [it for it in commands(parser) if it[0].prog.split()[1] not in borrowed]
+    listed = [row(f"[`{one.prog}`]({link(one.prog)})", summary) for one, summary in subcommands(parser)]
     head = f"# {parser.prog}\n\n{WRITTEN} {parser.description}\n{where}\n{arguments(parser)}\n"
-    return "".join(
-        [head, row("Command", "Purpose"), row("---", "---"), *listed, *(section(*it) for it in commands(parser))]
-    )
+    return "".join([head, row("Command", "Purpose"), row("---", "---"), *listed, *(section(*it) for it in own)])
 
 
 def settings_page() -> str:
@@ -119,8 +125,9 @@ def settings_page() -> str:
 
 def main() -> int:
     guide = ROOT / "docs" / "guide"
+    borrowed = {one.prog.split()[1] for one, _summary in subcommands(swarmctl_parser())} - {"ui"}
     wanted = {
-        guide / "swarm.md": command_page(swarm_parser(), SWARM),
+        guide / "swarm.md": command_page(swarm_parser(), SWARM, borrowed),
         guide / "swarmctl.md": command_page(swarmctl_parser(), SWARMCTL),
         guide / "agent-settings.md": settings_page(),
     }

@@ -23,6 +23,7 @@ all:
     # swarm_certificates_expiry: "90d"
     # swarm_certificates_state_dir: ""
     # swarm_cluster_address: ""
+    # swarm_cluster_ssh_address: ""
     # swarm_cluster_data_path_address: ""
     # swarm_cluster_node_labels: {}
     # swarm_cluster_node_availability: ""

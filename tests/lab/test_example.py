@@ -48,7 +48,12 @@ def test_the_tutorial_works_on_your_own_servers(lab, tmp_path):
     assert "192.0.2." not in entered
     start_over(lab)
     with closing(
-        Reader(tmp_path / "clone", PATH=f"{ssh.parent}:{os.environ['PATH']}", no_proxy="notes.test")
+        Reader(
+            tmp_path / "clone",
+            PATH=f"{ssh.parent}:{os.environ['PATH']}",
+            XDG_CONFIG_HOME=str(tmp_path),
+            no_proxy="notes.test",
+        )
     ) as reader:
         try:
             reader.follow([Step(entered), *install])

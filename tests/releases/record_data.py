@@ -120,6 +120,18 @@ def add_volume_and_route(manager):
     eventually(lambda: running(manager, "ledger"), timeout=120)
 
 
+def add_history(manager):
+    """A stack that is gone, with a kept deployment and a retired secret. Releases before 0.6 record nothing."""
+    manager.docker("secret create gone_key -", stdin="old")
+    manager.docker(
+        "service create -d --name gone_web -l com.docker.stack.namespace=gone --secret gone_key --replicas 0 alpine"
+    )
+    url = "http://agent/swarm-agent/v1/deployments"
+    run(["curl", "-s", "--unix-socket", str(manager.socket()), "--json", '{"Stack": "gone"}', url])
+    manager.docker("service rm gone_web")
+    manager.docker("secret rm gone_key")
+
+
 def api(host, path):
     return run(["curl", "-sf", "--unix-socket", str(host.socket()), f"http://agent/v1.41/{path}"]).json
 
@@ -143,6 +155,7 @@ def record(commit, lab):
         fill(manager, worker)
         stack.enter_context(routers(manager, [worker]))
         add_volume_and_route(manager)
+        add_history(manager)
         key = manager.docker("swarm unlock-key -q").out
         shown = eventually(lambda: backup(manager), timeout=120)
         (folder / "cluster.snapshot").write_bytes(path_on(manager, f"{HOME}/backup").read_bytes())

@@ -20,10 +20,10 @@ def deployed(lab, home):
     """Yield somebody who has followed the tutorial up to the first deployment."""
     start_over(lab)
     inventory = lab.home.inventory.read_text()
-    with closing(Reader(no_proxy="notes.test")) as reader:
+    with closing(Reader(XDG_CONFIG_HOME=str(home), no_proxy="notes.test")) as reader:
         try:
             reader.follow(PAGE["On this machine"])
-            assert reader.type("echo $DOCKER_HOST").startswith("ssh://")
+            assert "ssh://" in reader.type("swarm cluster ls")
             reader.type(f"HOME={home}")
             reader.follow(PAGE["Deploy"])
             yield reader

@@ -43,6 +43,7 @@ swarm_certificates_state_dir: >-
 swarm_cluster_address: >-
   {{ cluster_address if q("ansible.builtin.varnames", "^cluster_address$")
      else "" }}
+swarm_cluster_ssh_address: ""
 swarm_cluster_data_path_address: ""
 swarm_cluster_node_labels: >-
   {{ cluster_node_labels if q("ansible.builtin.varnames", "^cluster_node_labels$")

@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from swarm_agent.cli.main import build_parser
+from swarm_cli.main import parser as swarm_parser
 from tests.compat.clients import CLIENTS, DOCKER_PY
 from tests.docs_commands import PAGES, ROOT, Command, commands
 
@@ -33,15 +34,16 @@ def test_playbooks_and_their_variables_exist(command: Command) -> None:
 
 @pytest.mark.parametrize(
     "command",
-    [item for item in commands() if item.text.startswith("swarmctl ")],
+    [item for item in commands() if item.text.startswith(("swarmctl ", "swarm "))],
     ids=lambda command: f"{command.page}: {command.text}",
 )
-def test_swarmctl_accepts_its_documented_commands(command: Command) -> None:
+def test_the_programs_accept_their_documented_commands(command: Command) -> None:
+    parser = swarm_parser() if command.text.startswith("swarm ") else build_parser()
     try:
-        build_parser().parse_args(shlex.split(re.split(r" [|>] ", command.text)[0])[1:])
+        parser.parse_args(shlex.split(re.split(r" [|>] ", command.text)[0])[1:])
     except SystemExit as end:
         if end.code:  # --help and --version end with 0
-            pytest.fail("swarmctl refuses these arguments")
+            pytest.fail(f"{parser.prog} refuses these arguments")
 
 
 def links(page: Path) -> list[tuple[Path, str]]:

@@ -25,7 +25,11 @@
         availability: "{{ swarm_availability }}"
         wait_timeout: "{{ swarm_drain_timeout | int }}"
 
-    - name: Check that its tasks run elsewhere
+    # Other hosts may be down. `swarm host activate` does not wait for services, which may be broken for other reasons.
+    - name: Check the cluster after the change
       swarm.cluster.swarm_ready:
+        nodes: "{{ [target_node.id] if swarm_availability == 'active' else [] }}"
+        managers: false
+        services: "{{ drain_checks_services | default(true) }}"
         wait_timeout: "{{ swarm_drain_timeout | int }}"
       when: not ansible_check_mode

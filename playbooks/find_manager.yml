@@ -8,10 +8,13 @@
   become: true
   gather_facts: false
   tags: [always]
+  vars:
+    manager_states: "{{ ansible_play_hosts | map('extract', hostvars, 'manager_state') }}"
   tasks:
     - name: Read the state of the managers
       swarm.cluster.swarm_info:
       check_mode: true
+      ignore_errors: true  # a manager that is cut off from the others
       ignore_unreachable: true
       register: manager_state
 
@@ -26,6 +29,17 @@
         fail_msg: >-
           No host in the group managers is an active manager. Check them with: systemctl status swarm-agent. If there is
           no cluster yet, run site.yml.
+          {{ manager_states | selectattr('msg', 'defined') | map(attribute='msg') | unique | join(' ') }}
+        quiet: true
+      run_once: true
+      any_errors_fatal: true
+
+    - name: Check that the managers are in one cluster
+      ansible.builtin.assert:
+        that: manager_states | map(attribute='cluster_id', default='') | select | unique | length < 2
+        fail_msg: >-
+          The managers {{ groups['swarm_answering'] | join(', ') }} are not all in the same cluster. Remove those of the
+          other cluster from the inventory.
         quiet: true
       run_once: true
       any_errors_fatal: true

@@ -25,6 +25,7 @@
     - name: Read the state of the host
       swarm.cluster.swarm_info:
       check_mode: true
+      ignore_errors: true  # a manager that is cut off from the others
       ignore_unreachable: true
       register: node_self
 

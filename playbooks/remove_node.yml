@@ -19,6 +19,14 @@
         name: ["{{ remove_name or 'none' }}"]
       register: remove_found
 
+    - name: Check that the other managers keep a quorum
+      swarm.cluster.swarm_node:
+        name: "{{ remove_name }}"
+        role: worker
+      check_mode: true
+      changed_when: false
+      when: remove_found.nodes | selectattr('Summary.role', 'eq', 'manager') | length > 0
+
     - name: Drain the node
       swarm.cluster.swarm_node:
         name: "{{ remove_name }}"
@@ -63,6 +71,10 @@
         abandon_volumes: true  # checked above
       ignore_unreachable: true
       register: remove_left
+      # The host may have been installed anew, or have joined another cluster.
+      when:
+        - node_self.local_state | default('absent') != 'absent'
+        - node_self.local_state != 'active' or node_self.node_id == hostvars[groups['swarm_answering'][0]].target_node.id
 
 - name: Delete the node
   hosts: "{{ groups['swarm_answering'] | default([]) | difference(groups['swarm_target'] | default([])) | first | default('nobody') }}"
@@ -79,7 +91,7 @@
         state: absent
         abandon_volumes: "{{ swarm_abandon_volumes | default(false) }}"
         # The host has left, so nothing runs there any more, even if the managers do not know it yet.
-        force: "{{ not (remove_gone.unreachable | default(false)) }}"
+        force: "{{ not (remove_gone is unreachable or remove_gone is skipped) }}"
       when: remove_found.nodes | length > 0
 
     - name: Show the cluster

@@ -30,6 +30,12 @@
       run_once: true
       register: upgrade_nodes
 
+    - name: Check that every host is in the cluster
+      ansible.builtin.assert:
+        that: ansible_facts['swarm_host']['hostname'] in upgrade_nodes.nodes | map(attribute='Summary.hostname')
+        fail_msg: "{{ inventory_hostname }} is in the inventory, but not in the cluster. Add it with playbooks/add_nodes.yml."
+        quiet: true
+
     - name: Group hosts by role
       ansible.builtin.group_by:
         key: "upgrade_{{ 'leader' if upgrade_me.leader else upgrade_me.role }}"

@@ -66,7 +66,7 @@ def _with_playbook(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:
 
 def _add_timeout(parser: argparse.ArgumentParser) -> None:
     """It has no default of its own, which would override the inventory's."""
-    parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="wait this long for tasks (default: 300)")
+    parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="wait this long for a host (default: 300)")
 
 
 def _add_json(parser: argparse.ArgumentParser) -> None:

@@ -32,7 +32,13 @@ def activate(name: str, timeout: int | None, options: argparse.Namespace, output
     """Let a drained host run tasks again. Tasks that have moved stay where they are."""
     with operate(chosen(options), output, f"activating {name}") as operation:
         node = _reach(operation, operation.servers(), name)
-        operation.play("drain", swarm_node=node, swarm_availability="active", swarm_drain_timeout=timeout)
+        operation.play(
+            "drain",
+            swarm_node=node,
+            swarm_availability="active",
+            swarm_drain_timeout=timeout,
+            drain_checks_services=False,
+        )
     output.heading(f"{node} accepts tasks.")
 
 
@@ -51,6 +57,11 @@ def remove(name: str, abandon_volumes: bool, timeout: int | None, options: argpa
         operation.remember([server for server in servers if server.name != target["host"]])
         show_nodes(report.nodes, output)
         output.warn(filter(None, [manager_warning(sum(it["role"] == "manager" for it in report.nodes))]))
+        output.warn(
+            f"{it['name']} has {it['running']} of {it['desired']} tasks running; see `swarm explain {it['name']}`"
+            for it in report.services
+            if it["running"] < it["desired"] and not it["mode"].endswith("-job")
+        )
         output.heading(f"{node} is no longer in the cluster." if target["id"] else f"The cluster has no node {node}.")
         _strike(operation, target["host"])
 

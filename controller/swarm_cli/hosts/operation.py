@@ -62,6 +62,8 @@ class Operation:
         finally:
             report.end_task()
         if failure := report.failure(code, self._down):
+            if report.drained:
+                failure += f"\n{report.drained} stays drained until `swarm host activate {report.drained}`."
             places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
             raise ClientError("\n".join([failure, "Fix the cause, and run the same command again.", *places]))
         return report

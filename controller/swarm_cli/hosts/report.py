@@ -14,6 +14,7 @@ from swarm_cli.output import Output, harmless
 Result = dict[str, Any]
 
 _SOME_UNREACHABLE = 4  # Ansible's exit code
+_ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready")  # the host that runs these modules is not the one concerned
 # The playbooks' advice, in this command's terms.
 _ADVICE = {
     "-e swarm_abandon_volumes=true": "--abandon-volumes",
@@ -27,14 +28,16 @@ _ADVICE = {
 class Report:
     """Prints a line for each task that changed hosts. A terminal also shows the task that runs.
 
-    `facts` has what each host has set with `set_fact`, and `nodes` the cluster's nodes as last read.
+    `facts` has what each host has set with `set_fact`. `nodes` and `services` are as last read.
     """
 
     def __init__(self, output: Output, log: TextIO, begun: float) -> None:
         self._output, self._log, self._begun = output, log, begun
         self.pid = 0
+        self.drained = ""  # the host that the playbook has left drained
         self.facts: dict[str, Result] = {}
         self.nodes: list[Result] = []
+        self.services: list[Result] = []
         self._task = ""
         self._changed: list[str] = []
         self._failures: dict[tuple[str, str], list[str]] = {}
@@ -55,9 +58,8 @@ class Report:
         elif kind == "runner_on_ok":
             self._succeeded(data["host"], data["task_action"].rpartition(".")[2], data.get("res", {}))
         elif kind == "runner_on_failed" and not data.get("ignore_errors"):
-            # The assertions run once for all hosts, and name those that they mean.
             hosts = self._failures.setdefault((data["task"], _reason(data["res"])), [])
-            hosts += [] if data["task_action"].endswith("assert") else [data["host"]]
+            hosts += [] if data["task_action"].endswith(_ABOUT_OTHERS) else [data["host"]]
         elif kind == "runner_on_unreachable":
             for item in data["res"].get("results") or [data["res"]]:  # a loop over hosts, or one host
                 if item.get("unreachable"):
@@ -67,13 +69,17 @@ class Report:
         return False
 
     def _succeeded(self, host: str, module: str, result: Result) -> None:
+        host = "" if module in _ABOUT_OTHERS else host
         if result.get("changed"):
             self._changed.append(host)
-        notes = [f"{host}: {_warning(warning)}" for warning in result.get("warnings") or ()]
+        if module == "swarm_node" and "node" in result:
+            self.drained = result["node"]["hostname"] if result["node"].get("availability") == "drain" else ""
+        notes = [f"{host and f'{host}: '}{_warning(warning)}" for warning in result.get("warnings") or ()]
         if module == "set_fact":
             self.facts.setdefault(host, {}).update(result.get("ansible_facts", {}))
         elif module == "swarm_info":
             self.nodes = result.get("nodes") or self.nodes
+            self.services = result.get("services", [])
         elif module == "debug" and self._task != "Show the cluster":
             notes += result["msg"] if isinstance(result["msg"], list) else [result["msg"]]
         if notes:
@@ -88,7 +94,8 @@ class Report:
         """Print the task if it has changed a host."""
         _show_briefly("")
         if self._changed:
-            self._output.diff([f"{self._line()} ({', '.join(sorted(self._changed))})"])
+            hosts = ", ".join(sorted(filter(None, self._changed)))
+            self._output.diff([f"{self._line()} ({hosts})" if hosts else self._line()])
         self._task, self._changed = "", []
 
     def _line(self) -> str:

@@ -9,7 +9,9 @@
       swarm.cluster.swarm_info:
       check_mode: true
       register: membership
+      failed_when: membership is failed and 'leader' not in membership.msg  # a manager without a quorum is a member
 
     - name: Note the membership
       ansible.builtin.set_fact:
-        is_member: "{{ membership.local_state not in ['absent', 'inactive'] and not membership.clone }}"
+        is_member: >-
+          {{ membership.local_state | default('pending') not in ['absent', 'inactive'] and not membership.clone | default(false) }}

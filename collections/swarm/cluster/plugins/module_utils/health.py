@@ -9,18 +9,18 @@ from ansible_collections.swarm.cluster.plugins.module_utils.cluster import node_
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
 
 
-def problems(nodes, services, names=None, ignore_services=()):
+def problems(nodes, services, names=None, ignore_services=(), managers=True):
     """Return one sentence per problem, or an empty list if the cluster is healthy.
 
-    `names` (hostnames or ids) selects the nodes that must be ready; the default is all nodes. All managers are always
-    checked, because the quorum depends on them. An update in progress counts as a problem. Jobs are ignored.
+    `names` (hostnames or ids) selects the nodes that must be ready; the default is all nodes. With `managers`, all
+    managers are checked too. An update in progress counts as a problem. Jobs are ignored.
     """
     found = []
     for node in map(node_summary, nodes):
         called = node["hostname"] or node["id"]
         if node["state"] != "ready" and (names is None or {node["hostname"], node["id"]} & set(names)):
             found.append(f"node {called} is {node['state']}")
-        if node["role"] == "manager" and node["reachability"] != "reachable":
+        if managers and node["role"] == "manager" and node["reachability"] != "reachable":
             found.append(f"manager {called} is {node['reachability'] or 'not yet a manager'}")
     if names is not None:
         known = {text for node in map(node_summary, nodes) for text in (node["hostname"], node["id"])}

@@ -27,6 +27,12 @@ options:
       - Hostnames or ids of nodes that must be ready. By default all nodes.
     type: list
     elements: str
+  managers:
+    description:
+      - Whether all managers must be reachable, also those that O(nodes) leaves out. A leader is always required.
+    type: bool
+    default: true
+    version_added: 0.6.0
   services:
     description:
       - Whether all tasks of each service must be running.
@@ -89,7 +95,7 @@ def look(client, params):
         routers = routers_of(client, nodes) if params["routers"] else []
     except ClientError as error:
         return False, (0, [str(error)])
-    found = problems(nodes, services, params["nodes"], params["ignore_services"])
+    found = problems(nodes, services, params["nodes"], params["ignore_services"], params.get("managers", True))
     chosen = [it for it in routers if params["nodes"] is None or {it["id"], it["hostname"]} & set(params["nodes"])]
     found += filter(None, map(router_problem, chosen))
     return not found, (len(nodes), found)
@@ -100,6 +106,7 @@ def main():
         argument_spec={
             **CONNECTION_SPEC,
             "nodes": {"type": "list", "elements": "str"},
+            "managers": {"type": "bool", "default": True},
             "services": {"type": "bool", "default": True},
             "routers": {"type": "bool", "default": False},
             "ignore_services": {"type": "list", "elements": "str", "default": []},

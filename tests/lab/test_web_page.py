@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 from playwright.sync_api import Browser, Page, expect
 
 from tests.support.browserkit import PATIENCE, browser, opened, served
@@ -159,25 +160,22 @@ def test_a_stack_has_its_services_and_deployments(page: Page, host1: Host) -> No
     stack = "the-customer-portal-of-the-northern-region-staging"
     show(page, "")
     host1.docker(f"service create --detach --name {stack}_worker --label com.docker.stack.namespace={stack} whoami")
-    records = (
-        {"number": 9, "user": SCRIPT, "result": "failed", "commit": "0123456789" * 4 + "-dirty"},
-        {"number": 10, "user": "anna", "result": "succeeded", "restores": 8},
-    )
-    for record in records:
-        labels = [f"--label=swarm.deployment.{key}={value}" for key, value in {"stack": stack, **record}.items()]
-        host1.docker("secret", "create", *labels, f"record{record['number']}", "-", stdin="hidden")
+    client, history = Client(str(host1.socket())), "/swarm-agent/v1/deployments"
+    for about, result in (({"User": SCRIPT, "Commit": "0123456789ab-dirty"}, "failed"), ({"Restores": 1}, "succeeded")):
+        begun = client.post(history, {"Stack": stack, **about})
+        client.post(f"{history}/{begun['ID']}/end", {"Result": result})
 
     names = page.locator(".services h3, .services .name")
     expect(names).to_have_text([stack, "worker", "Without a stack", "chatty", "web"])
     chip = page.locator(".map .task.running").get_by_text("worker", exact=True)
     assert chip.evaluate("name => name.clientWidth > 0 && name.scrollWidth <= name.clientWidth")
-    page.locator("summary", has_text="Deployment 10 succeeded").press("Enter")
+    page.locator("summary", has_text="Deployment 3 succeeded").press("Enter")
     lines = page.get_by_role("list", name=f"Deployments of {stack}").get_by_role("listitem")
-    expect(lines).to_contain_text(["10 succeeded, rollback to 8anna", f"9 failed{SCRIPT}01234567-dirty"])
+    expect(lines).to_contain_text(["3 succeeded, rollback to 1", f"2 failed{SCRIPT}01234567-dirty"])
 
     host1.docker(f"service rm {stack}_worker")
     expect(page.locator(".stack", has_text=stack)).to_contain_text("0 services")
-    host1.docker("secret rm record9 record10")
+    client.delete(history, stack=stack)
     expect(names).to_have_text(["chatty", "web"])
 
 

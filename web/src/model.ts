@@ -97,7 +97,7 @@ export interface Deployment {
   time: string;
   user: string;
   commit: string;
-  result: "running" | "succeeded" | "failed" | "interrupted" | "submitted" | "found";
+  result: "running" | "succeeded" | "failed" | "interrupted" | "submitted" | "found" | "removed";
   restores: number;
 }
 

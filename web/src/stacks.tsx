@@ -56,7 +56,7 @@ export function StackRow({ stack: { name, services, deployments }, now }: { stac
   );
 }
 
-const LEVELS = { running: "busy", succeeded: "ok", failed: "bad", interrupted: "warning", submitted: "idle", found: "idle" };
+const LEVELS = { running: "busy", succeeded: "ok", failed: "bad", interrupted: "warning", submitted: "idle", found: "idle", removed: "idle" };
 
 const DeploymentLine = ({ deployment: { number, result, restores, user, commit, time }, now }: { deployment: Deployment; now: number }) => (
   <li>

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from swarm_cli.arguments import Commands, add_verb, positive
+from swarm_cli.arguments import Commands, add_format, add_verb, positive
 
 from . import joining, listing, maintenance, remembered
 
@@ -31,7 +31,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def _add_host_verbs(verbs: Commands) -> None:
-    _add_json(add_verb(verbs, "ls", listing.list_hosts, "list the hosts"))
+    add_format(add_verb(verbs, "ls", listing.list_hosts, "list the hosts"))
     add = _with_playbook(add_verb(verbs, "add", joining.add, "add servers to the cluster"))
     add.add_argument("addresses", nargs="+", metavar="SERVER", help=_ADDRESS)
     add.add_argument("--manager", dest="as_manager", action="store_true", help="add managers instead of workers")
@@ -45,7 +45,7 @@ def _add_host_verbs(verbs: Commands) -> None:
 
 
 def _add_cluster_verbs(verbs: Commands) -> None:
-    _add_json(add_verb(verbs, "ls", listing.list_clusters, "list the remembered clusters"))
+    add_format(add_verb(verbs, "ls", listing.list_clusters, "list the remembered clusters"))
     use = add_verb(verbs, "use", remembered.use, "choose the current cluster")
     add = add_verb(verbs, "add", remembered.add, "remember a cluster that already has an inventory")
     forget = add_verb(verbs, "forget", remembered.forget, "forget a cluster, which keeps running")
@@ -67,7 +67,3 @@ def _with_playbook(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:
 def _add_timeout(parser: argparse.ArgumentParser) -> None:
     """It has no default of its own, which would override the inventory's."""
     parser.add_argument("--timeout", type=positive, metavar="SECONDS", help="wait this long for a host (default: 300)")
-
-
-def _add_json(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", dest="as_json", action="store_true", help="print JSON")

@@ -53,16 +53,17 @@ def init(
         else:
             servers, _named = _enter(operation, inventory.new(cluster.name, router=not no_router), typed)
         if inventory_only:
-            output.diff([f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}"])
+            output.line(f"Edit {cluster.inventory}, then run: swarm init --cluster {cluster.name}")
             return
         operation.log_in(servers)
+        operation.refuse_downgrade(servers)
         nodes = operation.play("site").nodes
         _grant_access(operation, servers)
         operation.remember(servers)
         show_nodes(nodes, output)
         operation.warn_of_unlisted(nodes)
     output.heading(f"The cluster {cluster.name} is ready. Run `swarm deploy` in the folder of a compose file.")
-    output.diff([f"Its inventory is {cluster.inventory}"])
+    output.line(f"Its inventory is {cluster.inventory}")
     if not cluster.managers:
         remembered.use(cluster.name, output)
 
@@ -76,6 +77,7 @@ def add(addresses: list[str], as_manager: bool, options: argparse.Namespace, out
     with operate(chosen(options), output, f"adding {', '.join(map(str, typed))}") as operation:
         servers, added = _enter(operation, operation.text(), typed)
         operation.log_in(servers, may_be_down=True)
+        operation.refuse_downgrade(servers)
         nodes = operation.play("add_nodes", add_unfinished=[server.name for server in added]).nodes
         joined = {node["hostname"] for node in nodes if node["state"] != "down"}
         if missing := [server.name for server in added if operation.reached[server.name].hostname not in joined]:

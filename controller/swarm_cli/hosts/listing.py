@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
 from typing import Any
 
@@ -14,32 +13,35 @@ from swarm_cli import clusters
 from swarm_cli.output import Output
 
 
-def list_hosts(as_json: bool, client: Client, output: Output) -> None:
+def list_hosts(form: str, client: Client, output: Output) -> None:
     """List the hosts as a manager sees them."""
     nodes = sorted(map(node_summary, client.get("/nodes")), key=lambda node: node["hostname"])
-    output.diff([json.dumps(nodes, indent=2)] if as_json else _node_lines(nodes))
+    if form == "json":
+        output.json(nodes)
+    else:
+        _print_nodes(nodes, output)
 
 
-def list_clusters(as_json: bool, output: Output) -> None:
+def list_clusters(form: str, output: Output) -> None:
     """List the clusters that this machine remembers. A star marks the current one."""
     known, current = [clusters.load(name) for name in clusters.names()], clusters.current()
-    if as_json:
-        described = [{**vars(it), "inventory": it.inventory.resolve(), "current": it.name == current} for it in known]
-        output.diff([json.dumps(described, indent=2, default=str)])
+    if form == "json":
+        output.json([dict(vars(it), inventory=str(it.inventory.resolve()), current=it.name == current) for it in known])
         return
     rows = [
         (it.name + " *" * (it.name == current), " ".join(it.managers) or "not set up yet", str(it.inventory.resolve()))
         for it in known
     ]
-    output.diff(_table([("NAME", "MANAGERS", "INVENTORY"), *rows]))
+    output.table(("NAME", "MANAGERS", "INVENTORY"), rows)
 
 
 def show_nodes(nodes: Iterable[dict[str, Any]], output: Output) -> None:
     """Print the hosts after a playbook."""
-    output.diff(["", *_node_lines(nodes)])
+    output.line("")
+    _print_nodes(nodes, output)
 
 
-def _node_lines(nodes: Iterable[dict[str, Any]]) -> list[str]:
+def _print_nodes(nodes: Iterable[dict[str, Any]], output: Output) -> None:
     rows = [
         (
             node["hostname"] or node["id"],
@@ -53,9 +55,4 @@ def _node_lines(nodes: Iterable[dict[str, Any]]) -> list[str]:
         )
         for node in nodes
     ]
-    return _table([("HOST", "ADDRESS", "ROLE", "STATE", "AVAILABILITY", "ROUTER", "AGENT", "ENGINE"), *rows])
-
-
-def _table(rows: list[tuple[str, ...]]) -> list[str]:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    output.table(("HOST", "ADDRESS", "ROLE", "STATE", "AVAILABILITY", "ROUTER", "AGENT", "ENGINE"), rows)

@@ -70,6 +70,11 @@ class Logins:
             self._check_sudo(server, login)
         return login
 
+    def agent_version(self, server: Server) -> str:
+        """Return the version of the installed agent, or ""."""
+        said = self._ssh(server, "sh", f'echo "{_MARK}$(/usr/local/bin/swarmctl --version 2>/dev/null)"').stdout
+        return said.partition(f"{_MARK}swarmctl ")[2].strip()
+
     def _check_sudo(self, server: Server, login: Login) -> None:
         if login.sudo == "missing":
             raise ClientError(f"{server} has no sudo; install it there, or log in as root")
@@ -79,7 +84,7 @@ class Logins:
             if refusal := self._refusal(server, self.password):
                 raise ClientError(
                     f"sudo on {server} refuses the password of the other servers: {refusal}\n"
-                    "Use one password, or set ansible_become_password for each host in the inventory."
+                    "Use one password, or list this server in the inventory with its own ansible_become_password."
                 )
             return
         for again in range(_TRIES):

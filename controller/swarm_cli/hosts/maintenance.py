@@ -81,6 +81,7 @@ def upgrade(
     with operate(chosen(options), output, f"upgrading to {__version__}") as operation:
         servers = operation.servers()
         operation.log_in(servers)
+        operation.refuse_downgrade(servers)
         report = operation.play(
             "upgrade",
             swarm_upgrade_drain=drain or None,
@@ -112,4 +113,4 @@ def _strike(operation: Operation, name: str) -> None:
         clusters.write(path, inventory.without_host(operation.text(), name))
     except ValueError as error:
         raise ClientError(f"cannot edit {path}: {error}. Remove {name} there, or it will be added again.") from None
-    operation.output.diff(["It is removed from the inventory. Its programs and data stay on its disk."])
+    operation.output.line("It is removed from the inventory. Its programs and data stay on its disk.")

@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 import contextlib
 import fcntl
+import json
 import os
+import re
 import shlex
 import tempfile
 import time
@@ -15,6 +17,7 @@ from typing import Any, TextIO
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 
+from swarm_agent import __version__
 from swarm_cli import clusters
 from swarm_cli.clusters import Cluster
 from swarm_cli.output import Output
@@ -58,7 +61,7 @@ class Operation:
         given = {key: value for key, value in variables.items() if value is not None}
         report = Report(self.output, self._log, self._begun)
         try:
-            code = playbook.run(name, [*own, *more], given, self.logins, self.folder, report)
+            code = playbook.run(name, [*own, *more, *self._without_waiting()], given, self.logins, self.folder, report)
         finally:
             report.end_task()
         if failure := report.failure(code, self._down):
@@ -67,6 +70,15 @@ class Operation:
             places = [*(f"Inventory: {path}" for path in own), f"Ansible's output: {self._log.name}"]
             raise ClientError("\n".join([failure, "Fix the cause, and run the same command again.", *places]))
         return report
+
+    def _without_waiting(self) -> list[Path]:
+        """An inventory that makes ssh fail at once for the hosts that are down. Each task would wait for them again."""
+        path, hosts = (
+            self.folder / "down.json",
+            {name: {"ansible_ssh_args": "-oProxyCommand=false"} for name in self._down},
+        )
+        path.write_text(json.dumps({"all": {"hosts": hosts}}))
+        return [path] if hosts else []
 
     def servers(self, *more: Path) -> list[Server]:
         """The managers and workers. Ansible reads them, because variables may come from groups, files and vaults."""
@@ -89,6 +101,15 @@ class Operation:
                     f"cannot log in to {server}, so no host was changed. Check that `ssh ssh://{server}` works."
                 )
 
+    def refuse_downgrade(self, servers: Iterable[Server]) -> None:
+        """The playbooks install this command's agent, but someone else may have upgraded the cluster."""
+        for server in (it for it in servers if it.is_manager and it.name in self.reached and self.cluster.managers):
+            if _release(version := self.logins.agent_version(server)) > _release(__version__):
+                raise ClientError(
+                    f"{server.name} runs {version}, and this command would install the older {__version__}. Upgrade "
+                    "the command first. To go back on purpose, use the playbook swarm.cluster.upgrade."
+                )
+
     def text(self) -> str:
         """The inventory's text."""
         try:
@@ -107,6 +128,10 @@ class Operation:
         """After a playbook for all hosts, name the nodes that it has not seen."""
         if left := {node["hostname"] for node in nodes} - {login.hostname for login in self.reached.values()}:
             self.output.warn([f"these nodes are not in the inventory, and stay as they are: {', '.join(sorted(left))}"])
+
+
+def _release(version: str) -> list[int]:
+    return [int(number) for number in re.findall("[0-9]+", version)[:3]]
 
 
 def _server(name: str, facts: Result) -> Server:

@@ -18,7 +18,7 @@ def use(name: str, output: Output) -> None:
     """Choose the cluster that commands act on, unless an option, a variable or a Docker context names another."""
     clusters.find(clusters.load(name).name)
     clusters.use(name)
-    output.diff([f"The current cluster is now {name}."])
+    output.line(f"The current cluster is now {name}.")
     try:
         target = find_target(None, None, None)
     except ClientError as error:
@@ -59,4 +59,4 @@ def forget(name: str, output: Output) -> None:
         if clusters.current() == name:
             clusters.use("")
         kept = cluster.inventory.parent.replace(tempfile.mkdtemp(prefix=f"forgotten-{name}-", dir=clusters.home()))
-    output.diff([f"Forgot the cluster {name}. Its inventory is {(kept / cluster.inventory.name).resolve()}"])
+    output.line(f"Forgot the cluster {name}. Its inventory is {(kept / cluster.inventory.name).resolve()}")

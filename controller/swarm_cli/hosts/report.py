@@ -95,7 +95,7 @@ class Report:
         _show_briefly("")
         if self._changed:
             hosts = ", ".join(sorted(filter(None, self._changed)))
-            self._output.diff([f"{self._line()} ({hosts})" if hosts else self._line()])
+            self._output.line(f"{self._line()} ({hosts})" if hosts else self._line())
         self._task, self._changed = "", []
 
     def _line(self) -> str:

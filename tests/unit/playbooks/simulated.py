@@ -73,7 +73,7 @@ def swarm_info(name: str, host: dict[str, Any], arguments: dict[str, Any]) -> di
     return {
         "local_state": "active" if host["node"] else "inactive", "control_available": manager, "node_id": host["node"],
         "cluster_id": "c1" if manager else "", "node_ids": [node["id"] for node in found], "nodes": found,
-        "services": [],
+        "services": [], **host.get("info", {}),
     }  # fmt: skip
 
 

@@ -124,10 +124,11 @@ def test_a_compose_project_is_deployed_and_updated(lab, manager, laptop, tmp_pat
     assert results == ["interrupted", "succeeded", "succeeded", "failed"]
     runs = manager.docker("service ps -q shop_migrate").out
     with requests_to(lab) as answers:
+        other.type("swarm -p shop restart web")
         output = other.type("swarm -p shop rollback 2 --yes")
     assert set(answers) == {new, migrated} and "No migration or other job runs: migrate" in output
     assert manager.docker("service ps -q shop_migrate").out == runs and page(manager) == migrated
-    assert versions(manager)["shop_web"]["TaskTemplate"] == first["shop_web"]["TaskTemplate"]
+    assert versions(manager)["shop_web"]["TaskTemplate"] == {**first["shop_web"]["TaskTemplate"], "ForceUpdate": 1}
     assert other.type("swarm -p shop exec web sh -c 'echo $EDITION $(cat /run/secrets/key)'") == "first first"
 
     manager.docker("stack rm shop")

@@ -99,7 +99,9 @@ def test_a_command_has_the_services_settings_and_exact_pipes(shop, lab, verb):
 
 def test_a_pipe_waits_for_a_slow_reader_on_either_side(shop):
     inside = "swarm exec web.app sh -c 'sleep 20; wc -c' < noise"
-    outside = "swarm exec web.app head -c 30000000 /dev/zero | (sleep 20; wc -c)"
+    # This reader begins after the command's end, when the engine would drop what it still has.
+    writer = "swarm exec web.app sh -c 'head -c 30000000 /dev/zero; touch /done'"
+    outside = f"{writer} | (swarm exec web.app sh -c 'until rm /done; do sleep 1; done' < /dev/null; sleep 5; wc -c)"
     assert shop.type(f"{inside} & {outside}; wait $!").split() == ["30000000"] * 2
 
 
@@ -188,8 +190,17 @@ def test_a_bad_import_changes_nothing(shop, lab):
         said = shop.type(f"{source} | swarm volume import --yes shop_data -", code=1)
         assert words in said and "was not changed" in said
     assert "in numbers" in shop.type("tar -c noise | swarm volume import --yes --owner me shop_data -", code=1)
+    owner, scratch = lab.host(task["node"]), "/var/lib/docker/swarm-volumes/scratch"
+    eventually(lambda: not owner.exec(f"ls {scratch}").out)
+    in_agent = "nsenter -m -t $(systemctl show -P MainPID swarm-agent)"
+    owner.exec(f"{in_agent} mount -t tmpfs -o size=270m small {scratch}")
+    try:
+        assert "make room there" in shop.type(
+            "mkdir big; truncate -s 1G big/a; swarm volume import --yes shop_data big", code=1
+        )
+    finally:
+        owner.exec(f"{in_agent} umount -l {scratch}")
     assert shop.running("db")[0]["id"] == task["id"]
-    eventually(lambda: not lab.host(task["node"]).exec("ls /var/lib/docker/swarm-volumes/scratch").out)
 
 
 def test_a_dump_is_piped_into_a_task_after_a_move_down_and_a_rollback(shop):

@@ -18,6 +18,7 @@ import yaml
 
 from swarm_agent.model import levels
 from tests.releases.starts import STARTS
+from tests.support import deploying
 from tests.support.checkouts import Checkout
 from tests.support.clusterkit import http, nodes, outside, running, with_agents
 from tests.support.labkit import Host, Lab
@@ -158,6 +159,16 @@ def clean_up(site: Site) -> None:
     if any(host.exec("grep --quiet dns_port /etc/swarm-agent/agent.toml", check=False).code != 1 for host in site.lab):
         play("site.yml", "--skip-tags", "cluster")
     outside(site.lab)
+
+
+def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
+    me = deploying.RemoteProject(site.first, tmp_path, deploying.laptop(site.lab, tmp_path, site.first))
+    stack = site.first.docker("stack ls --format {{.Name}}").lines[0]
+    service = me.type(f"swarm -p {stack} ps --services --status running").split()[0]
+    assert "host3" in me.type(f"swarm -p {stack} logs; swarm status")
+    assert me.type(f"echo a | swarm -p {stack} exec {service} cat") == "a"
+    for command in (f"-p {stack} rollback", f"-p {stack} run {service}", "volume export data here"):
+        assert "upgrade" in me.type(f"swarm {command}", code=1)
 
 
 def test_an_upgraded_host_can_go_back_while_others_are_old(site):

@@ -14,6 +14,7 @@ import os
 import select
 import signal
 import socket
+import stat
 import termios
 import threading
 import time
@@ -24,6 +25,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.client import Client
 
 from swarm_cli.arguments import positive
 
+from .spool import spooled
 from .streams import PIECE, STDOUT, Stream, open_stream
 
 LOST = "the connection to the task was lost, so the command's input or output may be incomplete"
@@ -79,10 +81,15 @@ def carry(stream: Stream, terminal: bool, resize: Callable[..., object]) -> None
     with contextlib.closing(stream), _raw(resize) if terminal else contextlib.nullcontext():
         threading.Thread(target=_send_input, args=(stream.sock, unread), daemon=True).start()
         try:
-            for number, data in stream.frames(terminal):
+            frames = stream.frames(terminal)
+            for number, data in spooled(frames) if stat.S_ISFIFO(os.fstat(1).st_mode) else frames:
                 _write(1 if number == STDOUT else 2, data)
         except ClientError:
             raise ClientError(LOST) from None
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise ClientError(f"cannot write the command's output: {error.strerror}") from None
     if unread:
         raise ClientError(f"the command got only a part of its input: {unread[0].strerror}")
 
@@ -93,10 +100,6 @@ def _write(descriptor: int, data: bytes) -> None:
             data = data[os.write(descriptor, data) :]
         except BlockingIOError:  # another program in the pipeline has made it so
             select.select([], [descriptor], [])
-        except BrokenPipeError:
-            raise
-        except OSError as error:
-            raise ValueError(f"cannot write the command's output: {error.strerror}") from None
 
 
 def _send_input(sock: socket.socket, unread: list[OSError]) -> None:

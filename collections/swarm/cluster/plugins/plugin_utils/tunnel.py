@@ -65,8 +65,8 @@ class Relay:
             with contextlib.suppress(OSError), self._listener.accept()[0] as connection:
                 self._running = [process for process in self._running if process.poll() is None]
                 if self._is_open:
-                    both, command = connection.fileno(), [*_DEAF, *self.command]
-                    # ssh's shared sessions do not inherit the deafness, so they leave the terminal's process group.
+                    both, command = connection.fileno(), self.command
+                    # It asks no questions, so it can leave the terminal and its Ctrl-C.
                     process = subprocess.Popen(
                         command, stdin=both, stdout=both, stderr=self._errors, start_new_session=True
                     )
@@ -142,11 +142,13 @@ class Tunnel:
             "cat",
         ]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=errors) as master:
-            self._master = master
+            self._master, due, shown = master, time.monotonic() + 1, 0
             try:
                 while not os.path.exists(control):  # ssh creates it after the forwarded one
                     if self.is_lost:
                         raise ClientError(_said(errors) or f"ssh ended with code {master.returncode}")
+                    if time.monotonic() > due:  # it may wait for a touch of the key, or for a visit to a URL
+                        due, shown = due + 1, shown + os.write(2, os.pread(errors.fileno(), 4096, shown))
                     time.sleep(0.005)
                 yield
             finally:

@@ -27,7 +27,7 @@ from .changes import CreateNetwork, DeclareService, Plan, Remove, Revive
 from .desired import Json, Options
 from .planning import add_services, start_order
 from .services import repeat_of
-from .standing import DEPENDS_ON, dependencies, is_one_shot, needs_among
+from .standing import is_one_shot, needs_among, without_jobs
 from .state import State, mounts_in
 
 _CONSTRAINTS, _FORCED = "TaskTemplate.Placement.Constraints", "TaskTemplate.ForceUpdate"
@@ -173,17 +173,9 @@ def _rename(spec: Json, blob: Json, name: str) -> None:
         )
 
 
-def _without_jobs(spec: Json, jobs: set[str]) -> Json:
-    if jobs.isdisjoint(needs := dependencies(spec)):
-        return spec
-    labels = {key: text for key, text in spec["Labels"].items() if key != DEPENDS_ON}
-    text = ",".join(f"{name}:{word}" for name, word in needs.items() if name not in jobs)
-    return {**spec, "Labels": labels | ({DEPENDS_ON: text} if text else {})}
-
-
 def _change(short: str, spec: Json, jobs: set[str], state: State, plan: Plan) -> DeclareService | None:
-    name, service, spec = state.full(short), state.service(short), _without_jobs(spec, jobs)
-    current = _without_jobs(service["Spec"], jobs) if service else {}
+    name, service, spec = state.full(short), state.service(short), without_jobs(spec, jobs)
+    current = without_jobs(service["Spec"], jobs) if service else {}
     if current and mode_of(current) != mode_of(spec):
         plan.refusals.append(f"service {name} was {mode_of(spec)}; remove it first with `swarm down {short}`")
     repeat = repeat_of(service, state) if service else None

@@ -44,6 +44,15 @@ def dependencies(spec: Json) -> dict[str, str]:
     return {name.strip(): word.strip() or STARTED for name, _colon, word in parts}
 
 
+def without_jobs(spec: Json, jobs: set[str]) -> Json:
+    """The spec without its dependencies on these services. The next deployment adds them again."""
+    if jobs.isdisjoint(needs := dependencies(spec)):
+        return spec
+    labels = {key: text for key, text in spec["Labels"].items() if key != DEPENDS_ON}
+    text = ",".join(f"{name}:{word}" for name, word in needs.items() if name not in jobs)
+    return {**spec, "Labels": labels | ({DEPENDS_ON: text} if text else {})}
+
+
 def needs_among(specs: dict[str, Json]) -> dict[str, dict[str, str]]:
     """What these services wait for among themselves, in the order of their starts."""
     needs = {
@@ -64,9 +73,14 @@ def plan_restart(state: State, names: Iterable[str]) -> Plan:
     """New tasks for these services. Without names, for all that keep running: a migration must not run by surprise."""
     chosen = list(names) or [name for name, service in state.services.items() if not is_one_shot(service, state)]
     plan = Plan(needs=needs_among({state.short(name): state.services[name]["Spec"] for name in chosen}))
+    outcomes = {state.short(name): progress.outcome(it, state.tasks_of(it)) for name, it in state.services.items()}
+    failed = {short for short, it in outcomes.items() if it == progress.FAILED and short not in plan.needs}
     for short in plan.needs:
         service = state.services[state.full(short)]
-        force(change := patch.Plan(copy.deepcopy(service["Spec"])))
+        # A newer version's failed migration must not hold back the version that runs.
+        templates = [task["Spec"] for task in state.tasks_of(service) if task["Status"]["State"] == "running"]
+        ignored = failed if service["Spec"]["TaskTemplate"] in templates else set()
+        force(change := patch.Plan(without_jobs(copy.deepcopy(service["Spec"]), ignored)))
         plan.changes.append(DeclareService(short, state.full(short), change.wanted, service, {}, {}))
     return plan
 

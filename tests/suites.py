@@ -27,8 +27,8 @@ ROWS = (
     ("tests/unit/collection/test_wheel.py", "test"),
     ("tests/unit/backups/test_restic.py", "deep"),  # downloads two releases of restic
     ("tests/unit/volumes/test_rounds.py", "deep"),  # downloads the oldest rsync
-    # It downloads Pebble.
-    ("tests/unit/routes/test_acme.py", "deep"),
+    # They download Pebble.
+    ("tests/unit/routes/test_acme*.py", "deep"),
     # Long runs on random input.
     ("tests/unit/api/test_fuzz_door.py", "test"),
     ("tests/unit/network/test_plan_properties.py", "test"),

@@ -116,7 +116,7 @@ class Output:
             self._redraw(statuses, width, seconds, size.columns)
             return
         for name, status in statuses.items():
-            step = status.state, re.sub(r"[0-9.]+ [kMG]B", "", status.text)  # a download's progress is no news
+            step = status.state, re.sub(r"[0-9.]+ [kMG]?B", "", status.text)  # a download's progress is no news
             if self._last.get(name) != step:
                 self._last[name] = step
                 self._print(self._out, f"{seconds:6.1f}s  {name:{width}}  {status.state:7}  {status.text}")

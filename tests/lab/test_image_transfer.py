@@ -319,7 +319,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 async def test_a_full_disk_is_reported(cluster: Cluster, engine: PrivateEngine, small_disk: Path) -> None:
     async with cluster.source("host1", "127.0.0.1"):
         with pytest.raises(
-            EngineRefusal, match=r"^no space left on device: it needs 30 MB, and 2\d MB are free in .*/layers$"
+            EngineRefusal, match=r"^no space left on device: it needs 30 MB, and 2[\d.]+ MB are free in .*/layers$"
         ):
             await fetched(cluster, engine, small_disk / "images")
     assert "no space left" in cluster.told[-1].error

@@ -163,11 +163,10 @@ def clean_up(site: Site) -> None:
 
 def test_the_command_works_on_the_release_or_says_what_it_lacks(site, tmp_path):
     me = deploying.RemoteProject(site.first, tmp_path, deploying.laptop(site.lab, tmp_path, site.first))
-    stack = site.first.docker("stack ls --format {{.Name}}").lines[0]
-    service = me.type(f"swarm -p {stack} ps --services --status running").split()[0]
-    assert "host3" in me.type(f"swarm -p {stack} logs; swarm status")
-    assert me.type(f"echo a | swarm -p {stack} exec {service} cat") == "a"
-    for command in (f"-p {stack} rollback", f"-p {stack} run {service}", "volume export data here"):
+    assert me.type("swarm -p shop ps --services --status running") == "web"
+    assert "host3" in me.type("swarm -p shop logs; swarm status")
+    assert me.type("echo a | swarm -p shop exec web cat") == "a"
+    for command in ("-p shop rollback", "-p shop run web", "volume export data here"):
         assert "upgrade" in me.type(f"swarm {command}", code=1)
 
 

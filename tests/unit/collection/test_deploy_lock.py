@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils.client import Client, ClientError
@@ -31,7 +32,10 @@ async def test_a_second_run_of_the_same_user_says_who_has_the_lock_and_waits(tak
     await take("blog")
     second = asyncio.create_task(take())
     [message] = await until(lambda: take.told)
-    assert message.startswith(f"{lock.this_client()} has been deploying shop since 2") and not second.done()
+    assert (
+        message.startswith(f"{lock.this_user()} (process {os.getpid()}) has been deploying shop since 2")
+        and not second.done()
+    )
     await release()
     await second
 

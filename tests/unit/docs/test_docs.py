@@ -24,7 +24,7 @@ from tests.docs_commands import PAGES, ROOT, Command, commands
 )
 def test_playbooks_and_their_variables_exist(command: Command) -> None:
     text = re.sub(r" swarm\.cluster\.(\w+)", r" playbooks/\1.yml", command.text)
-    playbook = re.search(r"\S+\.yml(?= |$)(?<!mine\.yml)(?<!lab\.yml)", text)
+    playbook = re.search(r"\S+\.yml(?= |$)(?<!mine\.yml)(?<!lab\.yml)(?<!/inventory\.yml)", text)
     assert playbook and (ROOT / playbook.group()).exists()
     tasks = [*(ROOT / "playbooks").rglob("*.yml"), *(ROOT / "roles").rglob("*.yml"), ROOT / "site.yml"]
     known = "\n".join(path.read_text() for path in tasks)

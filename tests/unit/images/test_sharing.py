@@ -138,7 +138,7 @@ async def fetch(cluster: Cluster) -> list[str]:
 async def test_only_the_missing_layer_is_loaded(cluster: Cluster) -> None:
     await cluster.source()
     progress = await fetch(cluster)
-    assert progress[0].endswith("of 3 MB from host1") and progress[-1] == "unpacking 3 MB"
+    assert progress[0].endswith("of 3.15 MB from host1") and progress[-1] == "unpacking 3.15 MB"
 
 
 @pytest.mark.parametrize("damage", [lambda blob: blob[: CHUNK + 5], lambda blob: blob[::-1]], ids=["cut", "wrong"])

@@ -179,8 +179,8 @@ def _no_room(demand: Demand, info: NodeInfo) -> Iterator[str]:
         spare = counted(max(info.cpus, 0) / 1e9, "is", "are")
         yield f"the task reserves {counted(demand.cpus / 1e9, 'CPU')}, but only {spare} free"
     if demand.memory and demand.memory > info.memory:
-        asked, left = (size_text(max(size, 0), binary=True) for size in (demand.memory, info.memory))
-        yield f"the task reserves {asked} of memory, but only {left} are free"
+        reserved, spare = (size_text(max(size, 0), binary=True) for size in (demand.memory, info.memory))
+        yield f"the task reserves {reserved} of memory, but only {spare} are free"
     if demand.generic is None:
         yield "the task requests a generic resource by name; request a number instead"
         return

@@ -73,10 +73,8 @@ class Operation:
 
     def _without_waiting(self) -> list[Path]:
         """An inventory that makes ssh fail at once for the hosts that are down. Each task would wait for them again."""
-        path, hosts = (
-            self.folder / "down.json",
-            {name: {"ansible_ssh_args": "-oProxyCommand=false"} for name in self._down},
-        )
+        path = self.folder / "down.json"
+        hosts = {name: {"ansible_ssh_args": "-oProxyCommand=false"} for name in self._down}
         path.write_text(json.dumps({"all": {"hosts": hosts}}))
         return [path] if hosts else []
 

@@ -13,7 +13,7 @@ from swarm_cli.output import Output, harmless
 
 Result = dict[str, Any]
 
-_SOME_UNREACHABLE = 4  # Ansible's exit code
+_SOME_UNREACHABLE = 4  # Ansible's exit code, also for a file that it cannot read
 _ABOUT_OTHERS = ("assert", "swarm_node", "swarm_ready")  # the host that runs these modules is not the one concerned
 # The playbooks' advice, in this command's terms.
 _ADVICE = {
@@ -39,6 +39,7 @@ class Report:
         self.nodes: list[Result] = []
         self.services: list[Result] = []
         self._task = ""
+        self._is_complete = False
         self._changed: list[str] = []
         self._failures: dict[tuple[str, str], list[str]] = {}
         self._other_lines: deque[str] = deque(maxlen=30)
@@ -51,6 +52,8 @@ class Report:
             print(text, file=self._log, flush=True)
         if kind == "playbook_on_start":
             self.pid = event["pid"]
+        elif kind == "playbook_on_stats":
+            self._is_complete = True
         elif kind == "playbook_on_task_start":
             self.end_task()
             self._task = data["task"]
@@ -108,7 +111,7 @@ class Report:
             for (task, reason), hosts in self._failures.items()
         ]
         lines += [f"cannot reach {host}: {reason}" for host, reason in self._unreachable.items() if host not in down]
-        if not code or (code == _SOME_UNREACHABLE and self._unreachable and not lines):
+        if not code or (code == _SOME_UNREACHABLE and self._is_complete and self._unreachable and not lines):
             return ""
         return "\n".join(lines or [f"Ansible ended with code {code}:", *self._other_lines])
 

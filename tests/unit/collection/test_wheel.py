@@ -1,4 +1,4 @@
-"""The package that pip installs on a controller. tests/operations/test_pip_install.py forms a cluster with it."""
+"""The package that pip installs on a controller. tests/operations/test_one_command.py forms a cluster with it."""
 
 from __future__ import annotations
 

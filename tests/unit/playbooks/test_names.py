@@ -31,11 +31,12 @@ def test_draining(hosts: Fleet, name: str) -> None:
 
 @pytest.mark.parametrize(("name", "host"), [("web1", "web1"), ("vm-17", "web1"), ("web2", "web2")])
 def test_removing(hosts: Fleet, name: str, host: str) -> None:
-    """The playbook asks the host to leave, whichever name was given. It identifies a dead host by its address."""
+    """The playbook asks a running host to leave, whichever name was given. It finds a dead host by its address."""
     done = hosts.play("playbooks/remove_node.yml", "-e", f"swarm_node={name}")
     assert done.code == 0, done.text
     assert ("id-" + host, "absent") in changed(hosts)
-    assert host in [call["host"] for call in hosts.calls("swarm_node") if call["arguments"].get("state") == "left"]
+    asked = [call["host"] for call in hosts.calls("swarm_node") if call["arguments"].get("state") == "left"]
+    assert asked == ([] if hosts.host(host)["dead"] else [host])
 
 
 def test_the_owner_of_a_volume_is_removed_only_with_consent(hosts: Fleet) -> None:

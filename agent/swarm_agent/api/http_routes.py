@@ -6,8 +6,8 @@ import time
 
 from swarm_agent.manager.control import routes
 from swarm_agent.manager.routes.status import route_list
+from swarm_agent.model.certificates import Issuers
 from swarm_agent.model.errors import NotFound
-from swarm_agent.model.routes import Issuers
 
 from .context import Context
 from .message import EMPTY, Response, json_response

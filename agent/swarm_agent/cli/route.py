@@ -20,8 +20,10 @@ import msgspec
 from rich.console import Console
 from rich.table import Table
 
-from swarm_agent.model import routes
-from swarm_agent.model.routes import CertificateStatus, RouteList, RouterSettings, RouterStatus, RouteStatus
+from swarm_agent.model import http_labels, router_settings, routes
+from swarm_agent.model.certificates import CertificateStatus
+from swarm_agent.model.router_settings import RouterSettings
+from swarm_agent.model.routes import RouteList, RouterStatus, RouteStatus
 
 from .client import Agent, CommandError, Commands, add_command, add_group, plain_table
 
@@ -127,13 +129,15 @@ def set_(agent: Agent, console: Console, changes: list[str]) -> None:
     for label, value in map(_change, changes):
         if value:
             labels[label] = value
-        elif labels.pop(label, None) is None and label not in routes.CLUSTER_LABELS:
-            raise CommandError(f"there is no setting {label.removeprefix(routes.PREFIX)}; see: swarmctl route set")
+        elif labels.pop(label, None) is None and label not in router_settings.CLUSTER_LABELS:
+            raise CommandError(f"there is no setting {label.removeprefix(http_labels.PREFIX)}; see: swarmctl route set")
     if changes:
         agent.call("POST", f"/swarm/update?version={swarm['Version']['Index']}", {**swarm["Spec"], "Labels": labels})
     table = plain_table("SETTING", "VALUE")
-    for label, (field, _) in routes.CLUSTER_LABELS.items():
-        table.add_row(label.removeprefix(routes.PREFIX), _shown(labels.get(label), getattr(RouterSettings(), field)))
+    for label, (field, _) in router_settings.CLUSTER_LABELS.items():
+        table.add_row(
+            label.removeprefix(http_labels.PREFIX), _shown(labels.get(label), getattr(RouterSettings(), field))
+        )
     console.print(table)
 
 
@@ -148,7 +152,7 @@ def _change(text: str) -> tuple[str, str]:
                 raise CommandError(f"{setting}: the file is empty")
         except OSError as error:
             raise CommandError(f"cannot read {error.filename}: {error.strerror}") from None
-    return routes.PREFIX + setting.removeprefix(routes.PREFIX), value
+    return http_labels.PREFIX + setting.removeprefix(http_labels.PREFIX), value
 
 
 def _shown(value: str | None, default: object) -> str:

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from .backups import BackupState
+from .certificates import Certificate, Issuers
 from .deployments import Deployment, KeptService, Retired
 from .objects import Cluster, Config, FeatureLevel, Network, Node, Secret, Service, Task
-from .routes import Certificate, Issuers, RouterState, is_router, routing
+from .routes import RouterState, is_router, routing
 from .runs import is_run
 from .volumes import HostVolumes, Volume, mounts_of
 

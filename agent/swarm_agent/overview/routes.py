@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from swarm_agent.manager.routes.status import RouteFacts
+from swarm_agent.model.certificates import Certificate, Issuers
 from swarm_agent.model.objects import Cluster, Node, Service
-from swarm_agent.model.routes import Certificate, Issuers, RouterState, RouteStatus
+from swarm_agent.model.routes import RouterState, RouteStatus
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Change, Reader
 

@@ -6,10 +6,11 @@ import time
 
 from msgspec.structs import replace
 
-from swarm_agent.model import routes
+from swarm_agent.model import router_settings, routes
 from swarm_agent.model.backups import BackupPlan, BackupState, JobOutcome, Snapshot
+from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.objects import Service, Task, TaskStatus
-from swarm_agent.model.routes import Certificate, RouterReport, RouterState
+from swarm_agent.model.routes import RouterReport, RouterState
 from swarm_agent.model.specs import ContainerSpec, Mount, Replicated, ServiceMode, ServiceSpec, TaskSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import SECOND, rfc3339
@@ -57,7 +58,7 @@ def router(node, error=""):
 def certificate(name, days_left, **fields):
     """A certificate that is valid for 90 days."""
     end = NOW + int(days_left * DAY)
-    issued_by = "local" if routes.is_local(name) else "https://ca.test/directory"
+    issued_by = "local" if router_settings.is_local(name) else "https://ca.test/directory"
     return Certificate(id=name, chain="PEM", issued_by=issued_by, not_before=end - 90 * DAY, not_after=end, **fields)
 
 

@@ -22,10 +22,11 @@ from swarm_agent.manager.routes.keeper import CertificateKeeper
 from swarm_agent.manager.routes.probe import NameCheck
 from swarm_agent.manager.routes.routers import RouterStates
 from swarm_agent.manager.routes.status import route_list
-from swarm_agent.model import routes
+from swarm_agent.model import http_labels, routes
+from swarm_agent.model.certificates import Certificate
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Node, Task, TaskStatus
-from swarm_agent.model.routes import Certificate, RouterNews, RouterReport
+from swarm_agent.model.routes import RouterNews, RouterReport
 from swarm_agent.model.states import TaskState
 from tests.support.waiting import until
 from tests.unit.api.kit import NODE_ID
@@ -135,7 +136,7 @@ class Cluster:
 
     async def declare(self, name, labels, **spec):
         """Create or update a service. Labels without a dot are below `swarm.http.`. Returns status and answer."""
-        labels = {key if "." in key else routes.PREFIX + key: value for key, value in labels.items()}
+        labels = {key if "." in key else http_labels.PREFIX + key: value for key, value in labels.items()}
         spec = {"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": {"Image": "web"}}, **spec}
         status, old = await self.door.call("GET", f"/services/{name}")
         if status == 200 and old["Spec"]["Name"] == name:

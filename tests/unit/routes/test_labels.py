@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import table
-from swarm_agent.model import limits, routes
+from swarm_agent.model import certificates, limits, router_settings, routes
 from swarm_agent.model.objects import FeatureLevel, Node, Service, UpdateStatus
 from swarm_agent.model.session import decode_to_node, encode_message
 from tests.support.waiting import until
@@ -116,9 +116,11 @@ def test_names_and_paths_that_are_accepted_hold_only_harmless_characters(host, p
 
 
 def test_a_name_without_a_domain_needs_a_private_ca():
-    assert "no public CA signs shop" in routes.needs_own_certificate("shop", routes.RouterSettings())
-    assert not routes.needs_own_certificate("shop", routes.RouterSettings(directory="https://ca.internal/dir"))
-    assert not routes.needs_own_certificate("localhost", routes.RouterSettings())
+    assert "no public CA signs shop" in router_settings.needs_own_certificate("shop", router_settings.RouterSettings())
+    assert not router_settings.needs_own_certificate(
+        "shop", router_settings.RouterSettings(directory="https://ca.internal/dir")
+    )
+    assert not router_settings.needs_own_certificate("localhost", router_settings.RouterSettings())
 
 
 async def test_two_services_cannot_claim_one_name_and_path(cluster):
@@ -177,7 +179,7 @@ async def test_all_labels_need_the_feature_level(cluster):
 
     await cluster.store.update(label)
     await cluster.settle()
-    assert not cluster.store.view().all(routes.Issuers)
+    assert not cluster.store.view().all(certificates.Issuers)
 
 
 async def test_the_number_of_routes_is_limited(cluster, monkeypatch):

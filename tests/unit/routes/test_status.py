@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes.probe import PortAnswer, judge
-from swarm_agent.model import routes
+from swarm_agent.model import router_settings, routes
 from swarm_agent.model.host_use import ADDRESS, HostUse
 from swarm_agent.model.objects import Cluster, Node, Service
 from swarm_agent.model.routes import RouterNews, RouterReport, RouterState
@@ -96,7 +96,7 @@ async def test_reports_are_bounded_and_only_routers_are_heard(cluster, shop):
 async def test_invalid_stored_settings_stop_orders_instead_of_choosing_the_default_ca(cluster, shop):
     def spoil(tx):
         (old,) = tx.all(Cluster)
-        tx.update(replace(old, spec=replace(old.spec, labels={**old.spec.labels, routes.ACCESS_LOG: "maybe"})))
+        tx.update(replace(old, spec=replace(old.spec, labels={**old.spec.labels, router_settings.ACCESS_LOG: "maybe"})))
 
     await cluster.store.update(spoil)
     await cluster.service("blog", host="blog.example.com")  # it has no address, so no order could follow anyway

@@ -20,13 +20,16 @@ from msgspec.structs import replace
 
 from swarm_agent.background import end
 from swarm_agent.manager.control import levels
-from swarm_agent.manager.control.routes import claimants, own_certificate, routed, settings_of
+from swarm_agent.manager.control.routes import claimants, routed
+from swarm_agent.manager.control.site_certificates import own_certificate, settings_of
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model import routes
+from swarm_agent.model import router_settings, routes
+from swarm_agent.model.certificates import Certificate, Issuers, Provenance
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.levels import V0_5
 from swarm_agent.model.objects import Cluster, FeatureLevel, Node, Secret, Service
-from swarm_agent.model.routes import Certificate, Issuers, Provenance, RouterSettings, RouterState
+from swarm_agent.model.router_settings import RouterSettings
+from swarm_agent.model.routes import RouterState
 from swarm_agent.model.times import SECOND
 from swarm_agent.pki import sites
 from swarm_agent.pki.authority import Authority, new_key
@@ -213,12 +216,12 @@ class CertificateKeeper(SingleLoop):
 
 def _is_checked(name: str, source: Provenance, settings: RouterSettings) -> bool:
     """Whether the leader checks where a name leads. Local names often exist only in their clients' hosts files."""
-    is_public = source is Provenance.ACME or not routes.is_local(name)
+    is_public = source is Provenance.ACME or not router_settings.is_local(name)
     return settings.check_names and is_public and not name.startswith("*")
 
 
 def _is_ordered(name: str, source: Provenance, settings: RouterSettings) -> bool:
-    return source is Provenance.ACME and not routes.needs_own_certificate(name, settings)
+    return source is Provenance.ACME and not router_settings.needs_own_certificate(name, settings)
 
 
 def _takes_advice(record: Certificate, settings: RouterSettings, now: int) -> bool:

@@ -17,10 +17,11 @@ from typing import TYPE_CHECKING, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.routes import secret_text
+from swarm_agent.manager.control.route_labels import secret_text
+from swarm_agent.model.certificates import AcmeOrder, Certificate, Issuers
 from swarm_agent.model.errors import NotFound
 from swarm_agent.model.objects import Secret
-from swarm_agent.model.routes import AcmeOrder, Certificate, Issuers, RouterSettings
+from swarm_agent.model.router_settings import RouterSettings
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.authority import new_key
 from swarm_agent.pki.sites import SiteCertificate, read_site

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.predicates import node_is_lost
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
+from swarm_agent.model.certificates import Issuers
 from swarm_agent.model.objects import Node, Service
-from swarm_agent.model.routes import Issuers, RouterNews, RouterReport, RouterState, is_router
+from swarm_agent.model.routes import RouterNews, RouterReport, RouterState, is_router
 from swarm_agent.model.words import one_line
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx

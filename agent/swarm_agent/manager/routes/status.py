@@ -4,22 +4,14 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from swarm_agent.manager.control.routes import NO_ROUTER, claimants, holder, routed, settings_of
+from swarm_agent.manager.control.routes import NO_ROUTER, claimants, holder, routed
+from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
-from swarm_agent.model import routes
+from swarm_agent.model import router_settings, routes
+from swarm_agent.model.certificates import Certificate, CertificateStatus, Provenance
 from swarm_agent.model.objects import Node, Service, Task
-from swarm_agent.model.routes import (
-    Certificate,
-    CertificateStatus,
-    Provenance,
-    RouteList,
-    RouterReport,
-    RouterSettings,
-    RouterState,
-    RouterStatus,
-    RouteStatus,
-    Routing,
-)
+from swarm_agent.model.router_settings import RouterSettings
+from swarm_agent.model.routes import RouteList, RouterReport, RouterState, RouterStatus, RouteStatus, Routing
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
@@ -35,7 +27,7 @@ def source_of(view: Reader, name: str, settings: RouterSettings) -> Provenance:
     """Where a name's certificate should come from."""
     if any(wanted.secrets for _, wanted in claimants(view, name)):
         return Provenance.SECRET
-    return Provenance.LOCAL if settings.local_ca and routes.is_local(name) else Provenance.ACME
+    return Provenance.LOCAL if settings.local_ca and router_settings.is_local(name) else Provenance.ACME
 
 
 class _Findings:
@@ -170,7 +162,7 @@ class RouteFacts:
         """Why the name gets no new certificate."""
         if source is not Provenance.ACME:
             return record.error
-        impossible = self._invalid or routes.needs_own_certificate(record.id, self._settings)
+        impossible = self._invalid or router_settings.needs_own_certificate(record.id, self._settings)
         is_current = record.tried_with == account_digest(self._settings)
         return impossible or record.misdirected or (record.error if is_current else "")
 

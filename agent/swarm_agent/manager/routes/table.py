@@ -8,19 +8,12 @@ from functools import lru_cache
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.routes import precedence, routed, settings_of
+from swarm_agent.manager.control.routes import precedence, routed
+from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.feeds import Feed
+from swarm_agent.model.certificates import Certificate, Issuers
 from swarm_agent.model.objects import Cluster, Node, Service
-from swarm_agent.model.routes import (
-    HOST,
-    Certificate,
-    HttpRoute,
-    Issuers,
-    Routes,
-    RouteTable,
-    ServedCertificate,
-    is_router,
-)
+from swarm_agent.model.routes import HOST, HttpRoute, Routes, RouteTable, ServedCertificate, is_router
 from swarm_agent.store.view import Change, Reader
 
 

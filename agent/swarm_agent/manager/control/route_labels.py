@@ -1,0 +1,49 @@
+"""What all checks of the labels below `swarm.http.` share."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+from swarm_agent.model import http_labels
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.levels import V0_5
+from swarm_agent.model.objects import Secret
+from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.store.view import Reader
+
+from . import levels
+
+
+def secret_text(secret: Secret) -> str:
+    """A secret's data as text."""
+    return base64.b64decode(secret.spec.data).decode(errors="replace")
+
+
+def named_secret(view: Reader, spec: ServiceSpec, name: str) -> Secret | None:
+    """The secret of the service's stack with this name, or else the secret with this full name."""
+    of_stack = view.by_name(Secret, f"{spec.labels[STACK]}_{name}") if STACK in spec.labels else None
+    return of_stack or view.by_name(Secret, name)
+
+
+def _ours(labels: Mapping[str, str]) -> dict[str, str]:
+    return {name: text for name, text in labels.items() if name.startswith(http_labels.PREFIX)}
+
+
+def changes(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> bool:
+    """Whether there are labels to check. Raises FailedPrecondition while some agents are too old for them."""
+    ours = _ours(labels)
+    if not ours or ours == _ours(stored):
+        return False
+    levels.require(view, V0_5, f"the label {min(ours):.100}")
+    return True
+
+
+@contextmanager
+def refusing(prefix: str = "") -> Iterator[None]:
+    try:
+        yield
+    except ValueError as error:
+        raise InvalidArgument(f"{prefix}{error}") from None

@@ -1,0 +1,91 @@
+"""Reads and checks the routers' settings, and checks that a service's names can get a certificate."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from swarm_agent.model import router_settings, routes
+from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.objects import Secret
+from swarm_agent.model.router_settings import RouterSettings
+from swarm_agent.model.routes import Routing
+from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.times import parse_rfc3339, rfc3339
+from swarm_agent.pki.authority import certificates_in
+from swarm_agent.pki.sites import SiteCertificate, read_site
+from swarm_agent.store.tx import Tx
+from swarm_agent.store.view import Reader
+
+from .route_labels import changes, named_secret, refusing, secret_text
+
+
+def settings_of(view: Reader) -> tuple[RouterSettings, str]:
+    """The cluster's settings and "", or the defaults and what is wrong with the stored labels."""
+    cluster = view.cluster()
+    try:
+        return router_settings.settings(cluster.spec.labels if cluster is not None else {}), ""
+    except ValueError as error:
+        return RouterSettings(), f"the cluster's router settings are invalid: {error}"
+
+
+def own_certificate(view: Reader, spec: ServiceSpec, wanted: Routing) -> SiteCertificate:
+    """The certificate in the secrets that a service names. Raises ValueError."""
+    texts = []
+    for name in wanted.secrets:
+        if (secret := named_secret(view, spec, name)) is None:
+            raise ValueError(f"there is no secret {name}")
+        texts.append(secret_text(secret))
+    try:
+        site = read_site("\n".join(texts))
+    except ValueError as error:
+        raise ValueError(f"secret {', '.join(wanted.secrets)}: {error}") from None
+    if missing := [host for host in wanted.hosts if not site.covers(host)]:
+        valid = ", ".join(site.names[:10]) or "no DNS name"
+        raise ValueError(f"the certificate is not valid for {missing[0]}, but for {valid!r:.500}")
+    return site
+
+
+def check_certificate(tx: Tx, spec: ServiceSpec, wanted: Routing) -> None:
+    if not wanted.secrets:
+        settings, _ = settings_of(tx)
+        for host in wanted.hosts:
+            if reason := router_settings.needs_own_certificate(host, settings):
+                raise InvalidArgument(f"label {routes.HOST}: {reason}")
+        return
+    with refusing(f"label {routes.CERTIFICATE}: "):
+        site = own_certificate(tx, spec, wanted)
+        if not site.not_before <= parse_rfc3339(tx.now) < site.not_after:
+            start, end = (rfc3339(moment)[:19] for moment in (site.not_before, site.not_after))
+            raise ValueError(f"the certificate is valid only from {start}Z to {end}Z")
+
+
+def check_settings(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str]) -> None:
+    """Check the cluster's new labels. Raises InvalidArgument, FailedPrecondition."""
+    if not changes(view, labels, stored):
+        return
+    with refusing():
+        settings = router_settings.settings(labels)
+    if bool(settings.eab_id) != bool(settings.eab_secret):
+        raise InvalidArgument(
+            f"an account binding needs both {router_settings.ACME_EAB_ID} and {router_settings.ACME_EAB_SECRET}"
+        )
+    if settings.proxy_protocol and not settings.trusted_proxies:
+        raise InvalidArgument(
+            f"label {router_settings.PROXY_PROTOCOL} has no effect without {router_settings.TRUSTED_PROXIES}"
+        )
+    if settings.eab_secret and view.by_name(Secret, settings.eab_secret) is None:
+        # The value is not quoted, because it may be the key itself.
+        raise InvalidArgument(f"label {router_settings.ACME_EAB_SECRET}: there is no secret of that name")
+    if settings.directory_ca:
+        try:
+            certificates_in(settings.directory_ca)
+        except InvalidArgument:
+            raise InvalidArgument(f"label {router_settings.ACME_CA}: the certificates cannot be read") from None
+
+
+def check_unused(view: Reader, secret: Secret) -> None:
+    """Raise InvalidArgument if a setting names the secret."""
+    if settings_of(view)[0].eab_secret.lower() == secret.spec.name.lower():
+        raise InvalidArgument(
+            f"secret '{secret.spec.name}' is in use by the cluster (label {router_settings.ACME_EAB_SECRET})"
+        )

@@ -1,0 +1,96 @@
+"""The settings of the routers and their certificates. They are the cluster's labels below `swarm.http.`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from .base import Object
+from .http_labels import Readers, list_of, matching, parse, read_subnet, secret_name, switch
+from .routes import CERTIFICATE
+
+ACME_DIRECTORY = "swarm.http.acme.directory"
+ACME_CA = "swarm.http.acme.ca"
+ACME_CONTACT = "swarm.http.acme.contact"
+ACME_EAB_ID = "swarm.http.acme.eab_id"
+ACME_EAB_SECRET = "swarm.http.acme.eab_secret"
+CHECK_NAMES = "swarm.http.check_names"
+LOCAL_CA = "swarm.http.local_ca"
+TRUSTED_PROXIES = "swarm.http.trusted_proxies"
+PROXY_PROTOCOL = "swarm.http.proxy_protocol"
+ACCESS_LOG = "swarm.http.access_log"
+
+LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+
+LOCAL_DOMAINS = ("localhost", "test", "internal", "home.arpa", "local", "example", "invalid")
+"""Domains that are reserved, so that no public CA signs names in them. The local CA can sign only these."""
+
+_MAIL = re.compile(r"[A-Za-z0-9._+=-]{1,64}@[A-Za-z0-9.-]{1,253}")
+_VISIBLE = re.compile(r"[!-~]{1,1024}")
+
+
+def _read_url(text: str) -> str:
+    parts = urlsplit(text)
+    if not _VISIBLE.fullmatch(text) or parts.scheme != "https" or not parts.hostname or parts.port == 0:
+        raise ValueError(f"{text!r:.300} is not an https:// address")
+    return text
+
+
+def _read_roots(text: str) -> str:
+    if "PRIVATE KEY" in text or "-----BEGIN CERTIFICATE-----" not in text:
+        raise ValueError("the value must be certificates as PEM text, without a key")
+    return text
+
+
+CLUSTER_LABELS: Readers = {
+    ACME_DIRECTORY: ("directory", _read_url),
+    ACME_CA: ("directory_ca", _read_roots),
+    ACME_CONTACT: ("contacts", list_of(matching(_MAIL, "a mail address"))),
+    ACME_EAB_ID: ("eab_id", matching(_VISIBLE, "a key id")),
+    ACME_EAB_SECRET: ("eab_secret", secret_name),
+    CHECK_NAMES: ("check_names", switch),
+    LOCAL_CA: ("local_ca", switch),
+    TRUSTED_PROXIES: ("trusted_proxies", list_of(read_subnet)),
+    PROXY_PROTOCOL: ("proxy_protocol", switch),
+    ACCESS_LOG: ("access_log", switch),
+}
+
+
+def is_local(name: str) -> bool:
+    """Whether the name lies in a domain that no public CA signs."""
+    return any(name == domain or name.endswith(f".{domain}") for domain in LOCAL_DOMAINS)
+
+
+class RouterSettings(Object, frozen=True):
+    """The cluster's labels (CLUSTER_LABELS)."""
+
+    directory: str = LETS_ENCRYPT
+    directory_ca: str = ""  # PEM roots that verify the directory's server; "": the public roots
+    contacts: tuple[str, ...] = ()  # mail addresses
+    eab_id: str = ""  # external account binding: the key's id …
+    eab_secret: str = ""  # … and the name of the secret that holds the key, in base64url
+    check_names: bool = True  # off for a leader that cannot reach the cluster's public addresses
+    local_ca: bool = True  # off: the ACME directory also signs the names in LOCAL_DOMAINS
+    trusted_proxies: tuple[str, ...] = ()  # subnets of load balancers whose X-Forwarded-* headers are kept
+    proxy_protocol: bool = False  # those balancers begin each connection with a PROXY header
+    access_log: bool = False
+
+
+def settings(labels: Mapping[str, str]) -> RouterSettings:
+    """The settings of a cluster with these labels. Raises ValueError."""
+    return RouterSettings(**parse(labels, CLUSTER_LABELS))
+
+
+def needs_own_certificate(name: str, chosen: RouterSettings) -> str:
+    """Why neither the local CA nor ACME can give a name a certificate; "" if one of them can."""
+    advice = f"put a certificate into a secret and name it in {CERTIFICATE}"
+    if name.startswith("*.") and name.count(".") == 1:
+        return f"clients accept no certificate for {name}; use a wildcard with one more label, such as *.shop{name[1:]}"
+    if chosen.local_ca and is_local(name):
+        return ""
+    if name.startswith("*."):
+        return f"ACME with HTTP-01 gives no certificate for a wildcard such as {name}; {advice}"
+    if "." not in name and chosen.directory == LETS_ENCRYPT:
+        return f"no public CA signs {name}; use {name}.internal or another full name, or {advice}"
+    return ""

@@ -21,8 +21,8 @@ ENDPOINTS = "endpoint"
 PEERS = "peer"
 
 MAX_EXPOSED = 8  # ports in a row; an image may expose a range of thousands
-HTTP_PORT = 80
-ROUTER_PORTS = (HTTP_PORT, 443)  # TCP, on all addresses of a router
+HTTP_PORT, HTTPS_PORT = 80, 443
+ROUTER_PORTS = (HTTP_PORT, HTTPS_PORT)  # TCP, on all addresses of a router
 
 PortNumber = Annotated[int, msgspec.Meta(ge=0, le=65535)]  # checked when a row is decoded
 
@@ -69,6 +69,7 @@ class EndpointRow(msgspec.Struct, frozen=True, array_like=True):
     # These change only the answers to the task's own DNS queries, so they need no signature.
     own_name: bool = False  # its service's names mean the task itself
     links: tuple[tuple[str, str], ...] = ()  # (alias, name)
+    web_listeners: tuple[tuple[str, PortNumber, str], ...] = ()  # name, port and protocol for further routes
 
 
 class PeerRow(msgspec.Struct, frozen=True, array_like=True):
@@ -125,6 +126,8 @@ def row_of_task(task: Task) -> EndpointRow:
         if port.publish_mode != "host"
     ]  # fmt: skip
     routed = routing(task.service_labels)
+    listeners = routed.listeners if routed else {}
+    first = listeners.pop("", (0, ""))
     return EndpointRow(
         task_id=task.id,
         service_id=task.service_id,
@@ -133,8 +136,9 @@ def row_of_task(task: Task) -> EndpointRow:
         container_id="",
         addresses=tuple(addresses),
         ports=tuple(ports),
-        web_port=routed.port if routed else 0,
-        web_protocol=routed.protocol if routed else "",
+        web_port=first[0],
+        web_protocol=first[1],
+        web_listeners=tuple((name, *target) for name, target in listeners.items()),
         own_name=follows_compose(task.service_labels),
         links=links(task.service_labels),
     )
@@ -150,15 +154,29 @@ def with_stand_ins(rows: Sequence[EndpointRow]) -> Sequence[EndpointRow]:
 def exposed_ports(ports: Iterable[int]) -> tuple[int, ...]:
     """The value for `EndpointRow.exposed`."""
     valid = (port for port in ports if 0 < port < 65536)
-    return tuple(sorted(valid, key=lambda port: (port != HTTP_PORT, port))[:MAX_EXPOSED])
+    return tuple(sorted(valid, key=lambda port: (port not in ROUTER_PORTS, port))[:MAX_EXPOSED])
+
+
+def listeners_of(row: EndpointRow) -> dict[str, tuple[int, str]]:
+    """`Routing.listeners` as of the task's creation. It is empty for a task that is older than its service's routes."""
+    first = {"": (row.web_port, row.web_protocol)} if row.web_protocol else {}
+    return first | {name: (port, protocol) for name, port, protocol in row.web_listeners}
+
+
+def default_port(row: EndpointRow, protocol: str) -> int:
+    """The port to which routers connect if no label names one; 0 if the choice is open."""
+    usual = HTTPS_PORT if protocol == "https" else HTTP_PORT
+    ports = set(row.exposed) or {port.target for port in row.ports if port.protocol == "tcp"}
+    if not ports or usual in ports:
+        return usual
+    return ports.pop() if len(ports) == 1 else 0
+
+
+def web_ports(row: EndpointRow) -> set[int]:
+    """The ports of all `listeners_of` the task."""
+    return {port or default_port(row, protocol) for port, protocol in listeners_of(row).values()} - {0}
 
 
 def web_port(row: EndpointRow, labelled: int = 0) -> int:
-    """The port to which routers connect; 0 if the choice is open. `labelled` is the service's present label, which
-    counts only for a task that is older than the route."""
-    if port := row.web_port if row.web_protocol else labelled:
-        return port
-    ports = set(row.exposed) or {port.target for port in row.ports if port.protocol == "tcp"}
-    if not ports or HTTP_PORT in ports:
-        return HTTP_PORT
-    return ports.pop() if len(ports) == 1 else 0
+    """The port of the first route. `labelled` counts only for a task that is older than the route."""
+    return (row.web_port if row.web_protocol else labelled) or default_port(row, row.web_protocol)

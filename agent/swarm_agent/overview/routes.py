@@ -51,7 +51,7 @@ def row_of(route: RouteStatus) -> RouteRow:
     """The route as the page shows it."""
     name = route.host + route.path
     return RouteRow(
-        id=f"{route.service_id}/{route.host}",
+        id=f"{route.service_id}/{name}",
         name=name,
         url="" if route.host.startswith("*") else f"https://{name}",
         service=route.service_id,

@@ -112,7 +112,7 @@ def test_names_and_paths_that_are_accepted_hold_only_harmless_characters(host, p
     for labels in ({routes.HOST: host}, {routes.HOST: "a.test", routes.PATH: f"/{path}"}):
         if wanted := routes.routing(labels):
             assert all(re.fullmatch(r"(\*\.)?[a-z0-9][a-z0-9.-]*", name) for name in wanted.hosts)
-            assert re.fullmatch(r"(/[A-Za-z0-9._~-]+)*", wanted.path)
+            assert re.fullmatch(r"(/[A-Za-z0-9._~-]+)*", wanted.routes[0].path)
 
 
 def test_a_name_without_a_domain_needs_a_private_ca():

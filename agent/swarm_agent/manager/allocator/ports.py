@@ -18,10 +18,8 @@ from ipaddress import IPv4Network
 from msgspec.structs import replace
 
 from swarm_agent.model.addresses import DEFAULT_DATA_PATH_PORT, DEFAULT_MANAGEMENT_PORT
-from swarm_agent.model.constraints import node_satisfies
-from swarm_agent.model.extensions import PUBLISH_ADDRESSES, PUBLISH_NODES, port_addresses, publish_nodes
+from swarm_agent.model.extensions import PUBLISH_ADDRESSES, port_addresses
 from swarm_agent.model.objects import Node, Service
-from swarm_agent.model.routes import HOST, is_router
 from swarm_agent.model.rows import ROUTER_PORTS
 from swarm_agent.model.specs import EndpointSpec, PortConfig, ServiceSpec
 from swarm_agent.store.view import Reader
@@ -91,23 +89,13 @@ def reserved_port(view: Reader, spec: ServiceSpec, gossip_port: int) -> str | No
                 "port '22/tcp' is reserved for SSH; publish another one, or bind it to other addresses of the hosts "
                 f"with the service label {PUBLISH_ADDRESSES}"
             )
-    return _router_port(view, spec)
-
-
-def _router_port(view: Reader, spec: ServiceSpec) -> str | None:
-    """An error message if the spec publishes a router's port on a router. Tasks in host mode may run elsewhere."""
-    for port in filter(is_ingress, declared(spec)):
-        if protocol(port) != "tcp" or port.published_port not in ROUTER_PORTS:
-            continue
-        wanted = publish_nodes(spec.labels)
-        for node in filter(is_router, view.all(Node)):
-            if not wanted or node_satisfies(wanted, node):
-                return (
-                    f"port '{port.published_port}/tcp' belongs to the router on {node.description.hostname}; give the "
-                    f"service a name with the label {HOST}, publish another port, or keep it off the routers with the "
-                    f"label {PUBLISH_NODES}"
-                )
     return None
+
+
+def router_ports(spec: ServiceSpec) -> list[PortConfig]:
+    """The spec's ports at which routers listen too. Tasks in host mode may run elsewhere."""
+    ingress = filter(is_ingress, declared(spec))
+    return [port for port in ingress if protocol(port) == "tcp" and port.published_port in ROUTER_PORTS]
 
 
 def port_conflict(view: Reader, spec: ServiceSpec, service_id: str = "") -> str | None:

@@ -9,18 +9,26 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.manager.allocator import ports
 from swarm_agent.manager.predicates import mode_of
 from swarm_agent.model import http_labels, limits, predefined, routes
 from swarm_agent.model.certificates import Certificate
+from swarm_agent.model.constraints import node_satisfies
+from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, concerning
+from swarm_agent.model.extensions import publish_nodes
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node, Secret, Service
-from swarm_agent.model.routes import Routing
-from swarm_agent.model.specs import ServiceSpec
+from swarm_agent.model.route_rules import ForwardAuth, Pairs, read_users
+from swarm_agent.model.routes import Routing, TaskListener
+from swarm_agent.model.rows import HTTPS_PORT
+from swarm_agent.model.specs import PortConfig, ServiceSpec
 from swarm_agent.model.times import parse_rfc3339
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
-from .route_labels import changes, named_secret, refusing
+from . import levels
+from .route_labels import changes, named_secret, refusing, secret_text
 from .site_certificates import check_certificate
 
 NO_ROUTER = "no host runs a router: set swarm_router: true in the inventory and run site.yml"
@@ -51,15 +59,69 @@ def precedence(service: Service) -> tuple[bool, str, str]:
 
 def holder(view: Reader, host: str, path: str) -> Service | None:
     """The service that gets the requests for this name and path."""
-    return next((service for service, wanted in claimants(view, host) if wanted.path == path), None)
+    return next((service for service, wanted in claimants(view, host) if _has(wanted, host, path)), None)
+
+
+def _has(wanted: Routing, host: str, path: str) -> bool:
+    return any(route.path == path and host in route.hosts for route in wanted.routes)
+
+
+def users_of(view: Reader, spec: ServiceSpec, name: str) -> Pairs:
+    """The users in the secret that a service names. Raises ValueError."""
+    if (secret := named_secret(view, spec, name)) is None:
+        raise ValueError(f"label {routes.BASIC_AUTH}: there is no secret {name}")
+    try:
+        return read_users(secret_text(secret))
+    except ValueError as error:
+        raise ValueError(f"label {routes.BASIC_AUTH}: secret {name}: {error}") from None
+
+
+def authorizer_of(view: Reader, spec: ServiceSpec, address: ForwardAuth) -> TaskListener:
+    """Where a service's forward auth leads. Only a service's own labels open its ports. Raises ValueError."""
+    of_stack = view.by_name(Service, f"{spec.labels[STACK]}_{address.service}") if STACK in spec.labels else None
+    if (service := of_stack or view.by_name(Service, address.service)) is None:
+        raise ValueError(f"label {routes.FORWARD_AUTH}: there is no service {address.service}")
+    wanted = routes.routing(service.spec.labels)
+    for name, (port, protocol) in wanted.listeners.items() if wanted is not None else ():
+        if address.port in (0, port):
+            return TaskListener(service.id, service.spec.name, name, port, protocol)
+    needed = f"{routes.HOST} and {routes.PORT}={address.port}" if address.port else routes.HOST
+    raise ValueError(f"label {routes.FORWARD_AUTH}: service {service.spec.name} needs a route; give it {needed}")
+
+
+def _shared_ports(view: Reader, spec: ServiceSpec) -> list[PortConfig]:
+    """The ports that the service shares with a router."""
+    found = ports.router_ports(spec)
+    routers = view.find(Node, router="yes") if found else []
+    return found if any(node_satisfies(publish_nodes(spec.labels), node) for node in routers) else []
+
+
+def _ways_around(spec: ServiceSpec, wanted: Routing) -> list[PortConfig]:
+    """The published ports that may lead to the port of a guarded route."""
+    guarded = {route.port for route in wanted.routes if route.rules.guarded}
+    return [port for port in ports.declared(spec) if ports.protocol(port) == "tcp" and guarded & {0, port.target_port}]
+
+
+def guard_warnings(spec: ServiceSpec, wanted: Routing) -> list[str]:
+    return [
+        f"service {spec.name} also publishes its port {port.target_port}, where the guards of its routes do not apply"
+        for port in _ways_around(spec, wanted)
+    ]
 
 
 def warnings(view: Reader, spec: ServiceSpec) -> list[str]:
     """What the client that declares this service should be told."""
-    wanted = routes.routing(spec.labels)
-    if wanted is None or view.find(Node, router="yes"):
-        return []
-    return [f"{wanted.hosts[0]} is not served, because {NO_ROUTER}"]
+    found = []
+    if shared := sorted(port.published_port for port in _shared_ports(view, spec)):
+        found.append(
+            f"the routers pass port {' and '.join(map(str, shared))} to {spec.name} for all names without a route; "
+            f"its tasks see a router's address, unless they read X-Forwarded-For or use {routes.SEND_PROXY}"
+        )
+    if (wanted := routes.routing(spec.labels)) is not None:
+        found += guard_warnings(spec, wanted)
+        if not view.find(Node, router="yes"):
+            found.append(f"{wanted.hosts[0]} is not served, because {NO_ROUTER}")
+    return found
 
 
 # --- checks ----------------------------------------------------------------------------------------------------------
@@ -71,23 +133,63 @@ def check_service(tx: Tx, spec: ServiceSpec, stored: Service | None = None) -> N
     changed = changes(tx, spec.labels, stored.spec.labels if stored is not None else {})
     with refusing():
         wanted = routes.read_routing(spec.labels) if changed else routes.routing(spec.labels)
-    if wanted is None and _on_containers(spec) and (stored is None or not _on_containers(stored.spec)):
-        raise InvalidArgument(
-            f"label {routes.HOST} has no effect on containers; make it a label of the service "
-            "(--label, or deploy.labels in a stack file)"
-        )
+    _check_level(tx, spec, stored, changed=changed)
+    _check_containers(spec, wanted, stored)
+    if changed and routes.SEND_PROXY in spec.labels and HTTPS_PORT not in _router_numbers(spec):
+        raise InvalidArgument(f"label {routes.SEND_PROXY} has no effect unless the service publishes port 443")
     if wanted is None:
         return
     _check_reachable(spec)
     _check_claims(tx, wanted, stored)
+    _check_way_around(spec, wanted)
     if changed:
         _check_room(tx, wanted, stored)
         check_certificate(tx, spec, wanted)
+        with refusing():
+            for name in _users_secrets(wanted):
+                users_of(tx, spec, name)
 
 
-def _on_containers(spec: ServiceSpec) -> bool:
+def _router_numbers(spec: ServiceSpec) -> set[int]:
+    return {port.published_port for port in ports.router_ports(spec)}
+
+
+def _users_secrets(wanted: Routing) -> list[str]:
+    return sorted({route.rules.basic_auth for route in wanted.routes} - {""})
+
+
+def _check_level(view: Reader, spec: ServiceSpec, stored: Service | None, *, changed: bool) -> None:
+    for name, text in spec.labels.items() if changed else ():
+        levels.require(view, routes.level_of(name, text), f"the label {name:.100}")
+    for port in _shared_ports(view, spec):
+        if stored is None or port not in _shared_ports(view, stored.spec):
+            levels.require(view, V0_6, f"sharing port {port.published_port} with the routers")
+
+
+def _check_containers(spec: ServiceSpec, wanted: Routing | None, stored: Service | None) -> None:
+    """A guard among the containers' labels would leave the route open."""
+    old = _on_containers(stored.spec) if stored is not None else {}
+    for name, text in _on_containers(spec).items():
+        is_rule = routes.level_of(name, text) == V0_6 and name not in spec.labels
+        if name not in old and (name == routes.HOST if wanted is None else is_rule):
+            raise InvalidArgument(
+                f"label {name:.300} has no effect on containers; make it a label of the service "
+                "(--label, or deploy.labels in a stack file)"
+            )
+
+
+def _on_containers(spec: ServiceSpec) -> Mapping[str, str]:
     container = spec.task_template.container_spec
-    return container is not None and routes.HOST in container.labels
+    return container.labels if container is not None else {}
+
+
+def _check_way_around(spec: ServiceSpec, wanted: Routing) -> None:
+    for port in _ways_around(spec, wanted):
+        if port in ports.router_ports(spec):
+            raise InvalidArgument(
+                f"published port {port.published_port} would serve a guarded route under other names without its "
+                f"guard; remove the port, or name another one in {routes.PORT}"
+            )
 
 
 def _check_reachable(spec: ServiceSpec) -> None:
@@ -99,19 +201,19 @@ def _check_reachable(spec: ServiceSpec) -> None:
 
 
 def _check_claims(view: Reader, wanted: Routing, stored: Service | None) -> None:
-    for host in wanted.hosts:
-        other = holder(view, host, wanted.path)
+    for host, path in wanted.claims:
+        other = holder(view, host, path)
         if other is not None and (stored is None or other.id != stored.id):
             raise AlreadyExists(
-                f"label {routes.HOST}: service {other.spec.name} already serves {host}{wanted.path}; "
+                f"label {routes.HOST}: service {other.spec.name} already serves {host}{path}; "
                 f"remove the name there first, or set another {routes.PATH}"
             )
 
 
 def _check_room(view: Reader, wanted: Routing, stored: Service | None) -> None:
     before = routes.routing(stored.spec.labels) if stored is not None else None
-    added = len(wanted.hosts) - (len(before.hosts) if before is not None else 0)
-    total = added + sum(len(one.hosts) for _, one in routed(view)) if added > 0 else 0
+    added = len(wanted.claims) - (len(before.claims) if before is not None else 0)
+    total = added + sum(len(one.claims) for _, one in routed(view)) if added > 0 else 0
     if total > limits.ROUTES.most:
         raise InvalidArgument(f"label {routes.HOST}: {limits.refusal(limits.ROUTES, total)}")
 
@@ -124,16 +226,17 @@ def check_node(view: Reader, labels: Mapping[str, str], stored: Mapping[str, str
 
 
 def check_unused(view: Reader, secret: Secret) -> None:
-    """Raise InvalidArgument if the secret holds a service's certificate."""
-    users = [
-        service.spec.name
+    """Raise InvalidArgument if the secret holds a service's certificate or users."""
+    users = {
+        service.spec.name: label
         for service, wanted in routed(view)
-        if any(named_secret(view, service.spec, name) == secret for name in wanted.secrets)
-    ]
+        for label, names in ((routes.CERTIFICATE, wanted.secrets), (routes.BASIC_AUTH, _users_secrets(wanted)))
+        if any(named_secret(view, service.spec, name) == secret for name in names)
+    }
     if users:
         raise InvalidArgument(
             f"secret '{secret.spec.name}' is in use by the following service{'s' if len(users) > 1 else ''}: "
-            f"{', '.join(users)} (label {routes.CERTIFICATE})"
+            f"{', '.join(users)} (label {min(users.values())})"
         )
 
 

@@ -168,13 +168,13 @@ def is_dirty(service: Service, task: Task, node: Node | None) -> bool:
 
 
 def _routed_differently(service: Service, task: Task) -> bool:
-    """A task keeps its routed port and protocol. One that is older than the route needs an overlay network."""
+    """A task keeps its routed ports and protocols. One that is older than the routes needs an overlay network."""
     wanted, has = routing(service.spec.labels), routing(task.service_labels)
     if wanted is None:
         return False
     if has is None:
         return not any(attachment.network.is_overlay for attachment in task.networks_attachments)
-    return (wanted.port, wanted.protocol) != (has.port, has.protocol)
+    return not wanted.listeners.items() <= has.listeners.items()
 
 
 def _has_image(task: Task) -> bool:

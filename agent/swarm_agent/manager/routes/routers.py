@@ -32,7 +32,7 @@ def serving(view: Reader) -> list[Node]:
 
 def bounded(view: Reader, report: RouterReport) -> RouterReport:
     """What the managers keep of a report."""
-    known = ((id_, text) for id_, text in report.problems.items() if view.get(Service, id_) is not None)
+    known = ((key[:100], text) for key, text in report.problems.items() if view.get(Service, key.partition(".")[0]))
     return RouterReport(
         digest=one_line(report.digest, 64),
         error=one_line(report.error, MAX_TEXT),

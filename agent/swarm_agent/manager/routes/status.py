@@ -4,20 +4,28 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from swarm_agent.manager.control.routes import NO_ROUTER, claimants, holder, routed
+from swarm_agent.manager.control.routes import (
+    NO_ROUTER,
+    authorizer_of,
+    claimants,
+    guard_warnings,
+    holder,
+    routed,
+    users_of,
+)
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.model import router_settings, routes
 from swarm_agent.model.certificates import Certificate, CertificateStatus, Provenance
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.router_settings import RouterSettings
-from swarm_agent.model.routes import RouteList, RouterReport, RouterState, RouterStatus, RouteStatus, Routing
+from swarm_agent.model.routes import DeclaredRoute, RouteList, RouterReport, RouterState, RouterStatus, RouteStatus
 from swarm_agent.model.times import rfc3339
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
 from .schedule import DAY, account_digest
-from .table import id_of, route_table
+from .table import id_of, is_too_new, own_proxies, route_table, wants_tasks
 
 EXPIRES_SOON = 21 * DAY
 """How long before its end a user's own certificate gets a warning, or after two thirds of its life if that is later."""
@@ -60,12 +68,13 @@ class RouteFacts:
         return sorted(found, key=lambda router: (router.hostname, router.node_id))
 
     def of_service(self, service: Service) -> list[RouteStatus]:
-        """One status for each of the service's names."""
+        """One status for each of the service's names and paths."""
         wanted = routes.routing(service.spec.labels)
         if wanted is None:
             return []
         live = [task for task in self._view.find(Task, service_id=service.id) if is_live(task)]
-        return [self._route(service, wanted, host, live) for host in wanted.hosts]
+        around = guard_warnings(service.spec, wanted)
+        return [self._route(service, route, host, live, around) for route in wanted.routes for host in route.hosts]
 
     def _report(self, node_id: str) -> RouterReport:
         state = self._view.get(RouterState, node_id)
@@ -82,15 +91,22 @@ class RouteFacts:
         hostname = node.description.hostname or node.id
         return RouterStatus(node.id, hostname, node.status.addr, state, report.version, error)
 
-    def _route(self, service: Service, wanted: Routing, host: str, live: list[Task]) -> RouteStatus:
+    def _route(
+        self, service: Service, wanted: DeclaredRoute, host: str, live: list[Task], ways_around: list[str]
+    ) -> RouteStatus:
         found, running = _Findings(), sum(map(is_running, live))
         other = holder(self._view, host, wanted.path)
         if other is not None and other.id != service.id:
             found.faults.append(f"service {other.spec.name} also has {host}{wanted.path}, and gets its requests")
-        self._judge_routers(found, service)
+        self._judge_routers(found, service, wanted)
+        if is_too_new(self._view, service):
+            found.faults.append(f"the labels of service {service.spec.name} need feature level 4; upgrade all hosts")
+        if wanted.rules.guarded:
+            self._judge_guards(found, service, wanted)
+            found.warnings += ways_around
         certificate = self._certificate(found, host)
-        if not running:
-            starting = live or (_wants_tasks(service) and not self._view.find(Task, service_id=service.id))
+        if not running and wanted.rules.needs_tasks:
+            starting = live or (wants_tasks(service) and not self._view.find(Task, service_id=service.id))
             (found.waits if starting else found.faults).append(f"service {service.spec.name} has no running task")
         return RouteStatus(
             host=host,
@@ -104,9 +120,32 @@ class RouteFacts:
             certificate=certificate,
             problems=found.faults + found.waits,
             warnings=found.warnings,
+            guards=[name for name in ("allow", "basic_auth", "forward_auth") if getattr(wanted.rules, name)],
+            redirect=wanted.rules.redirect,
         )
 
-    def _judge_routers(self, found: _Findings, service: Service) -> None:
+    def _judge_guards(self, found: _Findings, service: Service, wanted: DeclaredRoute) -> None:
+        if behind := [router.hostname for router in self.routers if router.state == "updating"]:
+            found.waits.append(f"router {', '.join(behind)} has not confirmed the latest guards yet")
+        try:
+            if wanted.rules.basic_auth:
+                users_of(self._view, service.spec, wanted.rules.basic_auth)
+            if wanted.rules.forward_auth:
+                self._judge_authorizer(found, authorizer_of(self._view, service.spec, wanted.rules.forward_auth))
+        except ValueError as error:
+            found.faults.append(f"the route admits nobody: {error}")
+
+    def _judge_authorizer(self, found: _Findings, asked: routes.TaskListener) -> None:
+        subject = f"forward auth by service {asked.service_name}"
+        live = [task for task in self._view.find(Task, service_id=asked.service_id) if is_live(task)]
+        if not any(map(is_running, live)):
+            (found.waits if live else found.faults).append(f"{subject}: it has no running task")
+        problems = {self._report(router.node_id).problems.get(asked.key, "") for router in self.routers}
+        for problem in sorted(problems - {""}):
+            found.add(f"{subject}: {problem}", fatal="" not in problems)
+
+    def _judge_routers(self, found: _Findings, service: Service, wanted: DeclaredRoute) -> None:
+        key = routes.TaskListener(service.id, service.spec.name, wanted.listener).key
         working = [router for router in self.routers if not router.error]
         found.add("" if self.routers else NO_ROUTER, fatal=True)
         for router in self.routers:
@@ -116,7 +155,7 @@ class RouteFacts:
             found.waits.append("no router has started yet")
         hosts_by_problem: dict[str, list[str]] = {}
         for hostname, report in reports.items():
-            if problem := report.problems.get(service.id):
+            if problem := report.problems.get(key):
                 hosts_by_problem.setdefault(problem, []).append(hostname)
         everywhere = sum(map(len, hosts_by_problem.values())) == len(reports)
         for problem, hosts in hosts_by_problem.items():
@@ -167,11 +206,6 @@ class RouteFacts:
         return impossible or record.misdirected or (record.error if is_current else "")
 
 
-def _wants_tasks(service: Service) -> bool:
-    replicated = service.spec.mode.replicated
-    return replicated is None or bool(replicated.replicas)
-
-
 def _moment(ns: int) -> str:
     return f"{rfc3339(ns)[:19]}Z" if ns else ""
 
@@ -180,7 +214,8 @@ def route_list(view: Reader, now: int) -> RouteList:
     """All routes and routers."""
     facts = RouteFacts(view, now)
     found = [route for service, _ in routed(view) for route in facts.of_service(service)]
-    return RouteList(sorted(found, key=lambda route: (route.host, route.path, route.service_name)), facts.routers)
+    found.sort(key=lambda route: (route.host, route.path, route.service_name))
+    return RouteList(found, facts.routers, list(own_proxies(view)) if facts.routers else [])
 
 
 def sentences(view: Reader, obj: Service | Task | Node, now: int) -> list[str]:

@@ -2,18 +2,37 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+from collections.abc import Iterator
 from functools import lru_cache
 
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.manager.control.routes import precedence, routed
+from swarm_agent.manager.allocator.ports import router_ports
+from swarm_agent.manager.control import levels
+from swarm_agent.manager.control.routes import authorizer_of, precedence, routed, users_of
 from swarm_agent.manager.control.site_certificates import settings_of
 from swarm_agent.manager.feeds import Feed
 from swarm_agent.model.certificates import Certificate, Issuers
-from swarm_agent.model.objects import Cluster, Node, Service
-from swarm_agent.model.routes import HOST, HttpRoute, Routes, RouteTable, ServedCertificate, is_router
+from swarm_agent.model.depends_on import STACK
+from swarm_agent.model.extensions import port_addresses, publish_nodes
+from swarm_agent.model.levels import V0_6
+from swarm_agent.model.objects import Cluster, Node, Secret, Service
+from swarm_agent.model.routes import (
+    HOST,
+    SEND_PROXY,
+    DeclaredRoute,
+    HttpRoute,
+    OwnProxy,
+    Routes,
+    RouteTable,
+    ServedCertificate,
+    is_router,
+    level_of,
+)
+from swarm_agent.model.rows import HTTPS_PORT
 from swarm_agent.store.view import Change, Reader
 
 
@@ -26,11 +45,13 @@ def message_for(view: Reader, node: Node) -> Routes | None:
 
 def _matters(change: Change) -> bool:
     if change.kind is Service:
-        return any(one is not None and HOST in one.spec.labels for one in (change.old, change.new))
+        # A service that enters or leaves a stack may be the one that a forward auth means.
+        specs = [one.spec for one in (change.old, change.new) if one is not None]
+        return any(HOST in it.labels or router_ports(it) or (len(specs) == 1 and STACK in it.labels) for it in specs)
     return change.kind is not Issuers or change.old is None
 
 
-FEED = Feed(kinds=(Service, Certificate, Issuers, Cluster), compute=message_for, matters=_matters)
+FEED = Feed(kinds=(Service, Secret, Certificate, Issuers, Cluster), compute=message_for, matters=_matters)
 
 
 def route_table(view: Reader) -> RouteTable | None:
@@ -39,7 +60,8 @@ def route_table(view: Reader) -> RouteTable | None:
     if issuers is None:
         return None
     settings, _ = settings_of(view)
-    routes = _routes(view)
+    routes, proxies = _routes(view), own_proxies(view)
+    ids = {route.service_id for route in routes} | {proxy.service_id for proxy in proxies}
     certificates = _certificates(view, sorted({route.host for route in routes}))
     table = RouteTable(
         routes=routes,
@@ -47,6 +69,8 @@ def route_table(view: Reader) -> RouteTable | None:
         trusted_proxies=settings.trusted_proxies,
         proxy_protocol=settings.proxy_protocol,
         access_log=settings.access_log,
+        own_proxies=proxies,
+        stopped=tuple(sorted(id_ for id_ in ids if _is_stopped(view, id_))),
     )
     content = msgspec.msgpack.encode([table, [(one.id, one.names) for one in certificates]])
     return replace(table, certificates=certificates, digest=hashlib.sha256(content).hexdigest()[:32])
@@ -56,10 +80,58 @@ def _routes(view: Reader) -> tuple[HttpRoute, ...]:
     """One route for each name and path, sorted by both."""
     found: dict[tuple[str, str], HttpRoute] = {}
     for service, wanted in sorted(routed(view), key=lambda pair: precedence(pair[0])):
-        for host in wanted.hosts:
-            route = HttpRoute(host, wanted.path, service.id, service.spec.name, wanted.port, wanted.protocol)
-            found.setdefault((host, wanted.path), route)
+        if is_too_new(view, service):
+            continue
+        for declared in wanted.routes:
+            for route in _resolved(view, service, declared):
+                found.setdefault((route.host, route.path), route)
     return tuple(found[key] for key in sorted(found))
+
+
+def is_too_new(view: Reader, service: Service) -> bool:
+    """Whether some router could drop the service's rules. Releases before 0.5 stored any label."""
+    return levels.current(view) < V0_6 and any(level_of(*label) == V0_6 for label in service.spec.labels.items())
+
+
+def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> Iterator[HttpRoute]:
+    spec, rules = service.spec, declared.rules
+    route = HttpRoute(
+        "", declared.path, service.id, spec.name, declared.port, declared.protocol, declared.listener, rules
+    )
+    with contextlib.suppress(ValueError):  # the guard then admits nobody, and the route's status says why
+        if rules.basic_auth:
+            route = replace(route, users=users_of(view, spec, rules.basic_auth))
+        if rules.forward_auth:
+            route = replace(route, authorizer=authorizer_of(view, spec, rules.forward_auth))
+    return (replace(route, host=host) for host in declared.hosts)
+
+
+def own_proxies(view: Reader) -> tuple[OwnProxy, ...]:
+    """The services that publish a port of the routers."""
+    found = [
+        OwnProxy(
+            service.id,
+            service.spec.name,
+            port.published_port,
+            port_addresses(service.spec.labels, service.spec.endpoint_spec, port),
+            publish_nodes(service.spec.labels),
+            port.published_port == HTTPS_PORT and service.spec.labels.get(SEND_PROXY) in ("true", "on"),
+        )
+        for service in (view.all(Service) if levels.current(view) >= V0_6 else ())
+        for port in router_ports(service.spec)
+    ]
+    return tuple(sorted(found, key=lambda one: (one.published, one.service_id)))
+
+
+def wants_tasks(service: Service) -> bool:
+    replicated = service.spec.mode.replicated
+    return replicated is None or bool(replicated.replicas)
+
+
+def _is_stopped(view: Reader, service_id: str) -> bool:
+    """Below level 4, managers of two releases must compute the same digest."""
+    service = view.get(Service, service_id)
+    return service is not None and not wants_tasks(service) and levels.current(view) >= V0_6
 
 
 def _certificates(view: Reader, hosts: list[str]) -> tuple[ServedCertificate, ...]:

@@ -6,8 +6,6 @@ import json
 import os
 import shutil
 import socket
-import tempfile
-from pathlib import Path
 
 import aiohttp
 import grpc
@@ -16,40 +14,26 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from msgspec.structs import replace
 
 from swarm_agent.model.objects import Node
-from swarm_agent.model.session import Welcome
 from swarm_agent.router import config, router
 from swarm_agent.router.certificates import Certificates
 from swarm_agent.router.runtime import NotRunning, Runtime
 from swarm_agent.router.statistics import BOUNDS
-from tests.support import programs
-from tests.support.router_rig import Plane, Rig, certificate, free_ports, has_ipv6, route, unverified
+from tests.support.router_rig import (
+    SHOP,
+    Plane,
+    certificate,
+    free_ports,
+    haproxy,
+    has_ipv6,
+    idle,
+    rig,
+    route,
+    unverified,
+    welcome_of,
+)
 from tests.support.waiting import until
 
-SHOP = route("shop.test", "shop")
-
-
-@pytest.fixture(scope="module", params=["bookworm", "trixie"])
-def haproxy(request):
-    return programs.haproxy(request.param)
-
-
-@pytest.fixture
-async def idle(haproxy, monkeypatch):
-    monkeypatch.setattr(router, "PERIOD", 0.1)
-    with tempfile.TemporaryDirectory() as folder:  # pytest's folders are too long for unix sockets
-        rig = Rig(haproxy, Path(folder))
-        await rig.start_haproxy()
-        await rig.start_agent()
-        yield rig
-        await rig.close()
-
-
-@pytest.fixture
-async def rig(idle):
-    """shop.test leads to the task "a"."""
-    await idle.serve(routes=(SHOP,), certificates=(certificate("shop.test"),))
-    await idle.add_task("shop", "a")
-    return idle
+__all__ = ["haproxy", "idle", "rig"]
 
 
 def forwarded(answer):
@@ -82,6 +66,7 @@ async def test_the_exact_name_wins_over_a_wildcard_and_then_the_longest_path(rig
 
 async def test_plain_pages_say_why_a_service_does_not_answer(rig):
     await rig.remove_task("a")
+    await rig.serve(stopped=("shop",))
     assert await rig.text("shop.test") == (503, "The service for shop.test has no running task.\n")
     (port,) = free_ports(1)
     await rig.add_row("shop", "deaf", port)
@@ -324,10 +309,7 @@ async def test_a_restarted_agent_leaves_the_tasks_alone_until_it_knows_them(rig)
 
 async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeypatch):
     monkeypatch.setattr(router, "MANAGER_TIMEOUT", 0.01)
-    welcome = Welcome(
-        node=Node(), cluster_id="c", heartbeat=5, managers=[], gossip_keys=["gossip-key"], gossip_seeds=[], root_ca="",
-        data_path_port=1, networks=[], membership=b"\xff",
-    )  # fmt: skip
+    welcome = welcome_of(Node())
     rig.router.welcome(welcome)
     rig.node_key = "a renewed key"
     for _ in range(2):  # the second round begins when the first has saved everything
@@ -343,9 +325,14 @@ async def test_after_a_boot_the_router_starts_from_its_sealed_files(rig, monkeyp
     rig.plane.tables = None
     await rig.start_agent()
     await rig.start_haproxy()
+    assert await until(lambda: rig.plane.welcomes) == [welcome]
+    await asyncio.sleep(1)
+    with pytest.raises(ConnectionRefusedError):  # it could reach no task yet
+        await rig.presented("shop.test")
+    await rig.publish()
     await rig.served()
     assert await rig.presented("shop.test") == rig.table.certificates[0].chain
-    assert await until(lambda: rig.plane.welcomes) == [welcome]
+    assert (await rig.json("shop.test"))["task"] == "a"
 
 
 async def test_after_a_boot_the_ports_open_only_when_the_certificates_are_installed(rig, monkeypatch):
@@ -414,7 +401,7 @@ async def test_statistics_count_by_service_across_reloads_and_reused_slots(rig):
     for path in ("/", "/", "/fail"):
         await rig.text("shop.test", path)
     await until(lambda: counted("shop", 3))
-    await rig.serve(access_log=True)
+    await rig.serve(access_log=True, stopped=("shop", "blog"))
     await rig.client.close()
     rig.client = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False))
     slow = asyncio.create_task(rig.text("shop.test", "/hang"))

@@ -9,10 +9,12 @@ import os
 import socket
 import ssl
 import subprocess
+import tempfile
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import aiohttp
+import pytest
 from aiohttp import web
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -20,12 +22,16 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec.structs import replace
 
 from swarm_agent.dataplane.consumers import Consumers
+from swarm_agent.model.objects import Network
 from swarm_agent.model.routes import HttpRoute, RouterReport, RouteTable, ServedCertificate
 from swarm_agent.model.rows import AddressRow, EndpointRow
+from swarm_agent.model.session import Welcome
+from swarm_agent.model.specs import NetworkSpec
 from swarm_agent.network.plan.tables import NetworkTables
-from swarm_agent.router import config
+from swarm_agent.router import config, router
 from swarm_agent.router.router import Router
 from swarm_agent.router.runtime import Runtime
+from tests.support import programs
 from tests.support.waiting import PATIENCE, until
 
 
@@ -189,6 +195,10 @@ class Rig:
         self.rows[name] = EndpointRow(name, service, service, 1, "", addresses, exposed=(port,), **more)
         await self.publish()
 
+    async def replace_task(self, port):
+        """Let another server stand in for the task "a"."""
+        await self.add_row("shop", "a", port)
+
     async def remove_task(self, name):
         """As the worker does: the row becomes inactive, requests end, and the server stops without ceremony."""
         self.rows[name] = replace(self.rows[name], active=False)
@@ -208,7 +218,8 @@ class Rig:
     async def publish(self):
         """Hand the rows to the router, and wait for its acknowledgement."""
         hosts = dict.fromkeys(self.rows, "127.0.0.1")
-        self.plane.tables = NetworkTables(own={"net": "127.0.0.1/8"}, hosts=hosts, endpoints=list(self.rows.items()))
+        networks = [Network(id="net", spec=NetworkSpec(ingress=True))]
+        self.plane.tables = NetworkTables(networks, {"net": "127.0.0.1/8"}, hosts, list(self.rows.items()))
         self.plane.consumers.update(self.plane.tables, lambda: None)
         assert await self.plane.consumers.wait_applied(30 * PATIENCE) == [], self.report
 
@@ -225,6 +236,25 @@ class Rig:
         async with self.request(*arguments, **more) as response:
             assert response.status == 200, await response.text()
             return await response.json()
+
+    async def raw(self, head, *, plain=False):
+        """The status and the body for a request of HTTP/1.0 that no client has tidied."""
+        port, tls = (self.site.http_port, None) if plain else (self.site.https_port, unverified())
+        reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=tls)
+        with contextlib.closing(writer):
+            writer.write(f"{head}\r\n\r\n".encode())
+            answer = (await reader.read()).decode()
+        return int(answer.split()[1]), answer.partition("\r\n\r\n")[2]
+
+    async def curl(self, host, path, *options):
+        fixed = ["-sk", "--noproxy", "*", "--connect-to", f"::127.0.0.1:{self.site.https_port}"]
+        curl = await asyncio.create_subprocess_exec("curl", *fixed, *options, f"https://{host}{path}", stdout=-1)
+        try:
+            return (await curl.communicate())[0].decode()
+        finally:
+            if curl.returncode is None:
+                curl.kill()
+                await curl.wait()
 
     def websocket(self, host):
         return self.client.ws_connect(f"https://127.0.0.1:{self.site.https_port}/ws", headers={"Host": host})
@@ -255,3 +285,39 @@ def has_ipv6():
     except OSError:
         return False
     return True
+
+
+def welcome_of(node):
+    return Welcome(
+        node=node, cluster_id="c", heartbeat=5, managers=[], gossip_keys=["gossip-key"], gossip_seeds=[], root_ca="",
+        data_path_port=1, networks=[], membership=b"\xff",
+    )  # fmt: skip
+
+
+SHOP = route("shop.test", "shop")
+
+
+@pytest.fixture(scope="module", params=["bookworm", "trixie"])
+def haproxy(request):
+    return programs.haproxy(request.param)
+
+
+@pytest.fixture
+async def idle(haproxy, monkeypatch):
+    monkeypatch.setattr(router, "PERIOD", 0.1)
+    monkeypatch.setattr(router, "FAILURES_PERIOD", 0.1)
+    with tempfile.TemporaryDirectory() as folder:  # pytest's folders are too long for unix sockets
+        rig = Rig(haproxy, Path(folder))
+        await rig.start_haproxy()
+        await rig.start_agent()
+        yield rig
+        await rig.close()
+        print(rig.log.read_text())
+
+
+@pytest.fixture
+async def rig(idle):
+    """shop.test leads to the task "a"."""
+    await idle.serve(routes=(SHOP,), certificates=(certificate("shop.test"),))
+    await idle.add_task("shop", "a")
+    return idle

@@ -50,7 +50,7 @@ def _fetch(agent: Agent, name: str = "") -> RouteList:
     chosen = [route for route in found.routes if not name or name.lower() in (route.host, route.service_name.lower())]
     if name and not chosen:
         raise CommandError(f"there is no route for {name}; give a service the label {routes.HOST}")
-    return RouteList(chosen, found.routers)
+    return RouteList(chosen, found.routers, [] if name else found.own_proxies)
 
 
 def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
@@ -64,19 +64,26 @@ def ls(agent: Agent, console: Console, name: str, as_json: bool) -> None:
             console.print("", _router_table(found.routers))
         problems = [text for route in found.routes for text in route.problems]
         warnings = [f"warning: {text}" for route in found.routes for text in route.warnings]
-        if notes := dict.fromkeys(problems + warnings):
+        proxies = [f"all other names on port {one.published} go to {one.service_name}" for one in found.own_proxies]
+        if notes := dict.fromkeys(proxies + problems + warnings):
             console.print("", *notes, sep="\n", soft_wrap=True)
     if name and any(route.state != "ready" for route in found.routes):
         raise CommandError(f"{name} is not ready")
 
 
 def _route_table(found: list[RouteStatus]) -> Table:
-    table = plain_table("NAME", "SERVICE", "TASKS", "STATE", "CERTIFICATE")
+    has_rules = any(map(_rules, found))
+    table = plain_table("NAME", "SERVICE", "TASKS", "STATE", "CERTIFICATE", *(["RULES"] if has_rules else []))
     table.columns[0].overflow = "fold"
     for route in found:
         service = f"{route.service_name}:{route.port}" if route.port else route.service_name
-        table.add_row(route.host + route.path, service, str(route.tasks), route.state, _describe(route.certificate))
+        cells = [route.host + route.path, service, str(route.tasks), route.state, _describe(route.certificate)]
+        table.add_row(*cells, *([_rules(route)] if has_rules else []))
     return table
+
+
+def _rules(route: RouteStatus) -> str:
+    return ", ".join([*route.guards, *([f"to {route.redirect}"] if route.redirect else [])])
 
 
 def _describe(certificate: CertificateStatus) -> str:

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 from pathlib import Path
 
 from cryptography import x509
@@ -18,6 +19,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+from msgspec.structs import replace
 
 from swarm_agent.model.routes import ServedCertificate
 
@@ -47,7 +49,7 @@ class Certificates:
 
     async def install(self, certificates: Sequence[ServedCertificate]) -> None:
         """Make HAProxy present exactly these certificates. A name whose new one is refused keeps its old one."""
-        wanted = {self._path(one): one for one in certificates if one.names}
+        wanted = {self._path(one): one for one in _with_exclusions(certificates) if one.names}
         loaded = await self._loaded()
         refused: dict[str, str] = {}
         for path in wanted.keys() - loaded.keys():
@@ -98,6 +100,25 @@ class Certificates:
         with contextlib.suppress(FileNotFoundError):
             for path in list(self._folder.iterdir()):
                 path.unlink()
+
+
+def _with_exclusions(certificates: Sequence[ServedCertificate]) -> Iterator[ServedCertificate]:
+    """HAProxy prefers a wildcard with ECDSA to a name's own certificate with RSA, unless its entry has "!NAME"."""
+    wildcards = {name: one for one in certificates for name in one.names if name.startswith("*")}
+    excluded: dict[ServedCertificate, list[str]] = {}
+    for one in certificates:
+        for name in one.names:
+            rival = wildcards.get(f"*.{name.partition('.')[2]}", one)
+            if rival is not one and _is_ecdsa(rival.chain) and not _is_ecdsa(one.chain):
+                excluded.setdefault(rival, []).append(f"!{name}")
+    return (replace(one, names=(*one.names, *excluded.get(one, ()))) for one in certificates)
+
+
+@lru_cache(maxsize=4096)
+def _is_ecdsa(chain: str) -> bool:
+    with contextlib.suppress(ValueError, UnsupportedAlgorithm):
+        return isinstance(x509.load_pem_x509_certificate(chain.encode()).public_key(), ec.EllipticCurvePublicKey)
+    return False
 
 
 def _entry(path: Path, names: Sequence[str]) -> str:

@@ -1,33 +1,33 @@
-"""Writes HAProxy's configuration and its map of routes (pure). They work with HAProxy 2.6 and later.
+"""Writes HAProxy's configuration (pure). It works with HAProxy 2.6 and later.
 
 HAProxy cannot add a backend at run time. So the configuration declares numbered backends in advance, the *slots*, and a
 map leads from name and path to a slot. Only a change of the `Frame` needs a reload.
-
-No label reaches the configuration. Names and paths go into the map, and only after `check` has accepted them.
 """
 
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from swarm_agent.model.routes import CHALLENGE_PATH, HttpRoute, RouteTable
+from swarm_agent.model.routes import CHALLENGE_PATH, HEALTH_PATH, OwnProxy
+from swarm_agent.model.rows import HTTP_PORT, HTTPS_PORT
 
-from .plan import ID, Server
+from .backends import OwnBackend, slot_name
+from .plan import Server
+from .syntax import page, spellings
 
 FOLDER = Path("/run/swarm-router")  # the systemd unit names it too
 FIRST_SLOTS = 128
 TRUSTED_HOPS = 3  # load balancers in a row whose X-Forwarded-For is followed
 LATENCY_TABLE = "latency"
+WAIT = 50  # seconds that a request waits for a task; many load balancers give up after 60
+MAX_WAITING, MAX_WAITING_IN_ALL = 500, 2000  # requests for one backend, and for all
+CLOSED_SOCKET = "closed.sock"
 
-_NAME = re.compile(r"(\*\.)?[a-z0-9][a-z0-9.-]*")
-_PATH = re.compile(r"(/[A-Za-z0-9._~-]+)*")
-_WORD = re.compile(r"[A-Za-z0-9_.-]*")
-_SUBNET = re.compile(r"[0-9a-f.:]+/[0-9]+")
+_ACTIONS = Path(__file__).with_name("actions.lua").read_text()
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,28 +72,13 @@ class Site:
     def jail(self) -> Path:
         return self.folder / "jail"
 
+    @property
+    def actions(self) -> Path:
+        return self.folder / "actions.lua"
 
-def check(table: RouteTable) -> None:
-    """Raise ValueError if a text of the table could mean something to HAProxy. The managers check labels first."""
-    texts = [(_WORD, table.thumbprint), *((_SUBNET, subnet) for subnet in table.trusted_proxies)]
-    texts += [(_NAME, name) for certificate in table.certificates for name in certificate.names]
-    for route in table.routes:
-        texts += [(_NAME, route.host), (_PATH, route.path), (ID, route.service_id), (_WORD, route.service_name)]
-    for pattern, text in texts:
-        if not pattern.fullmatch(text):
-            raise ValueError(f"the table of routes has the invalid text {text!r:.100}")
-
-
-def backend(slot: int) -> str:
-    return f"s{slot}"
-
-
-def route_lines(routes: Iterable[HttpRoute], slots: Mapping[str, int]) -> list[str]:
-    """The map's entries. Keys end in a slash, so that a prefix matches whole segments. Longer keys come first."""
-    return [
-        f"{route.host}{route.path}/ {backend(slots[route.service_id])}:{route.service_id}:{route.service_name}"
-        for route in sorted(routes, key=lambda route: (route.host, route.path + "/"), reverse=True)
-    ]
+    def inner(self, name: str) -> str:
+        """The address at which HAProxy reaches a socket of its own in the jail."""
+        return f"unix@{'' if self.user else self.jail}/{name}"
 
 
 def idle(site: Site) -> str:
@@ -112,23 +97,37 @@ class Frame:
     proxy_protocol: bool = False
     access_log: bool = False
     closed: bool = False
+    own: tuple[OwnBackend, ...] = ()
+    user_lists: tuple[str, ...] = ()
+    proxies: tuple[tuple[OwnProxy, OwnBackend], ...] = ()
 
     @cached_property
     def digest(self) -> str:
         """HAProxy reports it as its description."""
-        return hashlib.sha256(f"{self.slots}{self._sections}".encode()).hexdigest()[:16]
+        names = sorted(backend.name for backend in self.own)
+        return hashlib.sha256(f"{self.slots}{self._sections}{self.actions}{names}".encode()).hexdigest()[:16]
 
-    def text(self, servers: Mapping[int, Iterable[Server]]) -> str:
-        """The whole configuration, with these servers in the slots."""
-        lines = [f"# Written by swarm-agent.\nglobal\n  description {self.digest}", self._sections]
-        for slot in range(self.slots):
-            lines.append(f"backend {backend(slot)} from tasks")
-            lines += [f"  server {server.name} {server.options}" for server in servers.get(slot, ())]
+    def text(self, servers: Mapping[str, Iterable[Server]]) -> str:
+        """The whole configuration, with these servers in the backends."""
+        lines = [f"# Written by swarm-agent.\nglobal\n  description {self.digest}", self._sections, *self.user_lists]
+        slots = ((slot_name(slot), "tasks", ()) for slot in range(self.slots))
+        for name, defaults, rules in (*slots, *((one.name, one.defaults, one.rules) for one in self.own)):
+            lines += [f"backend {name} from {defaults}", *(f"  {rule}" for rule in rules)]
+            lines += [f"  server {server.name} {server.options}" for server in servers.get(name, ())]
         return "\n".join(lines) + "\n"
+
+    @property
+    def actions(self) -> str:
+        """The Lua script."""
+        return (
+            f'local ROUTES, QUESTIONS = "{self.site.routes}", "{self.site.inner("questions.sock")}"\n'
+            f"local WAIT, MAX_WAITING, MAX_WAITING_IN_ALL = {WAIT}, {MAX_WAITING}, {MAX_WAITING_IN_ALL}\n{_ACTIONS}"
+        )
 
     @cached_property
     def _sections(self) -> str:
-        return "\n".join((self._global(), _DEFAULTS, self._entry(), self._successor(), _TASKS))
+        parts = (self._entry(), self._tls_switch(), self._successor(), self._questions())
+        return "\n".join((self._global(), _DEFAULTS, *parts, self._own_answers(), _TASKS))
 
     def _global(self) -> str:
         site = self.site
@@ -142,21 +141,81 @@ class Frame:
   ssl-default-bind-options ssl-min-ver TLSv1.2
   ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
   tune.pattern.cache-size 0
+  # 32 kB of headers, and room for those that rules add.
+  tune.bufsize 45056
+  tune.maxrewrite 8192
+  tune.http.maxhdr 256
+  lua-load {site.actions}
 {confined}"""
+
+    def _binds(self, port: int, options: str = "") -> list[str]:
+        addresses = () if self.closed else self.site.addresses
+        return [f"bind {address}:{port}{' v6only' if ':' in address else ''}{options}" for address in addresses]
+
+    @property
+    def _switches_tls(self) -> bool:
+        return not self.closed and any(proxy.published == HTTPS_PORT for proxy, _ in self.proxies)
 
     def _entry(self) -> str:
         site = self.site
-        lines = ["frontend web from common"]
+        tls = f" ssl crt-list {site.certificate_list} alpn h2,http/1.1"
         if self.closed:  # HAProxy takes certificates only for a list that a listener uses
-            lines.append(f"bind unix@{site.folder / 'closed.sock'} ssl crt-list {site.certificate_list}")
-        for address in () if self.closed else site.addresses:
-            only = " v6only" if ":" in address else ""
-            lines.append(f"bind {address}:{site.http_port}{only}")
-            lines.append(
-                f"bind {address}:{site.https_port}{only} ssl crt-list {site.certificate_list} alpn h2,http/1.1"
-            )
-        lines += [*self._logging(), *self._client(), *self._routing()]
-        return "\n  ".join(lines) + "\n"
+            binds = [f"bind unix@{site.folder / CLOSED_SOCKET}{tls}"]
+        elif self._switches_tls:
+            binds = [f"bind unix@{site.jail}/tls.sock mode 666 accept-proxy{tls}"]
+        else:
+            binds = self._binds(site.https_port, tls)
+        return _section(
+            "frontend web from common",
+            *self._binds(site.http_port),
+            *binds,
+            *self._logging(),
+            *self._expect_proxy(),
+            *self._client(),
+            *self._routing("dst"),
+        )
+
+    def _tls_switch(self) -> str:
+        """Passes the TLS connections for names without a route to a service's own proxy."""
+        if not self._switches_tls:
+            return ""
+        frontend = _section(
+            "frontend switch from streams",
+            *self._binds(self.site.https_port),
+            *self._expect_proxy(),
+            "tcp-request inspect-delay 10s",
+            "tcp-request content accept unless { req.ssl_hello_type 1 }",
+            "tcp-request content set-var(txn.host) req.ssl_sni,lower,rtrim(.)",
+            *self._claimed("tcp-request content"),
+            *(f"use_backend {own.name} if !claimed{here}" for _, own, here in self._own_proxies(HTTPS_PORT, "dst")),
+            "default_backend tls",
+        )
+        return frontend + _section(
+            "backend tls from streams", f"server web {self.site.inner('tls.sock')} send-proxy-v2"
+        )
+
+    def _claimed(self, phase: str) -> list[str]:
+        lookup = f"map_beg({self.site.routes}) -m found"
+        return [
+            f"{phase} set-var(req.parent) var(txn.host),field(2,.,0)",
+            f"acl claimed str(name:),concat(,txn.host,/),{lookup}",
+            f"acl claimed str(name:*.),concat(,req.parent,/),{lookup}",
+        ]
+
+    def _own_proxies(self, port: int, local: str) -> list[tuple[OwnProxy, OwnBackend, str]]:
+        """The own proxies of a port, once for each condition on the host's address, which `local` fetches."""
+        return [
+            (proxy, backend, f" {{ {local} {subnet} }}" if subnet else "")
+            for proxy, backend in self.proxies
+            for subnet in proxy.addresses or ("",)
+            if proxy.published == port
+        ]
+
+    def _expect_proxy(self) -> list[str]:
+        if not (self.proxy_protocol and self.trusted):
+            return []
+        balancers = (f"acl balancer src {subnet}" for subnet in self.trusted)
+        return [*balancers, "tcp-request connection expect-proxy layer4 if balancer"]
 
     def _logging(self) -> list[str]:
         if not self.access_log:
@@ -170,11 +229,7 @@ class Frame:
 
     def _client(self) -> list[str]:
         """Find the client's address and scheme, and replace all headers that tell them to the task."""
-        lines = []
-        if self.proxy_protocol and self.trusted:
-            lines += [f"acl balancer src {subnet}" for subnet in self.trusted]
-            lines.append("tcp-request connection expect-proxy layer4 if balancer")
-        lines += ["http-request set-var(txn.client) src", "http-request set-var(txn.scheme) ssl_fc,iif(https,http)"]
+        lines = ["http-request set-var(txn.client) src", "http-request set-var(txn.scheme) ssl_fc,iif(https,http)"]
         if self.trusted and not self.proxy_protocol:  # a balancer that passes TCP on leaves the client's headers in
             lines += [f"acl trusted var(txn.client) -m ip {subnet}" for subnet in self.trusted]
             lines.append(
@@ -186,64 +241,119 @@ class Frame:
             ]
         return [
             *lines,
-            "http-request del-header '^(x[-_]forwarded[-_]|x[-_]real[-_]ip$|forwarded$)' -m reg",
+            f"http-request del-header '{spellings('^(x-forwarded-|x-real-ip$|forwarded$)')}' -m reg",
             "http-request add-header X-Forwarded-For %[var(txn.client)]",
             "http-request add-header X-Real-IP %[var(txn.client)]",
             "http-request add-header X-Forwarded-Proto %[var(txn.scheme)]",
-            "http-request add-header X-Forwarded-Host %[req.hdr(host)]",
+            "http-request add-header X-Forwarded-Host %[req.fhdr(host)]",
         ]
 
-    def _routing(self) -> list[str]:
-        lookup = f"concat(,req.path,/),map_beg({self.site.routes})"
-        port = "" if self.site.https_port == 443 else f":{self.site.https_port}"
-        challenge = (
-            f"http-request return status 200 content-type text/plain lf-string '%[path,field(4,/)].{self.thumbprint}' "
-            f"if !{{ ssl_fc }} {{ path_reg '^{CHALLENGE_PATH.replace('.', '[.]')}[A-Za-z0-9_-]+$' }}"
-        )
+    def _routing(self, local: str) -> list[str]:
+        """Choose the backend. Each request passes these rules, so whatever is rare happens in a backend."""
+        lookup = f"set-var(req.key),map_beg({self.site.routes})"
         return [
-            "http-request set-var(txn.host) req.hdr(host),field(1,:),lower,rtrim(.)",
-            f"http-request return status 400 {_page('The Host header is not a name.')} if {{ req.hdr(host) -m sub / }}",
-            *([challenge] if self.thumbprint else []),
+            f"http-request set-var(txn.host) {_HOST}",
+            f"http-request return {page(400, 'The Host header is not a name.')} if {{ var(txn.host) -m sub / }}",
             "http-request set-var(req.path) path",
-            f"http-request set-var(txn.route) var(txn.host),{lookup}",
+            f"http-request set-var(txn.route) var(txn.host),concat(,req.path,/),{lookup}",
             "acl routed var(txn.route) -m found",
-            "http-request set-var(req.parent) var(txn.host),field(2,.,0) if !routed",
-            f"http-request set-var(txn.route) str(*.),concat(,req.parent),{lookup} if !routed",
-            f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq] "
-            "if routed { var(txn.scheme) -m str http }",
+            "acl plain var(txn.scheme) -m str http",
+            f"acl reserved var(req.path) -m beg {HEALTH_PATH} {CHALLENGE_PATH}",
+            f"http-request set-var(txn.route) '{_WILDCARD},concat(,req.path,/),{lookup}' if !routed",
+            "http-request set-var(txn.start) date(0,ms)",
+            f"{_AWAIT} !plain !reserved",
+            *self._unclaimed(local),
             *_TIMING,
-            "use_backend successor if { stopping } { var(txn.scheme) -m str https }",
+            "use_backend successor if { stopping }",
+            *(["use_backend %[var(txn.route),field(1,:)] if { var(req.own) -m found }"] if self.proxies else []),
+            "use_backend router if plain || reserved",
             *_DISPATCH,
         ]
 
+    def _unclaimed(self, local: str) -> list[str]:
+        """Requests on port 80 for names without a route belong to a service's own proxy, even its challenges."""
+        if not self.proxies:
+            return []
+        lines = [
+            *self._claimed("http-request"),
+            f"acl claimed path {HEALTH_PATH}",
+            f"acl encrypted {'ssl_fc' if local == 'dst' else 'var(req.encrypted) -m str 1'}",
+        ]
+        for proxy, backend, here in self._own_proxies(HTTP_PORT, local):
+            route = f"str({backend.name}:{proxy.service_id}:{proxy.service_name}:)"
+            lines.append(f"http-request set-var(txn.route) {route},set-var(req.own) if !encrypted !claimed{here}")
+        for _, _, here in self._own_proxies(HTTPS_PORT, local):  # a browser shares connections between names
+            misdirected = page(421, "This name needs a connection of its own.")
+            lines.append(f"http-request return {misdirected} if encrypted !claimed{here}")
+        return lines
+
+    def _own_answers(self) -> str:
+        port = "" if self.site.https_port == 443 else f":{self.site.https_port}"
+        challenge = (
+            f"http-request return status 200 content-type text/plain lf-string '%[path,field(4,/)].{self.thumbprint}' "
+            f"if {{ path_reg '^{CHALLENGE_PATH.replace('.', '[.]')}[A-Za-z0-9_-]+$' }}"
+        )
+        stays = f"{{ str(health:/),map_beg({self.site.routes}) -m found }}"
+        return _section(
+            "backend router from common",
+            f"http-request return {page(200, 'The router is ready.')} if {{ path {HEALTH_PATH} }} {stays}",
+            f"http-request return {page(503, 'The router is leaving.')} if {{ path {HEALTH_PATH} }}",
+            *([challenge] if self.thumbprint else []),
+            f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq] "
+            "if { var(txn.route) -m found } { var(txn.scheme) -m str http }",
+            f"http-request return {page(404, 'No service has a route for %[var(txn.host)] and this path.')}",
+        )
+
     def _successor(self) -> str:
-        """After a reload, the old process gets no more changes. So it passes its remaining requests to the new one."""
-        socket = self.site.jail / "successor.sock"
-        dispatch = "\n  ".join((*_TIMING, *_DISPATCH))
-        return f"""\
-backend successor from common
-  http-request set-header X-Forwarded-Route %[var(txn.host)]%[path]/
-  http-request set-header X-Forwarded-Wildcard *.%[var(txn.host),field(2,.,0)]%[path]/
-  server successor unix@{f"/{socket.name}" if self.site.user else socket} proto h2
+        """After a reload, the old process gets no more changes. So it passes its remaining requests to the new one,
+        which routes and guards them. The old process may be of release 0.5."""
+        address = self.site.inner("successor.sock")
+        backend = _section(
+            "backend successor from common",
+            "option http-server-close",
+            "http-request set-var(req.local,ifnotset) dst",
+            "http-request set-var(req.encrypted,ifnotset) ssl_fc",
+            "http-request set-header X-Forwarded-Local %[var(req.local)],%[var(req.encrypted)]",
+            # For a successor of release 0.5, to which a host can go back.
+            "http-request set-header X-Forwarded-Route %[var(txn.host)]%[path]/",
+            "http-request set-header X-Forwarded-Wildcard *.%[var(txn.host),field(2,.,0)]%[path]/",
+            "use-server upgrades if { req.hdr(upgrade) -m found }",
+            f"server successor {address} proto h2 max-reuse 0",
+            f"server upgrades {address} weight 0",
+        )
+        return backend + _section(
+            "frontend predecessors from common",
+            f"bind unix@{self.site.jail}/successor.sock mode 666",
+            "http-request set-var(txn.client) req.hdr_ip(x-forwarded-for)",
+            "http-request set-var(txn.scheme) req.hdr(x-forwarded-proto)",
+            "http-request set-var(req.local) req.hdr_ip(x-forwarded-local,1)",
+            "http-request set-var(req.encrypted) req.hdr(x-forwarded-local,2)",
+            "http-request del-header '^x-forwarded-(local|route|wildcard)$' -m reg",
+            *self._routing("var(req.local) -m ip"),
+        )
 
-frontend predecessors from common
-  bind unix@{socket} mode 666 proto h2
-  http-request set-var(txn.host) req.hdr(x-forwarded-route),field(1,/)
-  http-request set-var(txn.route) req.fhdr(x-forwarded-wildcard),map_beg({self.site.routes})
-  http-request set-var(txn.route) req.fhdr(x-forwarded-route),map_beg({self.site.routes})
-  http-request del-header X-Forwarded-Route
-  http-request del-header X-Forwarded-Wildcard
-  {dispatch}
-"""
+    def _questions(self) -> str:
+        """Carries the questions of forward auth (actions.lua) to a task. No rule of that task's routes applies."""
+        frontend = _section(
+            "frontend questions from common",
+            f"bind unix@{self.site.jail}/questions.sock mode 666",
+            f"http-request set-var(txn.host) {_HOST}",
+            f"http-request set-var(txn.route) req.fhdr(x-forwarded-route),set-var(req.key),map_beg({self.site.routes})",
+            _AWAIT,
+            "use_backend later_questions if { stopping }",
+            _DISPATCH[0],
+        )
+        server = f"server successor {self.site.inner('questions.sock')}"
+        return frontend + _section("backend later_questions from common", "option http-server-close", server)
 
 
-def _page(text: str) -> str:
-    return f'content-type "text/plain; charset=utf-8" lf-string "{text}\\n" hdr X-Content-Type-Options nosniff'
+def _section(*lines: str) -> str:
+    return "\n  ".join(lines) + "\n"
 
 
-def _error(status: int, text: str) -> str:
-    return f"http-error status {status} {_page(text)} hdr Cache-Control no-store"
-
+_HOST = "req.fhdr(host),field(1,:),lower,rtrim(.)"
+_WILDCARD = 'var(txn.host),regsub("^[^.]*",*)'
+_AWAIT = "http-request lua.await_route if { var(txn.route) -m end :wait }"
 
 _LOG_FORMAT = (
     '{"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%[var(txn.client)]","method":"%[capture.req.method,json]",'
@@ -252,20 +362,16 @@ _LOG_FORMAT = (
 )
 
 _TIMING = (
-    "http-request set-var(txn.start) date(0,ms)",
     # The key is the service, the number of digits of the milliseconds, and their first digit (statistics.py).
     "http-response set-var-fmt(res.ms) %[date(0,ms),sub(txn.start)]",
     "http-response set-var-fmt(res.key) %[var(txn.route),field(2,:)]:%[var(res.ms),length]:%[var(res.ms),bytes(0,1)]",
     f"http-response track-sc0 var(res.key) table {LATENCY_TABLE} if !{{ be_name successor }}",
     "http-response sc-inc-gpc0(0)",
 )
-_DISPATCH = ("use_backend %[var(txn.route),field(1,:)]", "default_backend unknown")
+_DISPATCH = ("use_backend %[var(txn.route),field(1,:)]", "default_backend router")
 
-_COMMON = """\
-  mode http
+_TIMEOUTS = """\
   timeout connect 2s
-  timeout http-request 30s
-  timeout http-keep-alive 2m
   timeout client 1h
   timeout server 1h
   timeout tunnel 24h
@@ -274,31 +380,46 @@ _COMMON = """\
   option tcpka
   clitcpka-idle 60s
   srvtcpka-idle 60s
-  # At a reload, close a kept-alive connection with its next response. Its client may be sending a request right now.
-  option idle-close-on-response
 """
 
-_DEFAULTS = f"defaults common\n{_COMMON}"
+_COMMON = f"""\
+  mode http
+{_TIMEOUTS}\
+  timeout http-request 30s
+  timeout http-keep-alive 2m
+  # At a reload, close a kept-alive connection with its next response. Its client may be sending a request right now.
+  option idle-close-on-response
+  # When a client leaves, close the connection to its task. HAProxy 2.6.12 needs this in the frontend too.
+  option abortonclose
+"""
+
+_BALANCE = """\
+  balance roundrobin
+  retries 3
+  option redispatch 1
+"""
+
+_DEFAULTS = f"defaults common\n{_COMMON}\ndefaults streams\n  mode tcp\n{_TIMEOUTS}{_BALANCE}"
+
+_UNAVAILABLE = "%[be_name,nbsrv,iif(does not accept connections,has no running task)]"
 
 _TASKS = f"""\
-backend unknown from common
-  http-request return status 404 {_page("No service has a route for %[var(txn.host)] and this path.")}
-
 backend {LATENCY_TABLE} from common
   stick-table type string len 72 size 200k store gpc0
 
+backend logins from common
+  stick-table type binary len 32 size 20k expire 10m
+
+backend attempts from common
+  stick-table type string len 72 size 50k expire 30s store gpc0,gpc0_rate(10s)
+
 defaults tasks
-{_COMMON}\
-  balance roundrobin
+{_COMMON}{_BALANCE}\
   http-reuse safe
-  retries 3
-  option redispatch 1
   retry-on conn-failure empty-response
   # A request that reached a task is repeated only if its method is safe.
   http-request disable-l7-retry unless {{ method GET HEAD OPTIONS }}
-  http-request return status 503 {_page("The service for %[var(txn.host)] has no running task.")} \
-hdr Cache-Control no-store if {{ be_name,nbsrv eq 0 }}
-  {_error(502, "The service for %[var(txn.host)] gave no valid answer.")}
-  {_error(503, "The service for %[var(txn.host)] does not accept connections.")}
-  {_error(504, "The service for %[var(txn.host)] did not answer in time.")}
+  http-error {page(502, "The service for %[var(txn.host)] gave no valid answer.")}
+  http-error {page(503, f"The service for %[var(txn.host)] {_UNAVAILABLE}.")}
+  http-error {page(504, "The service for %[var(txn.host)] did not answer in time.")}
 """

@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+import ssl
 import struct
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from swarm_agent.model.routes import PORT
+from swarm_agent.model.routes import PORT, PROTOCOL
 from swarm_agent.netlink import Message, NetlinkSocket
 
 from .plan import Server
@@ -50,34 +51,53 @@ def abort(servers: Iterable[Server]) -> None:
 
 
 class PortTests:
-    """Finds the services whose tasks accept no connection on the routed port. A service is tested until one of its
-    present tasks has accepted one."""
+    """Finds the listeners whose tasks accept no connection, or want TLS. A listener is tested until one of its present
+    tasks has accepted a connection. Only a task that refuses all requests gets a TLS handshake, once."""
 
     def __init__(self) -> None:
         self.problems: dict[str, str] = {}
         self._passed: set[Server] = set()
+        self._wants_tls: dict[Server, bool] = {}
 
-    async def run(self, services: Mapping[str, Sequence[Server]]) -> None:
-        self._passed &= {server for servers in services.values() for server in servers}
-        due = {id_: servers for id_, servers in services.items() if servers and self._passed.isdisjoint(servers)}
+    async def run(self, listeners: Mapping[str, Sequence[Server]], is_suspect: Callable[[Server], bool]) -> None:
+        present = {server: key for key, servers in listeners.items() for server in servers}
+        self._passed &= present.keys()
+        due = {key: servers for key, servers in listeners.items() if servers and self._passed.isdisjoint(servers)}
         results = await asyncio.gather(*(self._test(servers) for servers in due.values()))
-        self.problems = {service_id: text for service_id, text in zip(due, results, strict=True) if text}
+        suspects = [one for one in present if one.protocol in ("http", "h2c") and is_suspect(one)]
+        self._wants_tls = dict(zip(suspects, await asyncio.gather(*map(self._test_tls, suspects)), strict=True))
+        self.problems = {key: text for key, text in zip(due, results, strict=True) if text}
+        for one in filter(self._wants_tls.get, suspects):
+            self.problems[present[one]] = f"the tasks expect TLS on port {one.port}; set {PROTOCOL}=https"
+
+    async def _test_tls(self, server: Server) -> bool:
+        if server in self._wants_tls:
+            return self._wants_tls[server]
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        try:
+            await _connect(server, context)
+        except OSError as error:
+            return isinstance(error, ssl.SSLError) and "ALERT" in str(error)  # such as for the missing name
+        return True
 
     async def _test(self, servers: Sequence[Server]) -> str:
         problem = ""
         for server in servers[:TRIED]:
             try:
-                async with asyncio.timeout(CONNECT_TIMEOUT):
-                    _, writer = await asyncio.open_connection(
-                        server.address, server.port, local_addr=(server.source, 0)
-                    )
+                await _connect(server)
             except ConnectionRefusedError:
                 advice = f"make the server listen on 0.0.0.0, or name its port with the label {PORT}"
                 problem = f"the tasks refuse connections on port {server.port}; {advice}"
             except OSError:
                 problem = f"the router cannot reach the tasks on port {server.port}; run `swarmctl netcheck`"
             else:
-                writer.close()
                 self._passed.add(server)
                 return ""
         return problem
+
+
+async def _connect(server: Server, tls: ssl.SSLContext | None = None) -> None:
+    async with asyncio.timeout(CONNECT_TIMEOUT):
+        _, writer = await asyncio.open_connection(server.address, server.port, local_addr=(server.source, 0), ssl=tls)
+    writer.transport.abort()

@@ -1,4 +1,4 @@
-"""Decides which tasks get the requests for each routed service (pure).
+"""Decides which tasks get the requests of each route (pure).
 
 The routes come from the leader, and the tasks from gossip. Other hosts write the rows, and their text ends up in
 HAProxy's commands. So a row with an unexpected value is skipped.
@@ -8,16 +8,29 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from functools import cached_property
 
 from swarm_agent.model.addresses import ip_of, is_ipv4
-from swarm_agent.model.routes import PORT, HttpRoute, RouteTable
-from swarm_agent.model.rows import AddressRow, EndpointRow, web_port
+from swarm_agent.model.constraints import node_satisfies
+from swarm_agent.model.objects import Node
+from swarm_agent.model.routes import LEAVING, PORT, OwnProxy, RouteTable, TaskListener
+from swarm_agent.model.rows import HTTP_PORT, EndpointRow, default_port, listeners_of
 from swarm_agent.network.plan.tables import NetworkTables
 
 ID = re.compile(r"[A-Za-z0-9]{1,64}")
+
+# HAProxy halves its unused connections in each period, so they are gone long before a server closes them: gunicorn
+# does after 2 s. A request that crosses such a close is lost, because it may not be sent twice.
+_POOL = "pool-max-conn -1 pool-purge-delay 100ms"
+_OPTIONS = {
+    "http": _POOL,
+    "h2c": f"{_POOL} proto h2",
+    "https": f"{_POOL} ssl verify none sni var(txn.host)",
+    "tcp": "",
+    "proxy": "send-proxy-v2",
+}
 
 
 @dataclass(frozen=True)
@@ -30,13 +43,12 @@ class Server:
     address: str
     port: int
     source: str
-    h2: bool = False
+    protocol: str = "http"
 
     @cached_property
     def options(self) -> str:
-        """What follows the name in HAProxy's `server` line. Servers added at run time have no defaults for the pool."""
-        pool = "pool-max-conn -1 pool-purge-delay 5s"
-        return f"{self.address}:{self.port} source {self.source} {pool}{' proto h2' if self.h2 else ''}"
+        """What follows the name in HAProxy's `server` line. Servers added at run time get no defaults."""
+        return f"{self.address}:{self.port} source {self.source} {_OPTIONS[self.protocol]}".rstrip()
 
     @cached_property
     def name(self) -> str:
@@ -46,45 +58,95 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`servers` has an entry for each routed service, and `problems` for those whose tasks cannot be used."""
+    """`servers` has an entry for each `TaskListener.key`, and `problems` for those whose tasks cannot be used."""
 
     table: RouteTable
     servers: Mapping[str, tuple[Server, ...]]
-    problems: Mapping[str, str] = field(default_factory=dict)
+    problems: Mapping[str, str]
+    own_proxies: tuple[OwnProxy, ...]  # those of this host
+    leaving: bool  # load balancers should stop using this host
+
+    def awaits(self, listener: TaskListener) -> bool:
+        """Whether requests should wait for a task."""
+        key = listener.key
+        return not (self.servers.get(key) or key in self.problems or listener.service_id in self.table.stopped)
 
 
 class _Unusable(Exception):
     """A task cannot get requests. The text says why."""
 
 
-def plan(table: RouteTable, tables: NetworkTables) -> Plan:
-    """The active tasks of each routed service."""
-    routes = {route.service_id: route for route in table.routes}
-    servers: dict[str, list[Server]] = {service_id: [] for service_id in routes}
-    problems = {}
+def listener_of(proxy: OwnProxy) -> TaskListener:
+    """Its name is none that a route can have."""
+    protocol = "http" if proxy.published == HTTP_PORT else "proxy" if proxy.send_proxy else "tcp"
+    return TaskListener(proxy.service_id, proxy.service_name, f"_{proxy.published}", protocol=protocol)
+
+
+def plan(table: RouteTable, tables: NetworkTables, node: Node) -> Plan:
+    """The active tasks of each listener, for the router on `node`."""
+    rows: dict[str, list[tuple[str, EndpointRow]]] = {}
     for owner, row in tables.endpoints:
-        if row.active and row.service_id in routes and ID.fullmatch(row.task_id):
+        if row.active and ID.fullmatch(row.task_id):
+            rows.setdefault(row.service_id, []).append((owner, row))
+    listeners = {route.target for route in table.routes if route.rules.needs_tasks}
+    listeners |= {route.authorizer for route in table.routes if route.authorizer is not None}
+    guarded = {(route.service_id, route.port) for route in table.routes if route.rules.guarded}
+    proxies = tuple(proxy for proxy in table.own_proxies if node_satisfies(proxy.nodes, node))
+    servers, problems = {}, {}
+    for listener in listeners:
+        found = []
+        for owner, row in rows.get(listener.service_id, ()):
             try:
-                servers[row.service_id].append(_server(routes[row.service_id], owner, row, tables))
+                found.append(_routed(listener, owner, row, tables, guarded))
             except _Unusable as reason:
-                problems[row.service_id] = str(reason)
-    ordered = {id_: tuple(sorted(found, key=lambda one: one.task_id)) for id_, found in servers.items()}
-    return Plan(table, ordered, {id_: text for id_, text in problems.items() if not servers[id_]})
+                problems[listener.key] = str(reason)
+        servers[listener.key] = _ordered(found)
+    for proxy in proxies:
+        found = [_published(proxy, owner, row, tables) for owner, row in rows.get(proxy.service_id, ())]
+        servers[listener_of(proxy).key] = _ordered(found)
+    leaving = node.spec.availability == "drain" or LEAVING in node.spec.labels
+    return Plan(table, servers, {key: text for key, text in problems.items() if not servers[key]}, proxies, leaving)
 
 
-def _server(route: HttpRoute, owner: str, row: EndpointRow, tables: NetworkTables) -> Server:
-    """A task keeps the port and protocol that it was started with, because an update may change them with the image."""
-    port = web_port(row, route.port)
+def _ordered(servers: Iterable[Server | None]) -> tuple[Server, ...]:
+    return tuple(sorted(filter(None, servers), key=lambda one: one.task_id))
+
+
+def _routed(
+    listener: TaskListener, owner: str, row: EndpointRow, tables: NetworkTables, guarded: set[tuple[str, int]]
+) -> Server | None:
+    """A task keeps the ports and protocols that it was started with, because an update may change them with the image.
+    It gets no requests for a port that is newer, nor at a former port that now belongs to a guarded route."""
+    known, wanted = listeners_of(row), (listener.port, listener.protocol)
+    if known and listener.name not in known and wanted not in known.values():
+        return None
+    labelled, protocol = wanted if wanted in known.values() else known.get(listener.name, wanted)
+    port = labelled or default_port(row, protocol)
+    if protocol not in _OPTIONS or (
+        labelled != listener.port and (row.service_id, port) in guarded and port != listener.port
+    ):
+        return None
     if not port:
         ports = ", ".join(map(str, row.exposed or [one.target for one in row.ports]))
         raise _Unusable(f"the tasks have several ports ({ports}); choose one with the label {PORT}")
-    address = _address(row, tables.ingress_id)
-    if address is None or not is_ipv4(address.ip) or address.network_id not in tables.own:
-        raise _Unusable("the router has no address on the tasks' network; check that the network has a free one")
-    h2 = (row.web_protocol or route.protocol) == "h2c"
-    return Server(row.task_id, owner, address.ip, port, ip_of(tables.own[address.network_id]), h2)
+    # The task's first own network, else ingress. The allocator attaches routers to the same one.
+    own = (one.network_id for one in row.addresses if one.network_id != tables.ingress_id)
+    if server := _server(owner, row, next(own, None) or tables.ingress_id, (port, protocol), tables):
+        return server
+    raise _Unusable("the router has no address on the tasks' network; check that the network has a free one")
 
 
-def _address(row: EndpointRow, ingress_id: str) -> AddressRow | None:
-    """The address on the task's first own network, else on ingress. The allocator attaches routers to the same one."""
-    return min(row.addresses, key=lambda one: one.network_id == ingress_id, default=None)
+def _published(proxy: OwnProxy, owner: str, row: EndpointRow, tables: NetworkTables) -> Server | None:
+    for port in row.ports:
+        if (port.protocol, port.mode, port.published) == ("tcp", "ingress", proxy.published) and port.target:
+            return _server(owner, row, tables.ingress_id, (port.target, listener_of(proxy).protocol), tables)
+    return None
+
+
+def _server(
+    owner: str, row: EndpointRow, network: str, target: tuple[int, str], tables: NetworkTables
+) -> Server | None:
+    address = next((one.ip for one in row.addresses if one.network_id == network), "")
+    if not is_ipv4(address) or network not in tables.own:
+        return None
+    return Server(row.task_id, owner, address, target[0], ip_of(tables.own[network]), target[1])

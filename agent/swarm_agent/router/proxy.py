@@ -14,15 +14,18 @@ import logging
 import os
 import socket
 import time
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable
 
 import msgspec
 
-from swarm_agent.model.routes import ServedCertificate
+from swarm_agent.model.routes import OwnProxy, RouteTable, ServedCertificate
 
 from . import config, files
+from .backends import Backends, is_for_tasks, slot_name
 from .certificates import Certificates
 from .config import Frame, Site
+from .failures import Failures
 from .plan import Plan, Server
 from .runtime import NotRunning, Process, Rejected, Runtime
 from .statistics import Statistics, Traffic
@@ -39,15 +42,15 @@ class ProxyError(Exception):
 
 
 class _Slots(msgspec.Struct):
-    """How many backends HAProxy has, and the backend of each service."""
+    """How many slots HAProxy has, and the slot of each listener."""
 
     count: int = config.FIRST_SLOTS
     of: dict[str, int] = {}
 
-    def assign(self, services: Iterable[str]) -> None:
+    def assign(self, keys: Iterable[str]) -> None:
         used = set(self.of.values())
         free = (slot for slot in itertools.count() if slot not in used)
-        self.of |= {service_id: next(free) for service_id in services if service_id not in self.of}
+        self.of |= {key: next(free) for key in keys if key not in self.of}
         while self.count <= max(self.of.values(), default=0):
             self.count *= 2
 
@@ -60,15 +63,21 @@ class Proxy:
         self._runtime = Runtime(site.admin_socket)
         self.certificates = Certificates(site, self._runtime)
         self._statistics = Statistics()
+        self.failures = Failures()
         self._slots = _Slots()
         with contextlib.suppress(msgspec.MsgspecError, OSError):
             self._slots = msgspec.json.decode(files.read(site.slots), type=_Slots)
         self._written: Plan | None = None
-        self._is_open = self.configured
+        self._is_open = self.configured and config.CLOSED_SOCKET not in files.read(site.config)
+        self._basis: tuple[RouteTable, tuple[OwnProxy, ...]] = (RouteTable(), ())
+        self._backends = Backends(*self._basis)
+        self._frame = Frame(site, 0)
+        self._owners: dict[str, str] = {}  # the service of each backend, until its counters have been read
         self._failed = ("", 0.0)  # the frame that did not load, and when to try it again
         # The process, and what it has. `_applied` is None while that is not a whole plan.
         self.process: Process | None = None
         self._applied: Plan | None = None
+        self._declared: set[str] = set()  # backends
         self._servers: dict[str, bool] = {}
         self._routes: list[str] | None = None
         self._installed: tuple[ServedCertificate, ...] | None = None
@@ -81,7 +90,7 @@ class Proxy:
     @property
     def digest(self) -> str:
         """The digest of the table that HAProxy serves with all its settings; "" if it serves none."""
-        if self.process is None or self._applied is None or self.process.frame != self._frame(self._applied).digest:
+        if self.process is None or self._applied is None or self.process.frame != self._frame.digest:
             return ""
         return self._applied.table.digest
 
@@ -90,14 +99,13 @@ class Proxy:
 
         After a boot, HAProxy first runs without ports. Otherwise clients would get the placeholder certificate."""
         if not (self._is_open and self.configured):
-            self._is_open = False
+            self._is_open, self._written = False, None
             await self._apply(plan)
             self._is_open, self._written = True, None
         await self._apply(plan)
 
     async def _apply(self, plan: Plan) -> None:
-        self._slots.assign(plan.servers)
-        frame = self._frame(plan)
+        frame = self._frame if plan is self._written and self.configured else self._lay_out(plan)
         try:
             if plan is not self._written or not self.configured:
                 await self._write(plan, frame)
@@ -135,23 +143,35 @@ class Proxy:
         if (plan := self._applied) is None:
             return {}
         names = {route.service_id: route.service_name for route in plan.table.routes}
+        names |= {proxy.service_id: proxy.service_name for proxy in plan.own_proxies}
+        tasks = {(_service_of(key), one.task_id) for key, servers in plan.servers.items() for one in servers}
+        counts = Counter(service_id for service_id, _ in tasks)
         found = {id_: traffic for id_, traffic in self._statistics.services.items() if id_ in names}
         for service_id, traffic in found.items():
-            traffic.service_name, traffic.tasks = names[service_id], len(plan.servers[service_id])
+            traffic.service_name, traffic.tasks = names[service_id], counts[service_id]
         return found
+
+    async def read_failures(self) -> None:
+        """Bring `failures` up to date. Raises OSError."""
+        if self.process is not None:
+            self.failures.add(self.process.pid, await self._runtime.ask("show stat -1 4 -1"), time.monotonic())
 
     async def _count(self, process: Process) -> None:
         if process.frame:
             backends = await self._runtime.ask("show stat -1 2 -1")
             table = await self._runtime.ask(f"show table {config.LATENCY_TABLE}")
-            owners = {config.backend(slot): service_id for service_id, slot in self._slots.of.items()}
-            self._statistics.add(process.pid, backends, table, owners)
+            self._statistics.add(process.pid, backends, table, self._owners)
 
     # --- files and reloads -------------------------------------------------------------------------------------------
 
-    def _frame(self, plan: Plan) -> Frame:
+    def _lay_out(self, plan: Plan) -> Frame:
+        """Give each route a backend."""
         table = plan.table
-        return Frame(
+        if (table, plan.own_proxies) != self._basis:
+            self._basis, self._backends = (table, plan.own_proxies), Backends(table, plan.own_proxies)
+        self._slots.assign(self._backends.slotted)
+        self._owners |= self._present_owners()
+        self._frame = Frame(
             self.site,
             self._slots.count,
             table.thumbprint,
@@ -159,7 +179,20 @@ class Proxy:
             table.proxy_protocol,
             table.access_log,
             closed=not self._is_open,
+            own=tuple(self._backends.own.values()),
+            user_lists=self._backends.user_lists,
+            proxies=tuple(self._backends.proxies.items()),
         )
+        return self._frame
+
+    def _present_owners(self) -> dict[str, str]:
+        slots = {slot_name(slot): _service_of(key) for key, slot in self._slots.of.items()}
+        return slots | {name: backend.service_id for name, backend in self._backends.own.items()}
+
+    def _by_backend(self, plan: Plan) -> dict[str, tuple[Server, ...]]:
+        keys = {slot_name(self._slots.of[key]): key for key in self._backends.slotted}
+        keys |= {name: backend.listener.key for name, backend in self._backends.own.items() if backend.listener}
+        return {name: plan.servers[key] for name, key in keys.items()}
 
     async def _write(self, plan: Plan, frame: Frame) -> None:
         site, slots = self.site, self._slots.of
@@ -170,8 +203,9 @@ class Proxy:
         site.jail.chmod(0o711)
         self.certificates.prepare()
         files.write(site.slots, msgspec.json.encode(self._slots).decode())
-        files.write(site.routes, "".join(f"{line}\n" for line in config.route_lines(plan.table.routes, slots)))
-        files.write(site.config, frame.text({slots[id_]: servers for id_, servers in plan.servers.items()}))
+        files.write(site.routes, "".join(f"{line}\n" for line in self._backends.map_lines(plan, slots)))
+        files.write(site.actions, frame.actions)
+        files.write(site.config, frame.text(self._by_backend(plan)))
         self._written = plan
 
     async def _reload(self, old: Process, frame: Frame, plan: Plan) -> Process:
@@ -180,7 +214,7 @@ class Proxy:
             return old
         await self._count(old)
         await self._write(plan, frame)
-        log.info("reloading HAProxy with %d backends", frame.slots)
+        log.info("reloading HAProxy with %d slots and %d backends with rules", frame.slots, len(frame.own))
         await self._request_reload()
         deadline = time.monotonic() + RELOAD_TIMEOUT
         while time.monotonic() < deadline:
@@ -212,24 +246,26 @@ class Proxy:
     async def _update(self, process: Process, plan: Plan) -> None:
         if process != self.process:
             self._applied = self._routes = self._installed = None
-            self._servers = {name: on for name, on in (await self._runtime.servers()).items() if name[1].isdigit()}
+            self._declared = set(filter(is_for_tasks, (await self._runtime.ask("show backend")).split()))
+            servers = (await self._runtime.servers()).items()
+            self._servers = {name: on for name, on in servers if name.partition("/")[0] in self._declared}
             await self._count(process)
             self.process = process
         if plan is not self._applied:
             await self._switch(plan)
-            await self._release_slots(process, plan)
+            await self._release_slots(process)
             self._applied = plan
         await self._delete_disabled()
 
     async def _switch(self, plan: Plan) -> None:
-        wanted = self._wanted(plan.servers)
+        wanted = self._wanted(plan)
         for name, server in wanted.items():
             if name not in self._servers:
                 await self._runtime.change(f"add server {name} {server.options}", "New server registered")
             if not self._servers.get(name):
                 await self._runtime.change(f"enable server {name}")
                 self._servers[name] = True
-        if (routes := config.route_lines(plan.table.routes, self._slots.of)) != self._routes:
+        if (routes := self._backends.map_lines(plan, self._slots.of)) != self._routes:
             await self._runtime.replace_map(self.site.routes, routes)
             self._routes = routes
         for name in [name for name, enabled in self._servers.items() if enabled and name not in wanted]:
@@ -239,21 +275,27 @@ class Proxy:
             await self.certificates.install(plan.table.certificates)
             self._installed = plan.table.certificates
 
-    def _wanted(self, servers: Mapping[str, Iterable[Server]]) -> dict[str, Server]:
-        slots = self._slots.of
-        return {f"{config.backend(slots[id_])}/{one.name}": one for id_, found in servers.items() for one in found}
+    def _wanted(self, plan: Plan) -> dict[str, Server]:
+        """After a failed reload, the process lacks some backends."""
+        backends = self._by_backend(plan).items()
+        return {f"{name}/{one.name}": one for name, servers in backends if name in self._declared for one in servers}
 
-    async def _release_slots(self, process: Process, plan: Plan) -> None:
+    async def _release_slots(self, process: Process) -> None:
         """A slot is free only when no route leads to it any more, and its counters have been read."""
-        if self._slots.of.keys() != plan.servers.keys():
+        if len(self._slots.of) != len(self._backends.slotted):
             await self._count(process)
-            self._slots.of = {service_id: self._slots.of[service_id] for service_id in plan.servers}
+            self._slots.of = {key: self._slots.of[key] for key in self._backends.slotted}
+        self._owners = self._present_owners()
 
     async def _delete_disabled(self) -> None:
         """HAProxy refuses while a server has connections. A later call tries again."""
         for name in [name for name, enabled in self._servers.items() if not enabled]:
             if "Server deleted" in await self._runtime.ask(f"del server {name}"):
                 del self._servers[name]
+
+
+def _service_of(key: str) -> str:
+    return key.partition(".")[0]
 
 
 def _check_ports(site: Site) -> None:

@@ -14,6 +14,7 @@ import contextlib
 import logging
 import pwd
 import socket
+import time
 from collections.abc import Callable
 from functools import lru_cache
 from pathlib import Path
@@ -22,11 +23,12 @@ from typing import Protocol
 from swarm_agent.background import end, is_set_within, spawn
 from swarm_agent.dataplane.consumers import Consumers, Subscription
 from swarm_agent.model.errors import Unavailable
+from swarm_agent.model.objects import Node
 from swarm_agent.model.routes import RouterReport, RouteTable
 from swarm_agent.model.session import Welcome
 from swarm_agent.network.plan.tables import NetworkTables
 
-from . import config, connections
+from . import connections, syntax
 from .config import Site
 from .plan import Plan, plan
 from .proxy import Proxy, ProxyError
@@ -36,6 +38,7 @@ from .statistics import Traffic
 log = logging.getLogger(__name__)
 
 PERIOD = 1.0  # seconds between checks of HAProxy
+FAILURES_PERIOD = 3.0  # seconds between readings of the tasks' errors
 KERNEL_TIMEOUT = 1.0  # seconds that a round waits for the kernel
 MANAGER_TIMEOUT = 5.0  # seconds after the start until the saved Welcome stands in for a manager's
 
@@ -87,7 +90,8 @@ class Router:
         self._dismissed = False  # the leader has said that this host is no router
         self._subscription: Subscription | None = None
         self._generation = 0
-        self._inputs: tuple[RouteTable | None, NetworkTables | None] = (None, None)
+        self._inputs: tuple[RouteTable | None, NetworkTables | None, Welcome | None] = (None, None, None)
+        self._failures_due = 0.0
         self._plan: Plan | None = None
         self._port_tests = connections.PortTests()
         self._report = RouterReport()
@@ -142,6 +146,7 @@ class Router:
     def welcome(self, message: Welcome) -> None:
         self._welcome = message
         self._welcomed.set()
+        self._wake.set()
 
     def _tables_changed(self, _: NetworkTables) -> int | None:
         if not self.serves:
@@ -177,8 +182,8 @@ class Router:
 
     async def _round(self, table: RouteTable, generation: int) -> None:
         tables = await self._plane.tables_in_kernel(KERNEL_TIMEOUT)
-        if tables is None and self._plan is None and self._proxy.configured:
-            return  # HAProxy keeps the tasks that the previous agent gave it
+        if tables is None:  # HAProxy keeps the tasks that it has. After a boot, its ports stay closed.
+            return
         before, wanted = self._plan, self._planned(table, tables)
         error = ""
         try:
@@ -187,20 +192,29 @@ class Router:
         except ProxyError as failure:
             error = str(failure)
         self._acknowledge(generation)
-        if before is not None and before is not wanted and tables is not None:
+        if before is not None and before is not wanted:
             await _abort_dead(before, tables)
         await self._seal(table, self._welcome)  # first, so that a reported table survives a restart
+        await self._read_failures()
         self._set_report(error)
         if not any(task.get_name() == "router-ports" for task in self._tasks):
-            spawn(self._tasks, self._port_tests.run(wanted.servers), "router-ports")
+            spawn(self._tasks, self._port_tests.run(wanted.servers, self._proxy.failures.is_suspect), "router-ports")
 
-    def _planned(self, table: RouteTable, tables: NetworkTables | None) -> Plan:
+    async def _read_failures(self) -> None:
+        if time.monotonic() >= self._failures_due:
+            self._failures_due = time.monotonic() + FAILURES_PERIOD
+            async with self._busy:
+                with contextlib.suppress(OSError):  # the next round reports it
+                    await self._proxy.read_failures()
+
+    def _planned(self, table: RouteTable, tables: NetworkTables) -> Plan:
         """The plan. It stays the same object while it is equal, which tells the proxy that nothing has changed."""
-        if self._plan is None or table is not self._inputs[0] or tables is not self._inputs[1]:
+        inputs = table, tables, self._welcome
+        if self._plan is None or any(new is not old for new, old in zip(inputs, self._inputs, strict=True)):
             if table is not self._inputs[0]:
-                config.check(table)
-            new = plan(table, tables or NetworkTables())
-            self._inputs, self._plan = (table, tables), self._plan if new == self._plan else new
+                syntax.check(table)
+            new = plan(table, tables, self._welcome.node if self._welcome is not None else Node())
+            self._inputs, self._plan = inputs, self._plan if new == self._plan else new
         return self._plan
 
     def _acknowledge(self, generation: int) -> None:
@@ -219,10 +233,11 @@ class Router:
         if self._plan is None:
             return {}
         servers, refused = self._plan.servers, self._proxy.certificates.refused
-        problems = {id_: text for id_, text in self._port_tests.problems.items() if servers.get(id_)}
+        problems = self._proxy.failures.problems(servers)
+        problems |= {key: text for key, text in self._port_tests.problems.items() if servers.get(key)}
         for route in self._plan.table.routes if refused else ():
             if route.host in refused:
-                problems[route.service_id] = f"HAProxy refuses the certificate for {route.host}: {refused[route.host]}"
+                problems[route.target.key] = f"HAProxy refuses the certificate for {route.host}: {refused[route.host]}"
         return problems | dict(self._plan.problems)
 
     async def _seal(self, table: RouteTable | None, welcome: Welcome | None) -> None:

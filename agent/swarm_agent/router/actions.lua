@@ -1,0 +1,152 @@
+-- What HAProxy's own rules cannot do: wait for a task, and ask another service whether a request may pass.
+-- config.py defines ROUTES, QUESTIONS, WAIT, MAX_WAITING and MAX_WAITING_IN_ALL before this text.
+-- An action can end at any pause, when its client leaves. So none may rely on cleaning up.
+
+local routes = Map.new(ROUTES, Map._beg)
+local POLL = 100 -- milliseconds
+local ANSWER_TIMEOUT = 10 -- seconds
+local MAX_REFUSAL = 32000 -- bytes of headers and body; HAProxy's own answers must fit into one buffer
+
+local function set_of(text)
+  local found = {}
+  for word in text:gmatch("[^,]+") do found[word] = true end
+  return found
+end
+
+local function is_true(sample)
+  return sample == true or sample == 1 -- it depends on HAProxy's version
+end
+
+-- Waiting. Each request counts itself again in every second, so one that has vanished is soon forgotten. --------------
+
+local second, present, previous = 0, {}, {}
+
+local function tick()
+  local now = core.now().sec
+  if now ~= second then
+    previous, present, second = now == second + 1 and present or {}, {}, now
+  end
+  return now
+end
+
+local function count(counts, backend, change)
+  counts[backend], counts.all = (counts[backend] or 0) + change, (counts.all or 0) + change
+end
+
+local function wait(backend, is_over)
+  local counted = tick()
+  for _, counts in ipairs({ previous, present }) do
+    if (counts[backend] or 0) >= MAX_WAITING or (counts.all or 0) >= MAX_WAITING_IN_ALL then return end
+  end
+  count(previous, backend, 1)
+  count(present, backend, 1)
+  for _ = 1, WAIT * 1000 // POLL do
+    core.msleep(POLL)
+    if tick() ~= counted then
+      counted = second
+      count(present, backend, 1)
+    end
+    if is_over() then break end
+  end
+  count(previous, backend, -1)
+  count(present, backend, -1)
+end
+
+-- In a frontend. The route may lead elsewhere afterwards, and its former slot to another service.
+core.register_action("await_route", { "http-req" }, function(txn)
+  local key = txn:get_var("req.key")
+  local route = txn:get_var("txn.route")
+  txn:unset_var("txn.route")
+  wait(route:match("^[^:]*"), function()
+    route = routes:lookup(key)
+    return not route or route:sub(-5) ~= ":wait" or is_true(txn.f:stopping())
+  end)
+  if route then txn:set_var("txn.route", route) end
+end)
+
+-- In a backend that belongs to one service.
+core.register_action("await_server", { "http-req", "tcp-req" }, function(txn)
+  local backend = txn.f:be_name()
+  wait(backend, function() return txn.c:nbsrv(backend) > 0 or is_true(txn.f:stopping()) end)
+end)
+
+-- Forward auth ------------------------------------------------------------------------------------------------------
+
+local OF_THE_CONNECTION = set_of("connection,content-length,expect,keep-alive,te,trailer,transfer-encoding,upgrade")
+
+local function question(txn, listener)
+  local lines = {
+    "GET " .. txn:get_var("req.ask") .. " HTTP/1.1",
+    "connection: close",
+    "x-forwarded-route: auth:" .. listener .. "/",
+    "x-forwarded-method: " .. txn.f:method(),
+    "x-forwarded-uri: " .. txn.f:pathq(),
+  }
+  for line, name in txn.f:req_hdrs():gmatch("(([^:\r\n]+):[^\r\n]*)") do
+    if not OF_THE_CONNECTION[name] then lines[#lines + 1] = line end
+  end
+  return table.concat(lines, "\r\n") .. "\r\n\r\n"
+end
+
+-- The status, the values of each header, and their size. HAProxy has parsed the answer and written it anew.
+local function read_head(socket)
+  local status = tonumber((socket:receive("*l") or ""):match("^HTTP/%S+ (%d+)") or "")
+  local headers, size = {}, 0
+  while status do
+    local line = socket:receive("*l")
+    if not line then return end
+    if line == "" and status < 200 then return read_head(socket) end
+    if line == "" then return status, headers, size end
+    local name, value = line:match("^([^:]+): ?(.*)")
+    name, size = name:lower(), size + #line
+    headers[name] = headers[name] or {}
+    table.insert(headers[name], value)
+  end
+end
+
+-- Returns nil if the body has more than `room` bytes or an unknown length.
+local function read_body(socket, headers, room)
+  if not headers["transfer-encoding"] then
+    local length = tonumber(headers["content-length"] and headers["content-length"][1] or "")
+    return length == 0 and "" or length and length <= room and socket:receive(length) or nil
+  end
+  local body = ""
+  while true do
+    local length = tonumber(socket:receive("*l") or "", 16)
+    if length == 0 then return body end
+    local chunk = length and #body + length <= room and socket:receive(length + 2)
+    if not chunk then return end
+    body = body .. chunk:sub(1, length)
+  end
+end
+
+local function refuse(txn, status, headers, body)
+  if not body then
+    body, headers["content-type"], headers["content-encoding"] = "Access is denied.\n", { "text/plain" }, nil
+  end
+  for name in pairs(OF_THE_CONNECTION) do headers[name] = nil end
+  txn:done(txn:reply({ status = status, headers = headers, body = body }))
+end
+
+core.register_action("authorize", { "http-req" }, function(txn, listener, identity)
+  local had_tasks = txn.c:nbsrv(txn.f:be_name()) > 0
+  local socket = core.tcp()
+  socket:settimeout(WAIT + ANSWER_TIMEOUT)
+  if not (socket:connect(QUESTIONS) and socket:send(question(txn, listener))) then return end
+  local status, headers, size = read_head(socket)
+  local body = status and status >= 300 and read_body(socket, headers, MAX_REFUSAL - size)
+  socket:close()
+  if not status or status >= 502 then return end
+  if status >= 300 then return refuse(txn, status, headers, body) end
+  for name in pairs(set_of(identity)) do
+    txn.http:req_del_header(name)
+    for _, value in ipairs(headers[name] or {}) do txn.http:req_add_header(name, value) end
+  end
+  if headers["set-cookie"] then txn:set_var("txn.cookies", table.concat(headers["set-cookie"], "\n")) end
+  txn:set_var("txn.admitted", had_tasks and "served" or "unserved")
+end, 2)
+
+-- A service that admits a request may renew its session.
+core.register_action("add_cookies", { "http-res" }, function(txn)
+  for cookie in txn:get_var("txn.cookies"):gmatch("[^\n]+") do txn.http:res_add_header("set-cookie", cookie) end
+end)

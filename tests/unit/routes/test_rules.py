@@ -1,0 +1,145 @@
+"""The labels for further routes, guards, redirects and own proxies: what is refused, and what the routers get."""
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.manager.routes.table import route_table
+from swarm_agent.model import routes
+from swarm_agent.model.objects import FeatureLevel
+from swarm_agent.model.route_rules import read_users
+from swarm_agent.model.session import decode_to_node, encode_message
+from swarm_agent.router import syntax
+from tests.support.waiting import until
+from tests.unit.routes.test_labels import store_labels
+
+HASH = "$2y$05$" + "a" * 53
+STACK = {"com.docker.stack.namespace": "app"}
+
+
+def full(labels):
+    return {f"swarm.http.{name}": text for name, text in {"host": "a.test", **labels}.items()}
+
+
+def publishing(published, target):
+    return {"EndpointSpec": {"Ports": [{"PublishedPort": published, "TargetPort": target}]}}
+
+
+async def add_router(cluster, level=4):
+    await cluster.store.update(lambda tx: tx.update(replace(tx.get(FeatureLevel, FeatureLevel.ID), level=level)))
+    await cluster.add_router()
+
+
+def table_of(cluster):
+    table = route_table(cluster.store.view())
+    syntax.check(table)
+    return decode_to_node(encode_message(routes.Routes(table=table))).table
+
+
+def test_a_further_route_inherits_guards_and_headers_but_not_what_concerns_the_path():
+    first = {"path": "/a", "strip_path": "true", "allow": "10.0.0.1", "port": "1", "header.A": "1", "header.B": "1"}
+    further = {"routes.b.header.b": "2", "routes.c.host": "c.test", "routes.c.port": "2", "routes.c.allow": "none"}
+    wanted = routes.read_routing(full(first | further))
+    assert wanted.claims == [("a.test", "/a"), ("a.test", ""), ("c.test", "")]
+    assert wanted.listeners == {"": (1, "http"), "c": (2, "http")}
+    assert [(it.rules.guarded, it.rules.strip_path) for it in wanted.routes] == [(1, 1), (1, 0), (0, 0)]
+    assert wanted.routes[1].rules.headers == (("a", "1"), ("b", "2"))
+
+
+@pytest.mark.parametrize(
+    ("labels", "text"),
+    [
+        ({"allow": ""}, "is not an IP address"),
+        ({"basic_auth": ""}, "is not the name of a secret"),
+        ({"forward_auth": ""}, "is not the address of a service"),
+        ({"forward_auth": "https://login.example.com/"}, "is not the address of a service"),
+        ({"basic_auth": "ann:password"}, "basic_auth: put the users into a secret"),
+        ({"forward_auth_headers": "X-User"}, "has no effect without"),
+        ({"routes.a.alow": "10.0.0.1"}, "routes.a.alow is not known"),
+        ({"routes.A b.path": "/a"}, "NAME.LABEL"),
+        ({"routes.a.allow": "10.0.0.1"}, "a.test twice"),
+        ({f"routes.r{n}.path": f"/{n}" for n in range(17)}, "the limit is 16"),
+        ({"strip_path": "true"}, "has no effect without"),
+        ({"header.A": "1\r\nB: 2"}, "one line of ASCII"),
+        ({"header.A B": "1"}, "not the name of a header"),
+        ({"header.Content-Length": "1"}, "manage the header"),
+        ({"header.A": "x" * 6000}, "limits are 32 and 6,000"),
+        ({"hsts": "true", "header.Strict-Transport-Security": "x"}, "another label sets"),
+        ({"redirect": "https://A.test/new"}, "leads back"),
+        ({"redirect": "/"}, "leads back"),
+        ({"redirect": "b.test"}, "is not a URL or a path"),
+        ({"redirect_from": "a.test"}, "twice"),
+        ({"host": "*.a.test", "redirect_from": "b.test"}, "must not be a wildcard"),
+    ],
+)
+def test_malformed_rules_are_refused(labels, text):
+    with pytest.raises(ValueError, match=text):
+        routes.read_routing(full(labels))
+
+
+def test_users_are_read_as_editors_save_them_and_errors_quote_nothing():
+    assert read_users(f"\ufeff# staff\r\nann:{HASH} \r\n\r\nbob:{HASH}") == (("ann", HASH), ("bob", HASH))
+    slow = HASH.replace("05", "14")
+    for text in ("ann:plain", "ann:$apr1$a$b", f"ann:{slow}", f"ann x:{HASH}", f"ann:{HASH}\n" * 2, "\n"):
+        with pytest.raises(ValueError, match=r"line \d|0 users") as refusal:
+            read_users(text)
+        assert "ann" not in str(refusal.value)
+
+
+async def test_users_come_from_a_secret_that_stays_while_a_label_names_it(cluster):
+    await add_router(cluster)
+    labels = full({"routes.a.path": "/admin", "routes.a.basic_auth": "users"}) | STACK
+    assert "there is no secret users" in (await cluster.declare("shop", labels))[1]["message"]
+    await cluster.secret("app_users", f"ann:{HASH}")
+    await cluster.service("shop", **labels)
+    assert [route.users for route in table_of(cluster).routes] == [(), (("ann", HASH),)]
+    assert "(label swarm.http.basic_auth)" in (await cluster.door.call("DELETE", "/secrets/app_users"))[1]["message"]
+    assert "basic_auth" in await cluster.ctl("route", "ls")
+    assert HASH not in await cluster.ctl("route", "ls", "--json") + repr(table_of(cluster))
+    assert "already serves a.test/admin" in (await cluster.declare("blog", full({"path": "/admin"})))[1]["message"]
+    await store_labels(cluster, "shop", full({"basic_auth": "removed"}))
+    assert [(route.rules.guarded, route.users) for route in table_of(cluster).routes] == [(True, ())]
+    assert "admits nobody" in cluster.route("a.test").problems[0]
+
+
+async def test_forward_auth_leads_only_to_a_routed_port_and_prefers_the_own_stack(cluster):
+    await add_router(cluster)
+    await cluster.service("shop", host="a.test", forward_auth="http://login:9091/verify", **STACK)
+    assert "there is no service login" in cluster.route("a.test").problems[0]
+    await cluster.service("login", host="b.test", port="9091")
+    await cluster.service("app_login", host="c.test", port="80")
+    assert "app_login needs a route" in cluster.route("a.test").problems[0]
+    assert table_of(cluster).routes[0].authorizer is None
+    await cluster.service("app_login", host="c.test", port="9091")
+    assert table_of(cluster).routes[0].authorizer.service_name == "app_login"
+    await until(lambda: cluster.route("a.test").state == "ready")
+
+
+async def test_ways_around_a_guard_are_refused_or_named(cluster):
+    await add_router(cluster)
+    guarded = full({"allow": "10.0.0.1", "port": "3000"})
+    assert "without its guard" in (await cluster.declare("shop", guarded, **publishing(80, 3000)))[1]["message"]
+    assert "do not apply" in (await cluster.declare("shop", guarded, **publishing(81, 3000)))[1]["Warnings"][0]
+    template = {"ContainerSpec": {"Image": "web", "Labels": {routes.ALLOW: "10.0.0.1"}}}
+    assert "no effect on containers" in (await cluster.declare("shop", full({}), TaskTemplate=template))[1]["message"]
+
+
+async def test_a_service_that_publishes_a_routers_port_is_an_own_proxy(cluster):
+    await add_router(cluster)
+    assert "unless the service publishes" in (await cluster.declare("edge", {"send_proxy": "true"}))[1]["message"]
+    spec = {**publishing(443, 8443), "Mode": {"Replicated": {"Replicas": 0}}}
+    _, answer = await cluster.declare("edge", {"send_proxy": "true"}, **spec)
+    assert "see a router's address" in answer["Warnings"][0]
+    assert table_of(cluster).own_proxies == (routes.OwnProxy(answer["ID"], "edge", 443, send_proxy=True),)
+    assert table_of(cluster).stopped == (answer["ID"],)
+    assert "port 443 go to edge" in await cluster.ctl("route", "ls")
+
+
+async def test_below_level_4_no_router_gets_a_route_with_rules(cluster):
+    await add_router(cluster, level=3)
+    for labels in ({"allow": "10.0.0.1"}, {"protocol": "https"}, {"routes.a.path": "/a"}):
+        assert "needs feature level 4" in (await cluster.declare("shop", full(labels)))[1]["message"]
+    assert "needs feature level 4" in (await cluster.declare("edge", {}, **publishing(80, 80)))[1]["message"]
+    await cluster.service("shop", host="a.test")
+    await store_labels(cluster, "shop", full({"allow": "10.0.0.1"}))
+    assert table_of(cluster).routes == ()
+    assert "need feature level 4" in cluster.route("a.test").problems[0]

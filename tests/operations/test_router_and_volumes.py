@@ -89,7 +89,7 @@ def test_preflight_names_what_holds_the_routers_ports(lab, first):
     try:
         eventually(lambda: first.exec("ss -Hltn sport = :80").out)
         refused = play("site.yml", "--limit", "host1", *ON, check=False)
-        assert "80/tcp is in use by python3" in said(refused) and "a service publishes 443/tcp" in said(refused)
+        assert "80/tcp is in use by python3" in said(refused) and "a service publishes 443/tcp" not in said(refused)
         assert refused.returncode and first.exec(f"test -e {UNIT}", check=False).code
         play("site.yml", "--limit", "host1", "--tags", "preflight")
     finally:

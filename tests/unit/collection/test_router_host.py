@@ -3,9 +3,12 @@
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import router_firewall, router_host
 from ansible_collections.swarm.cluster.plugins.module_utils.membership import membership_plan
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import claims_of
 from ansible_collections.swarm.cluster.plugins.modules.swarm_node import wanted_labels
 
-FINE = {"version": "2.6.12", "installable": True, "holders": {}, "published": []}
+from swarm_agent.model.routes import read_routing
+
+FINE = {"version": "2.6.12", "installable": True, "holders": {}, "published": [], "lacks_lua": False}
 ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
 
 
@@ -17,6 +20,7 @@ ANYWHERE = "0.0.0.0/0 any 0.0.0.0/0"
         ({"version": "2.10.1"}, []),
         ({"version": "2.4.22"}, ["HAProxy 2.4.22"]),
         ({"version": "", "installable": False}, ["no HAProxy, and neither apt nor dnf"]),
+        ({"lacks_lua": True}, ["HAProxy without Lua"]),
         ({"holders": {"80/tcp": "nginx"}}, ["80/tcp is in use by nginx"]),
         ({"published": ["443/tcp"]}, ["a service publishes 443/tcp"]),
     ],
@@ -76,3 +80,15 @@ def test_only_the_option_router_removes_the_routers_label():
     params = {"labels": {}, "labels_to_remove": None, "labels_state": "replace", "router": None}
     assert wanted_labels(params, current) == {"swarm.http.router": "true"}
     assert wanted_labels({**params, "labels": None, "router": False}, current) == {"disk": "ssd"}
+
+
+def test_the_collection_finds_the_same_routes_in_labels_as_the_agent():
+    short = {
+        "host": "A.test, b.test",
+        "path": "/a/",
+        "redirect_from": "c.test",
+        "routes.x.path": "/x",
+        "routes.y.host": "d",
+    }
+    labels = {f"swarm.http.{name}": text for name, text in short.items()}
+    assert claims_of(labels) == set(read_routing(labels).claims)

@@ -24,15 +24,21 @@ from dataclasses import dataclass
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError, by_name
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import split_label
 from ansible_collections.swarm.cluster.plugins.module_utils.values import texts
 
 CONTENT_LABEL = "swarm.cluster.content"
 ROUNDS = 100_000
 LARGEST = {"secret": 500 * 1024 - 1, "config": 1000 * 1024 - 1}
 BACKUP_PASSWORD = "swarm.backup.password"
-SECRET_LABELS = ("swarm.http.certificate", BACKUP_PASSWORD, "swarm.backup.keys")
+SECRET_LABELS = ("swarm.http.certificate", "swarm.http.basic_auth", BACKUP_PASSWORD, "swarm.backup.keys")
 """The labels of a service that name secrets, separated by commas."""
 SAME, DIFFERENT, UNKNOWN = "same", "different", "unknown"
+
+
+def secret_labels(labels):
+    """The names of those labels that name secrets, also for further routes."""
+    return [name for name in labels if split_label(name)[1] in SECRET_LABELS]
 
 
 def fingerprint(data, salt=""):
@@ -79,7 +85,7 @@ def users_of(kind, item, services):
 
 def _named_by(service):
     labels = read(service, "Spec.Labels") or {}
-    return [name.strip() for label in SECRET_LABELS for name in labels.get(label, "").split(",")]
+    return [name.strip() for label in secret_labels(labels) for name in labels[label].split(",")]
 
 
 @dataclass(frozen=True)

@@ -8,6 +8,7 @@ The agent writes HAProxy's configuration. The package's own unit and /etc/haprox
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shutil
@@ -28,6 +29,7 @@ PROGRAM = "/usr/sbin/haproxy"
 PACKAGE = "haproxy"
 OLDEST = "2.6"
 """Earlier versions cannot add servers while they run."""
+SHARING_LEVEL = 4
 
 Json = dict[str, Any]
 
@@ -45,15 +47,20 @@ def gather(module: Any) -> Json:
     return {
         "version": version or (upstream(packages.candidate(PACKAGE)) if packages.manager else ""),
         "installable": bool(version or packages.manager),
+        "lacks_lua": "-LUA" in hostfacts.run([PROGRAM, "-vv"])[1].split(),
         "holders": {port: name for port, name in holders.items() if name != hostfacts.ROUTER},
         "published": [] if os.path.exists(UNIT_FILE) else _published(),
     }
 
 
 def _published() -> list[str]:
-    """The router's ports that services publish through ingress, where no process listens."""
+    """The router's ports that services publish through ingress, while the cluster is too old to share them."""
+    client = Client(timeout=10)
+    with contextlib.suppress(ClientError):
+        if client.call("GET", "/swarm-agent/v1/level")["Cluster"] >= SHARING_LEVEL:
+            return []
     try:
-        frontends = Client(timeout=10).call("GET", "/swarm-agent/v1/mesh")["frontends"]
+        frontends = client.call("GET", "/swarm-agent/v1/mesh")["frontends"]
     except ClientError:
         return []
     ports = {entry["name"].split()[0] for entry in frontends if entry["kind"] == "port"}
@@ -67,8 +74,10 @@ def findings(facts: Json) -> list[Json]:
         fix = f"stop {holder} (ss -lnp sport = :{port.partition('/')[0]}), {otherwise}"
         found.append(finding("router", f"{port} is in use by {holder}", "a free port for the router", fix))
     for port in facts["published"]:
-        fix = f"find it with docker service ls, then: docker service update --publish-rm TARGET_PORT NAME; {otherwise}"
+        fix = f"run upgrade.yml first, {otherwise}"
         found.append(finding("router", f"a service publishes {port}", "a free port for the router", fix))
+    if facts["lacks_lua"]:
+        found.append(finding("router", "HAProxy without Lua", "HAProxy with Lua", "install the distribution's package"))
     if too_old(facts["version"]) or not facts["installable"]:
         has = f"HAProxy {facts['version']}" if facts["version"] else "no HAProxy, and neither apt nor dnf"
         found.append(finding("router", has, f"HAProxy {OLDEST} or newer", f"install one as {PROGRAM}, {otherwise}"))

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client
@@ -13,6 +14,26 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_
 ROUTER_LABEL = "swarm.http.router"
 HOST_LABEL = "swarm.http.host"
 Json = dict[str, Any]
+
+
+def split_label(name: str) -> tuple[str, str]:
+    """The further route that a label belongs to, or "", and the label's name without that route."""
+    found = re.fullmatch(r"swarm\.http\.routes\.([^.]+)\.(.+)", name)
+    return (found[1], f"swarm.http.{found[2]}") if found else ("", name)
+
+
+def claims_of(labels: dict[str, str]) -> set[tuple[str, str]]:
+    """The names and paths that a service's labels ask for."""
+    routes: dict[str, dict[str, str]] = {}
+    for name, text in labels.items():
+        route, label = split_label(name)
+        routes.setdefault(route, {HOST_LABEL: labels.get(HOST_LABEL, "")})[label] = text
+    return {
+        (name.strip().lower(), own.get("swarm.http.path", "").rstrip("/"))
+        for own in routes.values()
+        for name in f"{own[HOST_LABEL]},{own.get('swarm.http.redirect_from', '')}".split(",")
+        if name.strip()
+    }
 
 
 def route_list(client: Client) -> Json:

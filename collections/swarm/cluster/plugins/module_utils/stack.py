@@ -16,9 +16,9 @@ import time
 from ansible_collections.swarm.cluster.plugins.module_utils import history, networks, volumes
 from ansible_collections.swarm.cluster.plugins.module_utils.blobs import (
     BACKUP_PASSWORD,
-    SECRET_LABELS,
     Blobs,
     Wanted,
+    secret_labels,
     users_of,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
@@ -49,7 +49,7 @@ def full_params(service, given, names):
             for entry in given.get(kind) or []
         ]
     labels = params["labels"] = dict(given.get("labels") or {})
-    for label in set(SECRET_LABELS) & set(labels):
+    for label in secret_labels(labels):
         keys = [key.strip() for key in labels[label].split(",")]
         labels[label] = ",".join(names["secrets"].get(key, key) for key in keys)
     try:

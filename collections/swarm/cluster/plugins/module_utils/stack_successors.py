@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
-from ansible_collections.swarm.cluster.plugins.module_utils.routes import HOST_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import claims_of
 
 Json = dict[str, Any]
 _OF_THE_SYSTEM = ("/dev/", "/etc/localtime", "/etc/timezone", "/proc/", "/run/", "/sys/", "/var/run/")
@@ -27,12 +27,10 @@ def _written(spec: Json) -> set[tuple[str, str]]:
 
 def _exclusive(spec: Json) -> set[tuple[Any, ...]]:
     ports = [port for port in read(spec, "EndpointSpec.Ports") or [] if port.get("PublishedPort")]
-    labels = spec.get("Labels") or {}
-    names = [name.strip().lower() for name in labels.get(HOST_LABEL, "").split(",") if name.strip()]
     return {
         *(("data", source) for source, _target in _written(spec)),
         *(("port", port["PublishedPort"], port.get("Protocol") or "tcp") for port in ports),
-        *(("name", name, labels.get("swarm.http.path", "").rstrip("/")) for name in names),
+        *(("name", *claim) for claim in claims_of(spec.get("Labels") or {})),
     }
 
 

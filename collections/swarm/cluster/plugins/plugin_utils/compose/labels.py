@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils.blobs import SECRET_LABELS
+from ansible_collections.swarm.cluster.plugins.module_utils.blobs import secret_labels
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.kept_folders import SCRATCH
 from ansible_collections.swarm.cluster.plugins.module_utils.deployment.project_folders import KIND_LABELS
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.nodes import Findings, Node, suggestion
@@ -46,7 +46,7 @@ def labels_of(service: Node, objects: Objects) -> tuple[dict[str, str], dict[str
                 objects.findings.refuse(node, "deploy.labels gives this label another value; remove one of them")
     _check_volume_labels(own if objects.stack_file else plain | own, objects.findings)
     declared = objects.project.document["secrets"]
-    for node in (own[name] for name in SECRET_LABELS if name in own):
+    for node in (own[name] for name in secret_labels(own)):
         for key in (word.strip() for word in (node.value or "").split(",")):
             if declared.has(key):
                 objects.blob("secrets", key, declared[key])

@@ -31,7 +31,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 PLATFORMS = ("manylinux_2_34", "manylinux_2_28", "manylinux_2_17", "manylinux2014")
-PACKAGED = (".py", ".typed", ".html", ".js", ".css", ".svg")
+PACKAGED = (".py", ".typed", ".html", ".js", ".css", ".svg", ".lua")
 LAYOUT = b"site-packages 1"  # part of the hash; change it when the archive layout changes
 SHIPPED = "archives.json"  # {"3.13/x86_64": {"archive": NAME, "sha256": HEX}, …}
 

@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from dnslib import QTYPE, RR, A
+from dnslib import QTYPE, RR, TXT, A
 from dnslib.server import DNSLogger, DNSServer
 
 from tests.support import programs
@@ -68,13 +68,13 @@ def configure(folder: Path, address: str, port: int, management_port: int, http_
 
 
 class Pebble:
-    """Pebble with a DNS server of its own, which asks `lookup`. It fetches challenges from `http_port`."""
+    """Pebble with a DNS server of its own, which asks `lookup` and `texts`. It fetches challenges from `http_port`."""
 
     def __init__(self, folder, http_port, release="trixie", address="127.0.0.1", **settings):
         self.folder, self.http_port, self.lookup = folder, http_port, lambda name: []
         self.port, self._management, dns = free_port(), free_port(), free_port()
         cert = configure(folder, address, self.port, self._management, http_port, **settings)
-        self.address = address
+        self.address, self.texts = address, lambda name: []
         self.trust = ssl.create_default_context(cadata=cert)
         self._command = [pebble(release), "-config", "pebble.json", "-dnsserver", f"127.0.0.1:{dns}"]
         self._dns = [DNSServer(self, "127.0.0.1", dns, tcp, DNSLogger(logf=lambda _: None)) for tcp in (False, True)]
@@ -116,4 +116,6 @@ class Pebble:
         reply = request.reply()
         for address in self.lookup(str(request.q.qname).rstrip(".").lower()) if request.q.qtype == QTYPE.A else ():
             reply.add_answer(RR(request.q.qname, rdata=A(address)))
+        for text in self.texts(str(request.q.qname)) if request.q.qtype == QTYPE.TXT else ():
+            reply.add_answer(RR(request.q.qname, QTYPE.TXT, rdata=TXT(text)))
         return reply

@@ -22,6 +22,17 @@ class Provenance(enum.StrEnum):
         return cls(issued_by) if issued_by in (cls.LOCAL, cls.SECRET) else cls.ACME
 
 
+class DnsProof(Object, frozen=True):
+    """A TXT record for DNS-01. It is stored before it is created, so that any leader can remove it."""
+
+    name: str  # of the site
+    order: str  # the address of the order that needs it
+    zone: str
+    record: str
+    text: str
+    made_at: int
+
+
 class Issuers(Stored, frozen=True):
     """The local CA and the ACME account. There is one object of this kind, from the first router on."""
 
@@ -35,6 +46,7 @@ class Issuers(Stored, frozen=True):
     account_url: str = ""
     registered_with: str = ""  # a digest of the settings that `account_url` belongs to
     orders: list[int] = []  # when the recent orders began, in ns since the epoch
+    proofs: list[DnsProof] = []
 
     def __repr__(self) -> str:
         return "Issuers(…)"
@@ -46,6 +58,7 @@ class AcmeOrder(Object, frozen=True):
     directory: str
     private_key: str
     url: str = ""  # "" until the CA has accepted the order
+    failures: int = 0  # attempts that could not finish it
 
     def __repr__(self) -> str:
         return f"AcmeOrder({self.url})"
@@ -73,7 +86,9 @@ class Certificate(Stored, frozen=True):
     error: str = ""  # why the last order failed
     tried_with: str = ""  # a digest of the settings of that order; other settings end the wait
     misdirected: str = ""  # why the name does not lead to the routers
-    doubt: str = ""  # the name leads to the routers, but one of its addresses does not answer
+    doubt: str = ""  # a finding of the check that need not keep clients or the CA away
+    early_retry_at: int = 0  # after a failed validation: `retry_at` for the case that the check begins to pass
+    overruled: str = ""  # what the check had found when the CA last validated the name
 
     def __repr__(self) -> str:
         return f"Certificate({self.id})"

@@ -50,7 +50,7 @@ class Cluster:
         self.door, self.store = door, door.store
         self.dns: dict[str, list[str]] = {}
         self.ahead = 0
-        self.port = port
+        self.port, self.tls_port = port, free_port()
         self.lookups: list[str] = []
         self.table = None  # what the router serves
         self.report = RouterReport(version="3.0")
@@ -59,7 +59,7 @@ class Cluster:
     async def start(self):
         await self.store.update(lambda tx: levels.raise_to(tx, V0_5))
         await self.set({"acme.directory": f"https://127.0.0.1:{free_port()}/dir"})  # never the public default
-        self._router = await serve(self._challenge, ROUTER, self.port)
+        self._router = await serve(self.challenge, ROUTER, self.port)
         self._unsubscribe = self.store.subscribe(lambda _: self.feed())
         await self.lead()
 
@@ -70,7 +70,9 @@ class Cluster:
 
     async def lead(self):
         """Start a new leader's loops."""
-        self.keeper = CertificateKeeper(self.store, clock=self.now, probe=NameCheck(self._resolve, self.port))
+        self.keeper = CertificateKeeper(
+            self.store, clock=self.now, probe=NameCheck(self._resolve, self.port, self.tls_port)
+        )
         self._loops = [self.keeper, RouterStates(self.store, self.reports)]
         for loop in self._loops:
             await loop.start()
@@ -109,7 +111,7 @@ class Cluster:
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         return self.dns[name]
 
-    async def _challenge(self, request):
+    async def challenge(self, request):
         if self.table is None or not request.path.startswith(routes.CHALLENGE_PATH):
             return web.Response(status=404)
         return web.Response(text=f"{request.path.removeprefix(routes.CHALLENGE_PATH)}.{self.table.thumbprint}")

@@ -15,7 +15,7 @@ import pytest
 from aiohttp import web
 
 from swarm_agent.cli.client import CommandError
-from swarm_agent.manager.routes import schedule
+from swarm_agent.manager.routes import orders, schedule
 from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.certificates import Issuers
 from swarm_agent.model.times import SECOND, rfc3339
@@ -82,6 +82,22 @@ class Ca:
             kept = [(name, text) for name, text in answer.headers.items() if name != "Transfer-Encoding"]
             return web.Response(status=answer.status, headers=kept, body=await answer.read())
 
+    def only(self, step, times):
+        """End the step's fault after some requests."""
+        fault, last = self.faults[step], self.requests[step] + times
+        self.faults[step] = lambda request: (fault if self.requests[step] <= last else self.forward)(request)
+
+    def rewrite(self, step, change):
+        """Pass the step's answers through a function."""
+
+        async def answer(request):
+            response = await self.forward(request)
+            response.headers.popall("Content-Length", None)
+            response.body = json.dumps(change(json.loads(response.body))).encode()
+            return response
+
+        self.faults[step] = answer
+
     def refuse(self, step, status, code, detail, **headers):
         async def answer(request):
             problem = json.dumps({"type": f"urn:ietf:params:acme:error:{code}", "detail": detail})
@@ -96,6 +112,11 @@ class Ca:
             return web.json_response({"suggestedWindow": window}, headers={"Retry-After": "21600"})
 
         self.faults[ADVICE] = answer
+
+
+@pytest.fixture(autouse=True)
+def short_retries(monkeypatch):
+    monkeypatch.setattr(orders, "RETRIES", (0.01,) * len(orders.RETRIES))
 
 
 @pytest.fixture(scope="module")

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.cli.client import CommandError
 from swarm_agent.manager.routes import schedule, table
+from swarm_agent.manager.routes.refusal import Refusal
 from swarm_agent.manager.routes.schedule import DAY, HOUR
 from swarm_agent.model.certificates import Certificate, Issuers
 from swarm_agent.model.objects import Secret
@@ -163,7 +164,7 @@ async def test_a_name_that_always_fails_stays_below_five_validations_an_hour():
     record, settings, attempts = Certificate(), RouterSettings(), []
     for _ in range(50):
         attempts.append(schedule.order_at(record, settings))
-        record = schedule.failed(record, settings, "no", attempts[-1])
+        record = schedule.failed(record, settings, Refusal("no"), attempts[-1])
     assert all(fifth - first > HOUR for first, fifth in zip(attempts, attempts[4:], strict=False))
     assert attempts[-1] - attempts[-2] == 4 * HOUR
 

@@ -6,16 +6,19 @@ from collections.abc import Mapping
 
 from swarm_agent.model import router_settings, routes
 from swarm_agent.model.errors import InvalidArgument
+from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.router_settings import RouterSettings
 from swarm_agent.model.routes import Routing
 from swarm_agent.model.specs import ServiceSpec
 from swarm_agent.model.times import parse_rfc3339, rfc3339
+from swarm_agent.pki import dns_providers
 from swarm_agent.pki.authority import certificates_in
 from swarm_agent.pki.sites import SiteCertificate, read_site
 from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
+from . import levels
 from .route_labels import changes, named_secret, refusing, secret_text
 
 
@@ -76,6 +79,11 @@ def check_settings(view: Reader, labels: Mapping[str, str], stored: Mapping[str,
     if settings.eab_secret and view.by_name(Secret, settings.eab_secret) is None:
         # The value is not quoted, because it may be the key itself.
         raise InvalidArgument(f"label {router_settings.ACME_EAB_SECRET}: there is no secret of that name")
+    if given := [label for label in router_settings.DNS_LABELS if label in labels]:
+        levels.require(view, V0_6, f"the label {given[0]}")
+        with refusing():
+            _check_provider(settings)
+            dns_options(view, settings)
     if settings.directory_ca:
         try:
             certificates_in(settings.directory_ca)
@@ -83,9 +91,28 @@ def check_settings(view: Reader, labels: Mapping[str, str], stored: Mapping[str,
             raise InvalidArgument(f"label {router_settings.ACME_CA}: the certificates cannot be read") from None
 
 
+def _check_provider(settings: RouterSettings) -> None:
+    label, name = router_settings.DNS_PROVIDER, settings.dns_provider
+    if not name or not settings.dns_secret:
+        raise ValueError(f"DNS-01 needs both {label} and {router_settings.DNS_SECRET}")
+    if name not in (known := dns_providers.providers()):
+        raise ValueError(f"label {label}: the agent has no provider {name}; use one of {', '.join(known)}")
+
+
+def dns_options(view: Reader, settings: RouterSettings) -> dict[str, str]:
+    """The options of the DNS provider. Raises ValueError."""
+    if (secret := view.by_name(Secret, settings.dns_secret)) is None:
+        raise ValueError(f"label {router_settings.DNS_SECRET}: there is no secret of that name")
+    try:
+        return dns_providers.read_options(secret_text(secret))
+    except ValueError as error:
+        raise ValueError(f"secret {secret.spec.name}: {error}") from None
+
+
 def check_unused(view: Reader, secret: Secret) -> None:
     """Raise InvalidArgument if a setting names the secret."""
-    if settings_of(view)[0].eab_secret.lower() == secret.spec.name.lower():
-        raise InvalidArgument(
-            f"secret '{secret.spec.name}' is in use by the cluster (label {router_settings.ACME_EAB_SECRET})"
-        )
+    settings, _ = settings_of(view)
+    named = {router_settings.ACME_EAB_SECRET: settings.eab_secret, router_settings.DNS_SECRET: settings.dns_secret}
+    for label, name in named.items():
+        if name.lower() == secret.spec.name.lower():
+            raise InvalidArgument(f"secret '{secret.spec.name}' is in use by the cluster (label {label})")

@@ -38,8 +38,10 @@ from swarm_agent.store.tx import Tx
 from swarm_agent.store.view import Reader
 
 from . import schedule
-from .orders import Orders, change, issuers_of
+from .dns_proofs import DnsProofs
+from .orders import Orders
 from .probe import NameCheck, NameVerdict
+from .records import change, issuers_of
 from .routers import serving
 from .status import source_of
 
@@ -82,14 +84,16 @@ class CertificateKeeper(SingleLoop):
         super().__init__(store)
         self._clock = clock
         self._probe = probe or NameCheck()
-        self._orders = Orders(store, clock)
+        self._proofs = DnsProofs(store, clock)
+        self._orders = Orders(store, clock, self._proofs)
+        self._removal: asyncio.Task[None] | None = None
         self._visits: dict[str, _Visit] = {}
         self._checks: dict[str, _Check] = {}
 
     async def stop(self) -> None:
         """Stop the loop and its visits. The next leader continues their orders."""
         await super().stop()
-        await end(*(visit.task for visit in self._visits.values()))
+        await end(self._removal, *(visit.task for visit in self._visits.values()))
 
     async def reconcile(self) -> None:
         view = self._store.view()
@@ -111,6 +115,15 @@ class CertificateKeeper(SingleLoop):
             self.wake()
         elif not invalid:  # the defaults would order from a CA that nobody chose
             self._start_visits(sources, settings)
+            if (self._removal is None or self._removal.done()) and self._proofs.leftovers():
+                self._removal = asyncio.create_task(self._remove_proof(), name="dns-proofs")
+                self._removal.add_done_callback(lambda _: self.wake())
+
+    async def _remove_proof(self) -> None:
+        try:
+            await self._proofs.remove_leftover()
+        except (ClusterError, OSError) as error:
+            log.info("removal of a TXT record: postponed: %s", error)
 
     # --- without the network -----------------------------------------------------------------------------------------
 
@@ -174,7 +187,7 @@ class CertificateKeeper(SingleLoop):
             times.append(check.until if check is not None and check.situation == situation else 0)
         elif record.misdirected or record.doubt:
             times.append(0)
-        if _is_ordered(record.id, source, settings) and not record.misdirected:
+        if _is_ordered(record.id, source, settings) and not schedule.is_held_back(record, self._clock()):
             times.append(schedule.order_at(record, settings))
             if _takes_advice(record, settings, self._clock()):
                 times.append(record.advice_at)
@@ -183,9 +196,9 @@ class CertificateKeeper(SingleLoop):
     async def _visit(self, name: str, source: Provenance, settings: RouterSettings, situation: object) -> None:
         try:
             record = await self._check(name, source, settings, situation)
-            if record.misdirected or not _is_ordered(name, source, settings):
-                return
             now = self._clock()
+            if schedule.is_held_back(record, now) or not _is_ordered(name, source, settings):
+                return
             if schedule.order_at(record, settings) <= now:
                 await self._orders.obtain(name, settings)
             elif _takes_advice(record, settings, now) and record.advice_at <= now:
@@ -202,11 +215,14 @@ class CertificateKeeper(SingleLoop):
         verdict = NameVerdict()
         if _is_checked(name, source, settings):
             view = self._store.view()
-            verdict = await self._probe.check(name, issuers_of(view).thumbprint, view.all(Node))
+            thumbprint, nodes = issuers_of(view).thumbprint, view.all(Node)
+            verdict = await self._probe.check(name, thumbprint, nodes, lambda other: bool(claimants(view, other)))
+            if settings.by_dns(name):  # the CA need not reach the name, and its clients may have other resolvers
+                verdict = NameVerdict(doubt=verdict.misdirected or verdict.doubt)
         record = self._store.view().get(Certificate, name) or Certificate(id=name)
-        if verdict != (record.misdirected, record.doubt):
+        with_verdict = partial(schedule.checked, misdirected=verdict.misdirected, doubt=verdict.doubt)
+        if with_verdict(record) != record:
             log.info("%s", verdict.misdirected or verdict.doubt or f"{name} leads to the routers")
-            with_verdict = partial(replace, misdirected=verdict.misdirected, doubt=verdict.doubt)
             record = await self._store.update(lambda tx: change(tx, name, with_verdict))
         last = self._checks.get(name)
         pause = min(max(2 * last.pause if last else 0, FIRST_RECHECK), LONGEST_RECHECK) if any(verdict) else 0

@@ -18,19 +18,19 @@ from typing import TYPE_CHECKING, TypeVar
 from msgspec.structs import replace
 
 from swarm_agent.manager.control.route_labels import secret_text
-from swarm_agent.model.certificates import AcmeOrder, Certificate, Issuers
-from swarm_agent.model.errors import NotFound
+from swarm_agent.model.certificates import AcmeOrder, Certificate
 from swarm_agent.model.objects import Secret
 from swarm_agent.model.router_settings import RouterSettings
 from swarm_agent.model.times import SECOND, rfc3339
 from swarm_agent.pki.authority import new_key
-from swarm_agent.pki.sites import SiteCertificate, read_site
+from swarm_agent.pki.sites import SiteCertificate, read_site, thumbprint
 from swarm_agent.store.store import Store
 from swarm_agent.store.tx import Tx
-from swarm_agent.store.view import Reader
 from swarm_agent.transfers.threads import in_thread
 
 from . import schedule
+from .dns_proofs import DnsProofs
+from .records import change, issuers_of
 from .refusal import Lost, Refusal
 
 if TYPE_CHECKING:
@@ -42,36 +42,39 @@ T = TypeVar("T")
 
 FIRST_POLL, LONGEST_POLL = 0.25, 15.0  # seconds between looks at an order
 PATIENCE = 300.0  # seconds for one attempt; the order is continued after the back-off
+RETRIES = (0.5, 1.0, 2.0, 4.0, 8.0)  # seconds before each repetition of a step whose failure may pass
+LONGEST_RETRY = 30 * SECOND  # a longer Retry-After ends the attempt
+PATIENT_FOR = 3  # attempts that insist on `replaces`
+
+ATTEMPTS = {Lost.NOTHING: 5, Lost.PERHAPS_ORDER: 2}
+"""How many attempts an order gets, by its last failure. There is a limit, because an order can be stuck at the CA."""
 
 _BINDING_KEY = re.compile(r"[A-Za-z0-9_+/-]+=*")
-
-
-def change(tx: Tx, name: str, how: Callable[[Certificate], Certificate]) -> Certificate:
-    """Change a name's record, or create it. Nothing is written if it stays the same."""
-    old = tx.get(Certificate, name)
-    new = how(old or Certificate(id=name))
-    if new == (old or Certificate(id=name)):
-        return new
-    return tx.create(new) if old is None else tx.update(new)
-
-
-def issuers_of(view: Reader) -> Issuers:
-    """The keys. The leader makes them before it does anything else for a name."""
-    if (issuers := view.get(Issuers, Issuers.ID)) is None:
-        raise NotFound("the cluster has no keys for routers yet")
-    return issuers
 
 
 async def _blocking(work: Callable[[], T]) -> T:
     return await asyncio.wrap_future(in_thread(work))
 
 
+async def _repeated(step: Callable[[], T]) -> T:
+    """Take a step of an order, and repeat it while its failure may pass."""
+    for pause in RETRIES:
+        try:
+            return await _blocking(step)
+        except Refusal as refusal:
+            if not refusal.may_pass or refusal.wait > LONGEST_RETRY:
+                raise
+            await asyncio.sleep(max(pause, refusal.wait / SECOND))
+    return await _blocking(step)
+
+
 class Orders:
     """The leader's dealings with the CA. Its methods raise ClusterError when the store refuses a write."""
 
-    def __init__(self, store: Store, clock: Callable[[], int]) -> None:
+    def __init__(self, store: Store, clock: Callable[[], int], proofs: DnsProofs) -> None:
         self._store = store
         self._clock = clock
+        self._proofs = proofs
         self._registering = asyncio.Lock()
 
     async def obtain(self, name: str, settings: RouterSettings) -> None:
@@ -79,13 +82,14 @@ class Orders:
         record = await self._store.update(lambda tx: self._begin(tx, name, settings))
         if record.order is None:
             return
+        key = issuers_of(self._store.view()).account_key
         try:
             async with self._client(settings) as client:
                 await self._register(client, settings)
                 order = record.order if record.order.url else await self._place(client, record, record.order)
-                site = await self._finish(client, name, order)
+                site = await self._finish(client, name, order, settings)
         except Refusal as refusal:
-            record = await self._store.update(partial(self._fail, name=name, settings=settings, refusal=refusal))
+            record = await self._store.update(partial(self._fail, name, settings, key, refusal))
             log.warning("no certificate for %s: %s; next attempt at %s", name, refusal, rfc3339(record.retry_at))
             return
         await self._change(name, lambda old: schedule.issued(old, site, settings, self._clock()))
@@ -119,13 +123,20 @@ class Orders:
         tx.update(replace(issuers, orders=schedule.with_order(issuers.orders, now)))
         return change(tx, name, lambda old: replace(old, order=AcmeOrder(settings.directory, new_key())))
 
-    def _fail(self, tx: Tx, name: str, settings: RouterSettings, refusal: Refusal) -> Certificate:
+    def _fail(self, name: str, settings: RouterSettings, key: str, refusal: Refusal, tx: Tx) -> Certificate:
+        """Store a failure. `key`: the account's key when the attempt began."""
+        issuers = issuers_of(tx)
         if refusal.lost is Lost.ACCOUNT:
-            tx.update(replace(issuers_of(tx), account_url="", registered_with=""))
+            tx.update(replace(issuers, registered_with=""))
+        # If no account was ever made with the key, a new one would be refused too.
+        elif refusal.lost is Lost.KEY and issuers.account_key == key and issuers.account_url:
+            new = new_key()
+            tx.update(replace(issuers, account_key=new, thumbprint=thumbprint(new), account_url="", registered_with=""))
 
         def write(old: Certificate) -> Certificate:
-            order = old.order if refusal.lost is Lost.NOTHING else None
-            return schedule.failed(replace(old, order=order), settings, str(refusal), self._clock(), refusal.wait)
+            order = old.order and replace(old.order, failures=old.order.failures + 1)
+            kept = order if order is not None and order.failures < ATTEMPTS.get(refusal.lost, 0) else None
+            return schedule.failed(replace(old, order=kept), settings, refusal, self._clock())
 
         return change(tx, name, write)
 
@@ -144,7 +155,7 @@ class Orders:
         if issuers_of(self._store.view()).registered_with != digest:
             async with self._registering:
                 if issuers_of(self._store.view()).registered_with != digest:
-                    account = await _blocking(partial(client.register, self._binding_key(settings)))
+                    account = await _repeated(partial(client.register, self._binding_key(settings)))
                     await self._store.update(
                         lambda tx: tx.update(replace(issuers_of(tx), account_url=account, registered_with=digest))
                     )
@@ -161,18 +172,36 @@ class Orders:
 
     async def _place(self, client: AcmeClient, record: Certificate, order: AcmeOrder) -> AcmeOrder:
         old_chain = record.chain if record.issued_by == order.directory else ""
-        placed = replace(order, url=await _blocking(lambda: client.place(record.id, old_chain)))
+        place = partial(client.place, record.id, old_chain, patient=record.failures < PATIENT_FOR)
+        placed = replace(order, url=await _repeated(place))
         await self._change(record.id, lambda old: replace(old, order=placed))
         return placed
 
-    async def _finish(self, client: AcmeClient, name: str, order: AcmeOrder) -> SiteCertificate:
+    async def _chain(self, client: AcmeClient, name: str, order: AcmeOrder, settings: RouterSettings) -> str:
+        """Drive the order until the CA has issued the certificate."""
         waited, pause = 0.0, FIRST_POLL
-        while not (chain := await _blocking(lambda: client.advance(name, order))):
-            if waited > PATIENCE:
-                raise Refusal(f"the CA did not finish the order within {PATIENCE:.0f} s")
-            seconds = max(pause, min(client.asked_wait / SECOND, PATIENCE))
-            await asyncio.sleep(seconds)
-            waited, pause = waited + seconds, min(2 * pause, LONGEST_POLL)
+        published: dict[str, str] = {}  # for each text in DNS: why the CA may not see it
+        advance = partial(client.advance, name, order, published if settings.by_dns(name) else None)
+        try:
+            while not (progress := await _repeated(advance)).chain:
+                if waited > PATIENCE:
+                    reason = progress.setback and f": {progress.setback}"
+                    raise Refusal(f"the CA did not finish the order within {PATIENCE:.0f} s{reason}")
+                if progress.proof:
+                    published[progress.proof] = await self._proofs.publish(name, order.url, progress.proof, settings)
+                seconds = max(pause, min(client.asked_wait / SECOND, PATIENCE))
+                await asyncio.sleep(seconds)
+                waited, pause = waited + seconds, min(2 * pause, LONGEST_POLL)
+        except Refusal as refusal:
+            if refusal.lost is Lost.VALIDATION and (unseen := max(published.values(), default="")):
+                raise Refusal(f"{unseen}, and {refusal}", refusal.lost) from None
+            raise
+        return progress.chain
+
+    async def _finish(
+        self, client: AcmeClient, name: str, order: AcmeOrder, settings: RouterSettings
+    ) -> SiteCertificate:
+        chain = await self._chain(client, name, order, settings)
         try:
             site = read_site(f"{chain}\n{order.private_key}")
         except ValueError as error:

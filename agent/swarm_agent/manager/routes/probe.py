@@ -2,6 +2,9 @@
 
 The leader asks each address of the name for a random challenge. Only our routers know the answer. So the check also
 passes through NAT, floating addresses and load balancers, which a comparison of addresses would not.
+
+Like Boulder, it follows redirects to ports 80 and 443, and verifies no certificate. It follows them only to the
+cluster's own names, so that no stranger's server can direct the leader's requests.
 """
 
 from __future__ import annotations
@@ -12,9 +15,11 @@ import secrets
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 import aiohttp
+from yarl import URL
 
 from swarm_agent.model import host_use
 from swarm_agent.model.objects import Node
@@ -23,6 +28,7 @@ from swarm_agent.transfers.threads import in_thread
 
 TIMEOUT = 10.0  # seconds for one address
 MAX_ADDRESSES = 32
+REDIRECTS, MAX_REDIRECTS = (301, 302, 307, 308), 10  # as in Boulder
 
 
 class PortAnswer(enum.Enum):
@@ -51,33 +57,62 @@ class NameCheck:
 
     resolve: Callable[[str], list[str]] = resolve
     port: int = 80
+    tls_port: int = 443
 
-    async def check(self, name: str, thumbprint: str, nodes: Sequence[Node]) -> NameVerdict:
+    async def check(
+        self, name: str, thumbprint: str, nodes: Sequence[Node], is_routed: Callable[[str], bool]
+    ) -> NameVerdict:
         """Resolve the name and ask its addresses."""
         try:
-            addresses = sorted(set(await asyncio.wrap_future(in_thread(lambda: self.resolve(name)))))[:MAX_ADDRESSES]
+            addresses = sorted(set(await self._addresses(name)))[:MAX_ADDRESSES]
         except OSError as error:
             if error.errno not in (socket.EAI_NONAME, socket.EAI_NODATA):
                 return NameVerdict(f"the leader cannot resolve {name}: {error.strerror or error}")
             addresses = []
-        async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=TIMEOUT)) as session:
-            answers = await asyncio.gather(*(self._ask(session, name, one, thumbprint) for one in addresses))
+        async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False, force_close=True)) as session:
+            answers = await asyncio.gather(*map(partial(self._ask, session, name, thumbprint, is_routed), addresses))
         return judge(name, dict(zip(addresses, answers, strict=True)), nodes)
 
-    async def _ask(self, session: aiohttp.ClientSession, name: str, address: str, thumbprint: str) -> PortAnswer:
+    async def _addresses(self, name: str) -> list[str]:
+        return await asyncio.wrap_future(in_thread(lambda: self.resolve(name)))
+
+    async def _ask(
+        self, session: aiohttp.ClientSession, name: str, thumbprint: str, is_routed: Callable[[str], bool], address: str
+    ) -> PortAnswer:
         token = secrets.token_urlsafe(32)
-        url = f"http://{f'[{address}]' if ':' in address else address}:{self.port}{CHALLENGE_PATH}{token}"
+        url = first = URL(f"http://{name}{CHALLENGE_PATH}{token}")
         try:
-            async with session.get(url, headers={"Host": name}, allow_redirects=False) as response:
-                body = b""
-                while len(body) < 1024 and (piece := await response.content.read(1024)):
-                    body += piece
-        except aiohttp.ClientResponseError:  # not HTTP
-            return PortAnswer.OTHER
+            async with asyncio.timeout(TIMEOUT):
+                for _ in range(MAX_REDIRECTS + 1):
+                    at = address if url.raw_host == name else (await self._addresses(url.raw_host or ""))[0]
+                    answer = await self._get(session, url, at)
+                    if isinstance(answer, bytes):
+                        return PortAnswer.OURS if answer == f"{token}.{thumbprint}".encode() else PortAnswer.OTHER
+                    url = answer
+                    if (url.scheme, url.port) not in (("http", 80), ("https", 443)) or not is_routed(
+                        url.raw_host or ""
+                    ):
+                        break
+        except (aiohttp.ClientResponseError, ValueError):  # not HTTP, or no address in the redirect
+            pass
         except (aiohttp.ClientError, OSError):
-            return PortAnswer.NONE
-        is_ours = response.status == 200 and body.rstrip() == f"{token}.{thumbprint}".encode()
-        return PortAnswer.OURS if is_ours else PortAnswer.OTHER
+            if url is first:
+                return PortAnswer.NONE
+        return PortAnswer.OTHER
+
+    async def _get(self, session: aiohttp.ClientSession, url: URL, address: str) -> bytes | URL:
+        """The beginning of a good answer, or where it redirects."""
+        name, is_tls = url.raw_host or "", url.scheme == "https"
+        target = url.with_host(address).with_port(self.tls_port if is_tls else self.port)
+        async with session.get(
+            target, headers={"Host": name}, server_hostname=name if is_tls else None, allow_redirects=False
+        ) as response:
+            if response.status in REDIRECTS and "Location" in response.headers:
+                return url.join(URL(response.headers["Location"]))
+            body = b""
+            while response.status == 200 and len(body) < 1024 and (piece := await response.content.read(1024)):
+                body += piece
+        return body.rstrip()
 
 
 def judge(name: str, answers: Mapping[str, PortAnswer], nodes: Sequence[Node]) -> NameVerdict:

@@ -2,7 +2,7 @@
 
 The numbers keep a cluster inside Let's Encrypt's limits (https://letsencrypt.org/docs/rate-limits/):
 
-    5 failed validations per name and hour    the waits of `failed` allow 4
+    5 failed validations per name and hour    the waits of `failed` stay below one in 12 minutes, after the first three
     300 orders per account in 3 hours         `order_slot` allows MAX_ORDERS
     5 certificates per name and week          certificates outlive their routes, and interrupted orders are continued
     50 per registered domain and week         the CA's Retry-After is obeyed; renewals do not count
@@ -20,6 +20,8 @@ from swarm_agent.model.router_settings import RouterSettings
 from swarm_agent.model.times import SECOND
 from swarm_agent.pki.sites import SiteCertificate
 
+from .refusal import Lost, Refusal
+
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 DAY = 24 * HOUR
@@ -27,6 +29,11 @@ DAY = 24 * HOUR
 WAITS = (2 * MINUTE, 8 * MINUTE, 30 * MINUTE, HOUR, 2 * HOUR, 4 * HOUR)
 """The wait after the first, second … failure in a row. The last one repeats."""
 
+SHORT_WAIT, SHORT_WAITS = 20 * MINUTE, 100
+"""The longest wait while one of the name's addresses is silent, and for how many failures. Boulder tries only one IPv4
+address, so the next attempt may succeed. It also pauses names that keep failing, so the haste must end."""
+
+INSIST_FOR = 30 * DAY  # after a certificate's end; see `is_held_back`
 LONGEST_WAIT = 8 * DAY  # bounds a CA's Retry-After; Let's Encrypt's longest window is a week
 MAX_ORDERS, ORDER_WINDOW = 250, 3 * HOUR
 
@@ -34,7 +41,8 @@ MAX_ORDERS, ORDER_WINDOW = 250, 3 * HOUR
 def account_digest(settings: RouterSettings) -> str:
     """Changes with the settings that an order depends on."""
     parts = (settings.directory, settings.directory_ca, settings.contacts, settings.eab_id, settings.eab_secret)
-    return hashlib.sha256(repr(parts).encode()).hexdigest()[:16]
+    dns = (settings.dns_provider, settings.dns_secret, settings.dns_domains, settings.dns_resolvers, settings.dns_wait)
+    return hashlib.sha256(repr((*parts, *dns) if settings.dns_provider else parts).encode()).hexdigest()[:16]
 
 
 def order_at(record: Certificate, settings: RouterSettings) -> int:
@@ -42,6 +50,21 @@ def order_at(record: Certificate, settings: RouterSettings) -> int:
     is_current = record.issued_by == settings.directory and record.order is None
     wait = record.retry_at if record.tried_with == account_digest(settings) else 0
     return max(record.renew_at if is_current else 0, wait)
+
+
+def is_held_back(record: Certificate, now: int) -> bool:
+    """Whether the leader's own check stops an order. The check can be wrong, so the CA decides about a name that has a
+    certificate, or for which the user has demanded one."""
+    return bool(record.misdirected) and max(record.not_after, record.renew_at) + INSIST_FOR < now
+
+
+def checked(record: Certificate, misdirected: str, doubt: str) -> Certificate:
+    """The record after a check. The repair of a name shortens the wait after a failed validation."""
+    if misdirected and misdirected == record.overruled:
+        misdirected, doubt = "", f"{misdirected}; the CA has reached the name nevertheless"
+    if (record.misdirected or record.doubt) and not (misdirected or doubt):
+        record = replace(record, retry_at=min(record.retry_at, record.early_retry_at or record.retry_at), overruled="")
+    return replace(record, misdirected=misdirected, doubt=doubt)
 
 
 def order_slot(orders: Sequence[int]) -> int:
@@ -76,16 +99,30 @@ def installed(record: Certificate, site: SiteCertificate, issued_by: str) -> Cer
 def issued(record: Certificate, site: SiteCertificate, settings: RouterSettings, now: int) -> Certificate:
     """The record after an order. The next one must wait, so that a wrong clock or advice causes no flood of them."""
     pause = min(HOUR, (site.not_after - site.not_before) // 10)
-    record = installed(record, site, settings.directory)
+    record = replace(installed(record, site, settings.directory), early_retry_at=0)
+    if record.misdirected:
+        record = checked(replace(record, overruled=record.misdirected), record.misdirected, "")
     return replace(record, advice_at=now, retry_at=now + pause, tried_with=account_digest(settings))
 
 
-def failed(record: Certificate, settings: RouterSettings, error: str, now: int, asked: int = 0) -> Certificate:
-    """The record after a failed order. `asked`: the wait that the CA asked for."""
+def failed(record: Certificate, settings: RouterSettings, refusal: Refusal, now: int) -> Certificate:
+    """The record after a failed order. The waits shrink again as the certificate's end comes near."""
     digest = account_digest(settings)
     failures = record.failures + 1 if record.tried_with == digest else 1
-    wait = max(WAITS[min(failures, len(WAITS)) - 1], min(asked, LONGEST_WAIT))
-    return replace(record, failures=failures, retry_at=now + wait, error=error, tried_with=digest)
+    wait = WAITS[min(failures, len(WAITS)) - 1]
+    if now < record.not_after:
+        wait = min(wait, max(SHORT_WAIT, (record.not_after - now) // 4))
+    is_unreached = refusal.lost is Lost.VALIDATION and not settings.by_dns(record.id)
+    if is_unreached and record.doubt and failures <= SHORT_WAITS:
+        wait = min(wait, SHORT_WAIT)
+    return replace(
+        record,
+        failures=failures,
+        retry_at=now + max(wait, min(refusal.wait, LONGEST_WAIT)),
+        early_retry_at=now + SHORT_WAIT if is_unreached else 0,
+        error=str(refusal),
+        tried_with=digest,
+    )
 
 
 def advised(record: Certificate, renew_at: int | None, ask_in: int, now: int) -> Certificate:

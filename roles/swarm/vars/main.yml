@@ -163,7 +163,8 @@ swarm_variables:
       very slow hosts need a longer election timeout, such as C({election_tick: 100, heartbeat_tick: 10}). A key here
       wins over a variable for the same setting.
     type: dict
-    allowed_keys: [access_log, acme_ca, acme_contact, acme_directory, acme_eab_id, acme_eab_key, autolock,
+    allowed_keys: [access_log, acme_ca, acme_contact, acme_directory, acme_dns_domains, acme_dns_options,
+                   acme_dns_provider, acme_dns_resolvers, acme_dns_wait, acme_eab_id, acme_eab_key, autolock,
                    cert_expiry, check_names, cluster_id, data_path_port, default_addr_pool, election_tick,
                    external_cas, heartbeat, heartbeat_tick, keep_moved_volumes, keep_old_snapshots, labels,
                    listen_addr, local_ca, log_driver, log_entries_for_slow_followers, log_options, managed_volumes,

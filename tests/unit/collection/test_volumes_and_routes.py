@@ -7,7 +7,7 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation 
 from msgspec.structs import replace
 
 from swarm_agent.manager.control import levels
-from swarm_agent.model.levels import V0_5, LevelReport
+from swarm_agent.model.levels import V0_5, V0_6, LevelReport
 from swarm_agent.model.volumes import Found, HostVolumes, Marker, MarkerState, Volume, VolumeReport, VolumeState
 from swarm_agent.node.introspection import Introspection
 from tests.unit.api.kit import make_node
@@ -61,6 +61,18 @@ async def test_a_new_binding_key_replaces_the_old_secret(cluster, module):
         assert result.get("changed") is changed, result
     assert [it["Spec"]["Name"] for it in (await cluster.call("GET", "/secrets"))[1]] == ["acme_eab_key_v2"]
     assert (await labels(cluster))["swarm.http.acme.eab_secret"] == "acme_eab_key_v2"
+
+
+async def test_the_options_of_the_dns_provider_become_a_secret(cluster, module):
+    await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
+    for token, changed in (("first-token", True), ("first-token\n", False), ("second-token", True)):
+        result = await module("swarm_cluster", acme_dns_provider="ddns", acme_dns_options={"auth_token": token})
+        assert result.get("changed") is changed, result
+    assert [it["Spec"]["Name"] for it in (await cluster.call("GET", "/secrets"))[1]] == ["acme_dns_options_v2"]
+    assert (await labels(cluster))["swarm.http.acme.dns_secret"] == "acme_dns_options_v2"
+    assert "must be one line" in (await module("swarm_cluster", acme_dns_options={"auth_token": None}))["msg"]
+    await module("swarm_cluster", acme_dns_provider="", acme_dns_options={})
+    assert await labels(cluster) == {}
 
 
 async def test_the_label_of_the_clusters_default_is_no_difference(cluster, module):

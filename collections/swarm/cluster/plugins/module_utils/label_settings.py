@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import Plan
 
 Json = dict[str, Any]
-EAB_SECRET = "swarm.http.acme.eab_secret"
+SECRETS = {"acme_eab_key": "swarm.http.acme.eab_secret", "acme_dns_options": "swarm.http.acme.dns_secret"}
+"""The options that are stored as secrets, each with the label that names its secret."""
 KEPT = ("swarm.limits.", "swarm.http.", "swarm.volumes.")
 """Prefixes of the labels that hold settings. The option `labels` does not remove them."""
 
@@ -34,6 +35,10 @@ SETTINGS = {
     "acme_ca": Setting("swarm.http.acme.ca"),
     "acme_contact": Setting("swarm.http.acme.contact", "list"),
     "acme_eab_id": Setting("swarm.http.acme.eab_id"),
+    "acme_dns_provider": Setting("swarm.http.acme.dns_provider"),
+    "acme_dns_domains": Setting("swarm.http.acme.dns_domains", "list"),
+    "acme_dns_resolvers": Setting("swarm.http.acme.dns_resolvers", "list"),
+    "acme_dns_wait": Setting("swarm.http.acme.dns_wait"),
     "check_names": Setting("swarm.http.check_names", "bool", ("off", "")),
     "local_ca": Setting("swarm.http.local_ca", "bool", ("off", "")),
     "trusted_proxies": Setting("swarm.http.trusted_proxies", "list"),
@@ -53,10 +58,22 @@ def is_setting(label: str) -> bool:
     return f"{label}.".startswith(KEPT)
 
 
-def apply(change: Plan, params: Json, eab_secret: str | None) -> bool:
+def secret_texts(params: Json) -> dict[str, str]:
+    """The content of the secret of each given option; "" for none. Raises ValueError."""
+    key, options = params["acme_eab_key"], params["acme_dns_options"]
+    texts = {} if key is None else {"acme_eab_key": key.strip()}
+    if options is not None:
+        for name, value in options.items():
+            if not isinstance(value, (str, int, float)) or len(str(value).strip().splitlines()) != 1:
+                raise ValueError(f"acme_dns_options: {name} must be one line of text")
+        texts["acme_dns_options"] = "".join(f"{name}={str(options[name]).strip()}\n" for name in sorted(options))
+    return texts
+
+
+def apply(change: Plan, params: Json, secrets: dict[str, str]) -> bool:
     """Add the given options to a plan of the cluster's spec. Returns whether they change it. Raises ValueError."""
     given = {name: (it.label, it.text(params[name])) for name, it in SETTINGS.items() if params[name] is not None}
-    given.update({} if eab_secret is None else {"acme_eab_key": (EAB_SECRET, eab_secret)})
+    given.update({name: (SECRETS[name], secret) for name, secret in secrets.items()})
     labels = dict(change.wanted.get("Labels") or {})
     for name, (label, _text) in given.items():
         if label in (params["labels"] or {}):

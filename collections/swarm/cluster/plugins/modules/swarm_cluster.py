@@ -199,9 +199,38 @@ options:
       - The key of O(acme_eab_id), in base64url. It is stored as the secret C(acme_eab_key_vN). Empty means none.
     type: str
     version_added: 0.5.0
+  acme_dns_provider:
+    description:
+      - The DNS provider for DNS-01, by its name in dns-lexicon, such as V(cloudflare), or V(ddns) for RFC 2136. With
+        it, wildcards get certificates from the CA. It needs O(acme_dns_options). Empty means none.
+    type: str
+    version_added: 0.6.0
+  acme_dns_options:
+    description:
+      - The options of O(acme_dns_provider), such as C(auth_token). They are stored as the secret
+        C(acme_dns_options_vN). Empty means none.
+    type: dict
+    version_added: 0.6.0
+  acme_dns_domains:
+    description:
+      - Domains whose names all use DNS-01, for hosts that the CA cannot reach. Wildcards always use it.
+    type: list
+    elements: str
+    version_added: 0.6.0
+  acme_dns_resolvers:
+    description:
+      - Addresses of resolvers that see the zones as the CA does. Empty means the leader's own resolvers.
+    type: list
+    elements: str
+    version_added: 0.6.0
+  acme_dns_wait:
+    description:
+      - The longest wait for a record to reach the zone's servers, such as V(20m). Empty means 5 minutes.
+    type: str
+    version_added: 0.6.0
   check_names:
     description:
-      - Whether the leader checks that a name reaches the routers before it orders a certificate. A new cluster does.
+      - Whether the leader checks that a name reaches the routers before its first order. A new cluster does.
         Turn it off if the leader cannot reach the cluster's public addresses.
     type: bool
     version_added: 0.5.0
@@ -309,8 +338,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils.patch import Option,
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import without_empty
 from ansible_collections.swarm.cluster.plugins.module_utils.values import SECOND, duration, format_duration, texts
 
-EAB_KEY = "acme_eab_key"
-
 
 def external_cas(wanted):
     """Convert external certificate authorities to the API format."""
@@ -379,7 +406,7 @@ class Cluster(LocalNode):
             if not self.check:
                 self.client.post("/swarm/init", self._init_request(settings.wanted))
                 self.wait_for("active")
-                if any(self.params[name] is not None for name in (*label_settings.SETTINGS, "acme_eab_key")):
+                if any(self.params[name] is not None for name in (*label_settings.SETTINGS, *label_settings.SECRETS)):
                     self._update(rotate=False)
             return
         self.check_cluster(swarm)
@@ -411,18 +438,19 @@ class Cluster(LocalNode):
         }
 
     def _update(self, rotate):
-        key = secret = self.params["acme_eab_key"]
-        if key:
-            secret = Blobs(self, "secret").present(Wanted(EAB_KEY, key.strip().encode(), versioned=True))
-        self.retry(lambda: self._keep(rotate, secret))
-        if key:
-            Blobs(self, "secret").prune(EAB_KEY, keep=0)
+        secrets = {
+            name: text and Blobs(self, "secret").present(Wanted(name, text.encode(), versioned=True))
+            for name, text in label_settings.secret_texts(self.params).items()
+        }
+        self.retry(lambda: self._keep(rotate, secrets))
+        for name in filter(secrets.get, secrets):
+            Blobs(self, "secret").prune(name, keep=0)
 
-    def _keep(self, rotate, eab_secret):
+    def _keep(self, rotate, secrets):
         """Make one attempt to update the settings and the root certificate."""
         cluster = self.client.get("/swarm")
         settings = plan(SETTINGS, with_limits(self.params, cluster["Spec"]), cluster["Spec"])
-        if label_settings.apply(settings, self.params, eab_secret) and not self.check:
+        if label_settings.apply(settings, self.params, secrets) and not self.check:
             self.wait_for_level()
         if settings.changed:
             self.note(f"set {', '.join(sorted(settings.after))}", settings.before, settings.after)
@@ -520,6 +548,7 @@ def main():
             "labels": {"type": "dict"},
             **label_settings.SPEC,
             "acme_eab_key": {"type": "str", "no_log": True},
+            "acme_dns_options": {"type": "dict", "no_log": True},
             "wait_timeout": {"type": "int", "default": 60},
         },
         required_by={"signing_ca_key": "signing_ca_cert"},

@@ -7,6 +7,7 @@ import ssl
 import pytest
 
 from tests.support.clusterkit import cluster, nodes, outside, with_agents
+from tests.support.knot import Knot
 from tests.support.pebble import Pebble
 from tests.support.routers import Connection, ask, routers
 from tests.support.waiting import eventually
@@ -40,6 +41,18 @@ def certificates(hosts, name, trust):
     return found
 
 
+def check_wildcard(lab, first, ca, trust, folder):
+    """The provider's library must work in the agent's sandbox."""
+    with Knot(folder, lab.machine_address, {"example.com": ""}) as knot:
+        ca.texts = knot.texts
+        first.docker("secret create dns -", stdin=knot.options)
+        first.exec(f"swarmctl route set acme.dns_provider=ddns acme.dns_secret=dns acme.dns_resolvers={knot.address}")
+        first.docker(f"service update --detach --label-add swarm.http.host={SHOP},*.example.com shop")
+        eventually(lambda: first.exec("swarmctl route ls '*.example.com'"), timeout=180)
+        assert len(certificates(lab, "any.example.com", trust)) == 1
+        eventually(lambda: not knot.texts("_acme-challenge.example.com"))
+
+
 def test_all_hosts_serve_one_certificate_through_a_renewal_and_the_loss_of_the_leader(lab, tmp_path):
     first, second, third = cluster(with_agents(lab)), lab.host("host2"), lab.host("host3")
     first.docker("node promote host2 host3")
@@ -59,6 +72,7 @@ def test_all_hosts_serve_one_certificate_through_a_renewal_and_the_loss_of_the_l
             third.exec(f"swarmctl route renew {SHOP}")
             (renewed,) = certificates(lab, SHOP, trust)
             assert renewed != issued
+            check_wildcard(lab, first, ca, trust, tmp_path)
 
             leader = lab.host(next(node["Hostname"] for node in nodes(first) if node["ManagerStatus"] == "Leader"))
             assert leader.name != third.name

@@ -61,7 +61,6 @@ async def test_the_exact_name_wins_over_a_wildcard_and_then_the_longest_path(rig
     for host in ("a.b.shop.test", "shop.test.org", "test"):
         assert await rig.text(host) == (404, f"No service has a route for {host} and this path.\n")
     assert (await rig.text("shop.test/api"))[0] == 400
-    assert "WARNING]" not in "".join(line for line in rig.log.read_text().splitlines() if "config" in line)
 
 
 async def test_plain_pages_say_why_a_service_does_not_answer(rig):

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import hashlib
 import os
+import re
 import socket
 import ssl
 import subprocess
@@ -312,7 +313,9 @@ async def idle(haproxy, monkeypatch):
         await rig.start_agent()
         yield rig
         await rig.close()
-        print(rig.log.read_text())
+        log = rig.log.read_text()
+        print(log)
+        assert not re.search(r"WARNING].*config|Lua.*runtime error", log)
 
 
 @pytest.fixture

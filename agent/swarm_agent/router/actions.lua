@@ -54,11 +54,12 @@ end
 
 -- In a frontend. The route may lead elsewhere afterwards, and its former slot to another service.
 core.register_action("await_route", { "http-req" }, function(txn)
-  local key = txn:get_var("req.key")
+  local key = txn:get_var("req.key") or txn:get_var("txn.host") .. (txn:get_var("req.path") or "") .. "/"
+  local wildcard = key:gsub("^[^./:]*", "*")
   local route = txn:get_var("txn.route")
   txn:unset_var("txn.route")
   wait(route:match("^[^:]*"), function()
-    route = routes:lookup(key)
+    route = routes:lookup(key) or routes:lookup(wildcard)
     return not route or route:sub(-5) ~= ":wait" or is_true(txn.f:stopping())
   end)
   if route then txn:set_var("txn.route", route) end

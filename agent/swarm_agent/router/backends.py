@@ -31,6 +31,7 @@ from .syntax import literal, page, spellings
 
 MAX_ATTEMPTS = 10  # wrong passwords of one client in 10 s
 
+_CLIENT = "req.hdr_ip(x-forwarded-for)"  # the frontend has replaced this header
 _NO_TASK = "{ be_name,nbsrv eq 0 }"
 _CLOSED = f"http-request return {page(503, 'The router cannot check access to %[var(txn.host)].')}"
 _AMBIGUOUS = f"http-request return {page(400, 'The name or path of the request is ambiguous.')}"
@@ -39,7 +40,7 @@ _CREDENTIALS = ("authorization", "cookie")
 # `req.plain` becomes the path as the most lenient server reads it: decoded twice, without case, parameters or controls.
 _ONE_READING = (
     rf"{_AMBIGUOUS} unless {{ req.fhdr(host) -m reg '^[A-Za-z0-9._-]+(:[0-9]*)?$' }} {{ path_beg / }}",
-    rf"{_AMBIGUOUS} if {{ path_reg -i '^/[/\x5c]|%(25)*00|;[^/]*(\x5c|%(25)*(2f|5c|3f|23))' }}",
+    rf"{_AMBIGUOUS} if {{ path_reg -i '^/[/\x5c]|%(25)*00|/[^/;]*+;[^/]*(\x5c|%(25)*(2f|5c|3f|23))' }}",
     r"""http-request set-var(req.plain) 'path,url_dec,regsub("%(?![0-9a-f]{2})",_,gi),url_dec,lower'""",
     f"{_AMBIGUOUS} unless {{ var(req.plain) -m found }}",
     r"""http-request set-var(req.plain) 'var(req.plain),regsub("[\x5c?#]",/,g),"""
@@ -157,8 +158,8 @@ def _unambiguous(route: HttpRoute, neighbours: Iterable[HttpRoute], guarded: Ite
 def _guards(route: HttpRoute) -> Iterator[str]:
     rules = route.rules
     if rules.allow:
-        yield from (f"acl allowed var(txn.client) -m ip {subnet}" for subnet in rules.allow)
-        yield f"http-request return {page(403, 'The address %[var(txn.client)] has no access.')} unless allowed"
+        yield from (f"acl allowed {_CLIENT} -m ip {subnet}" for subnet in rules.allow)
+        yield f"http-request return {page(403, f'The address %[{_CLIENT}] has no access.')} unless allowed"
     if rules.basic_auth:
         yield from _basic_auth(_user_list(route)[0]) if route.users else [_CLOSED]
     if rules.forward_auth:
@@ -187,7 +188,7 @@ def _basic_auth(users: str) -> Iterator[str]:
     yield f"http-request set-var(req.login) req.fhdr(authorization),sha2,hex,concat({users}),sha2"
     yield "http-request set-var(req.known) bool(1) if { var(req.login),in_table(logins) }"
     yield "acl known var(req.known) -m found"
-    yield f"http-request track-sc1 var(txn.client),ipmask(32,64),concat({users}) table attempts unless known"
+    yield f"http-request track-sc1 {_CLIENT},ipmask(32,64),concat({users}) table attempts unless known"
     slow_down = f"{page(429, 'Too many attempts to sign in.')} hdr Retry-After 10"
     yield f"http-request return {slow_down} if !known {{ sc1_gpc0_rate ge {MAX_ATTEMPTS} }}"
     yield f"http-request set-var(req.known) bool(1) if !known {{ http_auth({users}) }}"

@@ -76,6 +76,10 @@ class Site:
     def actions(self) -> Path:
         return self.folder / "actions.lua"
 
+    @property
+    def times(self) -> Path:
+        return self.folder / "times.map"
+
     def inner(self, name: str) -> str:
         """The address at which HAProxy reaches a socket of its own in the jail."""
         return f"unix@{'' if self.user else self.jail}/{name}"
@@ -127,7 +131,7 @@ class Frame:
     @cached_property
     def _sections(self) -> str:
         parts = (self._entry(), self._tls_switch(), self._successor(), self._questions())
-        return "\n".join((self._global(), _DEFAULTS, *parts, self._own_answers(), _TASKS))
+        return "\n".join((self._global(), _DEFAULTS, *parts, self._own_answers(), _TASKS + self._timing()))
 
     def _global(self) -> str:
         site = self.site
@@ -145,6 +149,10 @@ class Frame:
   tune.bufsize 45056
   tune.maxrewrite 8192
   tune.http.maxhdr 256
+  # Such buffers would overflow each thread's cache of free memory.
+  .if version_atleast(2.8)
+  tune.memory.hot-size 4194304
+  .endif
   lua-load {site.actions}
 {confined}"""
 
@@ -169,9 +177,9 @@ class Frame:
             "frontend web from common",
             *self._binds(site.http_port),
             *binds,
-            *self._logging(),
             *self._expect_proxy(),
             *self._client(),
+            *self._logging(),
             *self._routing("dst"),
         )
 
@@ -223,14 +231,22 @@ class Frame:
         return [
             "log stdout len 4096 format raw local0",
             "option dontlognull",
-            f"log-format '{_LOG_FORMAT}'",
+            f"log-format '{_LOG_FORMAT.replace('SCOPE', self._scope)}'",
             "http-request set-var(txn.path) path",
         ]
 
+    @property
+    def _scope(self) -> str:
+        """Whether client and scheme can change with each request, or only with the connection. A balancer that passes
+        TCP on leaves the client's own headers in."""
+        return "txn" if self.trusted and not self.proxy_protocol else "sess"
+
     def _client(self) -> list[str]:
         """Find the client's address and scheme, and replace all headers that tell them to the task."""
-        lines = ["http-request set-var(txn.client) src", "http-request set-var(txn.scheme) ssl_fc,iif(https,http)"]
-        if self.trusted and not self.proxy_protocol:  # a balancer that passes TCP on leaves the client's headers in
+        client, scheme = f"{self._scope}.client", f"{self._scope}.scheme"
+        phase = "tcp-request session" if self._scope == "sess" else "http-request"
+        lines = [f"{phase} set-var-fmt({client}) %[src]", f"{phase} set-var({scheme}) ssl_fc,iif(https,http)"]
+        if self._scope == "txn":
             lines += [f"acl trusted var(txn.client) -m ip {subnet}" for subnet in self.trusted]
             lines.append(
                 "http-request set-var(txn.scheme) str(https) if trusted { req.hdr(x-forwarded-proto,-1) -i https }"
@@ -242,28 +258,27 @@ class Frame:
         return [
             *lines,
             f"http-request del-header '{spellings('^(x-forwarded-|x-real-ip$|forwarded$)')}' -m reg",
-            "http-request add-header X-Forwarded-For %[var(txn.client)]",
-            "http-request add-header X-Real-IP %[var(txn.client)]",
-            "http-request add-header X-Forwarded-Proto %[var(txn.scheme)]",
+            f"http-request add-header X-Forwarded-For %[var({client})]",
+            f"http-request add-header X-Real-IP %[var({client})]",
+            f"http-request add-header X-Forwarded-Proto %[var({scheme})]",
             "http-request add-header X-Forwarded-Host %[req.fhdr(host)]",
+            f"acl plain var({scheme}) -m str http",
         ]
 
     def _routing(self, local: str) -> list[str]:
         """Choose the backend. Each request passes these rules, so whatever is rare happens in a backend."""
-        lookup = f"set-var(req.key),map_beg({self.site.routes})"
+        lookup = f"map_beg({self.site.routes})"
         return [
             f"http-request set-var(txn.host) {_HOST}",
             f"http-request return {page(400, 'The Host header is not a name.')} if {{ var(txn.host) -m sub / }}",
             "http-request set-var(req.path) path",
             f"http-request set-var(txn.route) var(txn.host),concat(,req.path,/),{lookup}",
             "acl routed var(txn.route) -m found",
-            "acl plain var(txn.scheme) -m str http",
             f"acl reserved var(req.path) -m beg {HEALTH_PATH} {CHALLENGE_PATH}",
             f"http-request set-var(txn.route) '{_WILDCARD},concat(,req.path,/),{lookup}' if !routed",
-            "http-request set-var(txn.start) date(0,ms)",
+            _START,
             f"{_AWAIT} !plain !reserved",
             *self._unclaimed(local),
-            *_TIMING,
             "use_backend successor if { stopping }",
             *(["use_backend %[var(txn.route),field(1,:)] if { var(req.own) -m found }"] if self.proxies else []),
             "use_backend router if plain || reserved",
@@ -300,9 +315,14 @@ class Frame:
             f"http-request return {page(503, 'The router is leaving.')} if {{ path {HEALTH_PATH} }}",
             *([challenge] if self.thumbprint else []),
             f"http-request redirect code 308 location https://%[var(txn.host)]{port}%[pathq] "
-            "if { var(txn.route) -m found } { var(txn.scheme) -m str http }",
+            "if { var(txn.route) -m found } { req.hdr(x-forwarded-proto) http }",
             f"http-request return {page(404, 'No service has a route for %[var(txn.host)] and this path.')}",
         )
+
+    def _timing(self) -> str:
+        """Counts each response of a task by its time and its route (statistics.py)."""
+        key = f"date(0,ms),sub(txn.start),map_int({self.site.times},1:0),concat(:,txn.route)"
+        return f"  http-response track-sc0 {key} table {LATENCY_TABLE}\n"
 
     def _successor(self) -> str:
         """After a reload, the old process gets no more changes. So it passes its remaining requests to the new one,
@@ -324,8 +344,7 @@ class Frame:
         return backend + _section(
             "frontend predecessors from common",
             f"bind unix@{self.site.jail}/successor.sock mode 666",
-            "http-request set-var(txn.client) req.hdr_ip(x-forwarded-for)",
-            "http-request set-var(txn.scheme) req.hdr(x-forwarded-proto)",
+            "acl plain req.hdr(x-forwarded-proto) http",
             "http-request set-var(req.local) req.hdr_ip(x-forwarded-local,1)",
             "http-request set-var(req.encrypted) req.hdr(x-forwarded-local,2)",
             "http-request del-header '^x-forwarded-(local|route|wildcard)$' -m reg",
@@ -339,6 +358,7 @@ class Frame:
             f"bind unix@{self.site.jail}/questions.sock mode 666",
             f"http-request set-var(txn.host) {_HOST}",
             f"http-request set-var(txn.route) req.fhdr(x-forwarded-route),set-var(req.key),map_beg({self.site.routes})",
+            _START,
             _AWAIT,
             "use_backend later_questions if { stopping }",
             _DISPATCH[0],
@@ -353,21 +373,15 @@ def _section(*lines: str) -> str:
 
 _HOST = "req.fhdr(host),field(1,:),lower,rtrim(.)"
 _WILDCARD = 'var(txn.host),regsub("^[^.]*",*)'
+_START = "http-request set-var(txn.start) date(0,ms)"
 _AWAIT = "http-request lua.await_route if { var(txn.route) -m end :wait }"
 
 _LOG_FORMAT = (
-    '{"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%[var(txn.client)]","method":"%[capture.req.method,json]",'
+    '{"time":"%[date,utime(%Y-%m-%dT%H:%M:%SZ)]","client":"%[var(SCOPE.client)]","method":"%[capture.req.method,json]",'
     '"host":"%[var(txn.host),json(utf8s)]","path":"%[var(txn.path),json(utf8s)]","status":%ST,"bytes":%B,"ms":%Ta,'
     '"service":"%[var(txn.route),field(3,:)]","task":"%[srv_name,field(1,.)]","end":"%ts"}'
 )
 
-_TIMING = (
-    # The key is the service, the number of digits of the milliseconds, and their first digit (statistics.py).
-    "http-response set-var-fmt(res.ms) %[date(0,ms),sub(txn.start)]",
-    "http-response set-var-fmt(res.key) %[var(txn.route),field(2,:)]:%[var(res.ms),length]:%[var(res.ms),bytes(0,1)]",
-    f"http-response track-sc0 var(res.key) table {LATENCY_TABLE} if !{{ be_name successor }}",
-    "http-response sc-inc-gpc0(0)",
-)
 _DISPATCH = ("use_backend %[var(txn.route),field(1,:)]", "default_backend router")
 
 _TIMEOUTS = """\
@@ -405,7 +419,7 @@ _UNAVAILABLE = "%[be_name,nbsrv,iif(does not accept connections,has no running t
 
 _TASKS = f"""\
 backend {LATENCY_TABLE} from common
-  stick-table type string len 72 size 200k store gpc0
+  stick-table type string len 72 size 200k store http_req_cnt
 
 backend logins from common
   stick-table type binary len 32 size 20k expire 10m

@@ -28,7 +28,7 @@ from .config import Frame, Site
 from .failures import Failures
 from .plan import Plan, Server
 from .runtime import NotRunning, Process, Rejected, Runtime
-from .statistics import Statistics, Traffic
+from .statistics import TIMES, Statistics, Traffic
 
 log = logging.getLogger(__name__)
 
@@ -204,6 +204,7 @@ class Proxy:
         self.certificates.prepare()
         files.write(site.slots, msgspec.json.encode(self._slots).decode())
         files.write(site.routes, "".join(f"{line}\n" for line in self._backends.map_lines(plan, slots)))
+        files.write(site.times, TIMES)
         files.write(site.actions, frame.actions)
         files.write(site.config, frame.text(self._by_backend(plan)))
         self._written = plan

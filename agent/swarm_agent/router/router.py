@@ -183,6 +183,8 @@ class Router:
     async def _round(self, table: RouteTable, generation: int) -> None:
         tables = await self._plane.tables_in_kernel(KERNEL_TIMEOUT)
         if tables is None:  # HAProxy keeps the tasks that it has. After a boot, its ports stay closed.
+            if not self._proxy.configured:
+                self._set_report("")  # the managers still have the report from before the boot
             return
         before, wanted = self._plan, self._planned(table, tables)
         error = ""

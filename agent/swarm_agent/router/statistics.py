@@ -2,8 +2,8 @@
 
 HAProxy counts by slot and starts at zero after a reload. So the totals add up the differences between readings.
 
-HAProxy has no histograms. It counts each response in a table, under the service's id, the number of digits of the
-milliseconds, and their first digit. So "3:2" means 200 to 299 ms.
+HAProxy has no histograms. It counts each response in a table, under the number of digits of the milliseconds, their
+first digit, and the route. So "3:2" means 200 to 299 ms.
 """
 
 from __future__ import annotations
@@ -18,7 +18,14 @@ BOUNDS = (0.001, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0)
 """Upper bounds of the latency buckets, in seconds. Each has one significant digit."""
 CLASSES = ("1xx", "2xx", "3xx", "4xx", "5xx")
 
-_ENTRY = re.compile(r"key=(\w+):(\d+):(\d) .*gpc0=(\d+)")
+TIMES = "0 1:0\n" + "".join(
+    f"{digit * 10**zeros}:{(digit + 1) * 10**zeros - 1} {zeros + 1}:{digit}\n"
+    for zeros in range(7)
+    for digit in range(1, 10)
+)
+"""HAProxy's map from ranges of milliseconds to their keys."""
+
+_ENTRY = re.compile(r"key=((\d):(\d):\w+:(\w+):\S*) .*http_req_cnt=(\d+)")
 _WRAP = 1 << 32  # the table's counters have 32 bits
 
 
@@ -63,8 +70,8 @@ class Statistics:
         for row in csv.DictReader(backends.removeprefix("# ").splitlines()):
             if row["stot"] != "0":
                 self._add_backend(row, known.get(owners.get(row["pxname"], "")) or Traffic())
-        for service_id, digits, digit, count in _ENTRY.findall(table):
-            new = self._growth(service_id, f"{digits}:{digit}", int(count)) % _WRAP
+        for key, digits, digit, service_id, count in _ENTRY.findall(table):
+            new = self._growth(service_id, key, int(count)) % _WRAP
             if service_id in known:
                 _add_latency(known[service_id], int(digits), int(digit), new)
         self.services = known or {id_: Traffic() for id_ in owners.values()}

@@ -24,7 +24,7 @@ from swarm_agent.model.times import rfc3339
 from swarm_agent.model.words import counted
 from swarm_agent.store.view import Reader
 
-from .schedule import DAY, account_digest
+from .schedule import DAY, account_digest, is_held_back
 from .table import id_of, is_too_new, own_proxies, route_table, wants_tasks
 
 EXPIRES_SOON = 21 * DAY
@@ -203,7 +203,8 @@ class RouteFacts:
             return record.error
         impossible = self._invalid or router_settings.needs_own_certificate(record.id, self._settings)
         is_current = record.tried_with == account_digest(self._settings)
-        return impossible or record.misdirected or (record.error if is_current else "")
+        last_order = record.error if is_current else ""
+        return impossible or (record.misdirected if is_held_back(record, self._now) else last_order)
 
 
 def _moment(ns: int) -> str:

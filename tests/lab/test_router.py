@@ -4,11 +4,15 @@ import base64
 import contextlib
 import json
 import os
+import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from swarm_agent.model.routes import HEALTH_PATH
 from tests.support.clusterkit import cluster, nodes, outside, running, with_agents
+from tests.support.labkit import run
 from tests.support.playbooks import play
 from tests.support.routers import Clients, Connection, ask, routers
 from tests.support.upgrading import next_version
@@ -18,6 +22,35 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
 SHOP = "shop.test"
 QUICKLY = "--update-monitor 200ms --restart-delay 0s"
+SESAME = "$2y$05$abcdefghijklmnopqrstuuKcS.CYWVYVaLiiCKrrc0A5s3mGesJ9O"
+PROJECT = """
+name: app
+services:
+  web:
+    image: whoami
+    entrypoint: [sh, -c, "python3 -m http.server -d / 9000 & exec python3 -m http.server -d /tmp 8000"]
+    stop_signal: SIGKILL
+    labels:
+      swarm.http.host: app.test
+      swarm.http.port: 8000
+      swarm.http.hsts: true
+      swarm.http.redirect_from: www.app.test
+      swarm.http.routes.admin.path: /admin
+      swarm.http.routes.admin.strip_path: true
+      swarm.http.routes.admin.basic_auth: users
+      swarm.http.routes.files.path: /files
+      swarm.http.routes.files.port: 9000
+      swarm.http.routes.files.strip_path: true
+      swarm.http.routes.files.forward_auth: http://shop/
+      swarm.http.routes.members.path: /members
+      swarm.http.routes.members.strip_path: true
+      swarm.http.routes.members.forward_auth: http://web:9000/missing
+  edge:
+    image: whoami
+    ports: ["80:80", "443:80"]
+secrets:
+  users: {file: users}
+"""
 ECHO = """
 import base64, hashlib, socket, threading
 
@@ -90,9 +123,60 @@ def test_routers_join_the_network_of_a_task_and_wait_for_its_port(lab, site):
     first.docker("service rm late")
 
 
-def test_the_routers_ports_cannot_be_published(site):
-    refused = site.first.docker("service create --detach --name rival --publish 443:80 whoami", check=False)
-    assert "port '443/tcp' belongs to the router on host" in refused.err
+def curl(host, url, *options):
+    """The status and the body."""
+    fixed = ["-sk", "--noproxy", "*", "--connect-to", f"::{host.address}:", "-w", "%{http_code}"]
+    told = run(["curl", *fixed, *options, url]).out
+    return int(told[-3:]), told[:-3]
+
+
+def test_a_project_with_guards_and_its_own_proxy(lab, site, tmp_path):
+    def deploy(user):
+        (tmp_path / "users").write_text(f"{user}:{SESAME}\n")
+        environment = ["env", "-C", str(tmp_path), f"DOCKER_HOST=unix://{site.first.socket()}"]
+        told = run([*environment, str(Path(sys.executable).with_name("swarm")), "deploy"], timeout=300)
+        print(told.out, told.err, site.first.exec("swarmctl route ls").out)
+
+    (tmp_path / "compose.yaml").write_text(PROJECT)
+    deploy("ann")
+    for host in lab:
+        assert [curl(host, f"https://{it}")[0] for it in ("app.test", "www.app.test", "app.test/admin")] == [
+            200,
+            308,
+            401,
+        ]
+        assert curl(host, "https://app.test/admin", "-u", "ann:sesame")[0] == 200
+        assert curl(host, "https://app.test/files/etc/passwd")[1].startswith("root:")
+        assert curl(host, "https://app.test/members")[0] == 404  # the file server's answer to the question
+        for url in ("http://other.test", "http://other.test:443"):  # the router passes the bytes on, whatever they are
+            assert "container" in curl(host, url)[1]
+    deploy("bob")
+    assert [curl(site.first, "https://app.test/admin", "-u", f"{it}:sesame")[0] for it in ("ann", "bob")] == [401, 200]
+    with Clients(lab, SHOP, site.trust) as clients:
+        site.first.docker("stack rm app")
+        for host in lab:
+            eventually(lambda host=host: curl(host, "http://other.test")[0] == 404)
+    assert clients.failures == []
+
+
+def test_no_post_fails_while_the_only_task_is_replaced_or_its_volume_moves(lab, site):
+    def health(host):
+        return curl(host, f"http://{host.address}{HEALTH_PATH}")[0]
+
+    labels = "--label swarm.http.host=only.test --label swarm.volumes=managed"
+    site.first.docker(f"service create --name only {labels} --mount src=only,dst=/data {QUICKLY} whoami")
+    site.everywhere("only.test")
+    with Clients(lab, "only.test", site.trust) as clients:
+        update(site, "--force --update-order stop-first", "only")
+        eventually(lambda: len(clients.by) == 2)
+        owner = lab.host(running(site.first, "only")[0]["node"])
+        site.first.docker(f"node update --availability drain {owner.name}")
+        eventually(lambda: len(clients.by) == 3)
+    assert [health(host) for host in lab] == [503 if host.name == owner.name else 200 for host in lab]
+    site.first.docker(f"node update --availability active {owner.name}")
+    eventually(lambda: health(owner) == 200)
+    assert clients.failures == []
+    site.first.docker("service rm only")
 
 
 def test_no_post_fails_through_an_update_a_scale_down_and_a_renewal(lab, site):

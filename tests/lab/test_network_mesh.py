@@ -253,6 +253,40 @@ def test_works_with_bridge_netfilter_on_and_off(bed: Bed, remote: Container, val
     assert {answer.split()[0] for answer in answers} == {"d1", "d2"}
 
 
+OTHERS = """
+import select, socket
+links = []
+for address in {addresses}:
+    links.append(socket.socket()); links[-1].setblocking(False); links[-1].connect_ex((address, 80))
+    links.append(socket.socket(type=socket.SOCK_DGRAM)); links[-1].sendto(b"x", (address, 53))
+assert not select.select(links, [], [], 2)[0]
+"""
+"""Fails if one of the addresses answers."""
+
+
+@pytest.mark.parametrize("value", ["0", "1"])
+def test_ingress_leads_only_from_hosts_to_routed_and_published_ports(bed: Bed, value: str) -> None:
+    subprocess.run("modprobe -q br_netfilter", shell=True, check=False)  # as the agent's unit does
+    for host in bed.hosts:
+        host.run(f"sysctl -qw net.bridge.bridge-nf-call-iptables={value}")
+    first, second, router = bed.hosts
+    for host, name, number, port in ((first, "r1", 71, 80), (first, "r2", 72, 80), (second, "r3", 73, 81)):
+        bed.container(host, name, number)
+        row = bed.row(name, number, ports=())
+        bed.rows.append((host.name, msgspec.structs.replace(row, service_id=name, web_port=port, web_protocol="http")))
+    published = bed.container(first, "p1", 74)
+    bed.rows.append(("h1", bed.row("p1", 74, vips={"ingress": "10.0.0.200"})))
+    bed.update()
+    bed.inside("r1", OTHERS.format(addresses=["10.0.0.72", "10.0.0.73", "10.0.0.74", "10.0.0.200"]))
+    bed.inside("p1", OTHERS.format(addresses=["10.0.0.71", "10.0.0.73"]))
+    bed.inside(router.name, OTHERS.format(addresses=["10.0.0.73"]))
+    assert call(bed, router, "10.0.0.71", 80, payload=1_000_000) == ["r1 10.0.0.13 1000000"]
+    assert call(bed, router, "10.0.0.74", 80) == ["p1 10.0.0.13"]  # it may have got a route since its start
+    for source in (bed.prefix + "r1", bed.prefix + "r3", published):
+        for host in bed.hosts:
+            assert call(bed, source, host.address)[0].startswith("p1 ")
+
+
 # --- overlays and VIPs -----------------------------------------------------------------------------------------------
 
 

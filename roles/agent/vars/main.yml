@@ -14,6 +14,9 @@ agent_unit: |
   Type=notify
   # The agent itself may not load kernel modules.
   ExecStartPre=-+/sbin/modprobe -abq ip_vs wireguard
+  # The agent filters only the ingress bridge. Loading the module would turn that on for all bridges of the host.
+  ExecStartPre=-+/bin/sh -c 'test -d /proc/sys/net/bridge || \
+    { /sbin/modprobe -bq br_netfilter && echo 0 | tee /proc/sys/net/bridge/bridge-nf-call-* >/dev/null; }'
   ExecStart={{ swarm_agent_home }}/current/bin/swarm-agent
   Restart=always
   RestartSec=200ms

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import msgspec
 import pytest
 
 from swarm_agent.model.addresses import mac_of, reserved_range
@@ -218,4 +219,12 @@ def test_a_router_keeps_its_ports_from_published_ports() -> None:
     assert exemption not in planned(rival).chains["nat", "SWARM-PUBLISH"]
     state = planned(rival, router=True)
     assert state.chains["nat", "SWARM-PUBLISH"][0] == exemption
-    assert "this host's router listens there" in state.problems[0]
+    assert not state.problems
+
+
+def test_a_host_that_cannot_keep_its_routed_tasks_apart_says_so() -> None:
+    routed = msgspec.structs.replace(row(4), web_protocol="http")
+    for owner, count in (("me", 1), ("other", 0)):
+        tables = NetworkTables([INGRESS], {INGRESS.id: "10.0.0.2/24"}, HOSTS, [(owner, routed)])
+        problems = plan(tables, replace(FACTS, can_filter_bridges=False)).problems
+        assert sum("br_netfilter" in text for text in problems) == count

@@ -93,8 +93,8 @@ class HostKernel:
             batches = (list(batch) for _, batch in groupby(operations, lambda operation: operation.table))
             errors = [error for batch in batches for error in self._execute(kernel, batch)]
             self._bridge_netfilter = bridge_netfilter()
-            if self._bridge_netfilter:
-                links.open_hairpins(kernel, links.indexes(wanted.bridges))
+            if filtered := [name for name, one in wanted.bridges.items() if one.filtered or self._bridge_netfilter]:
+                links.open_hairpins(kernel, links.indexes(filtered))
             self._fit_containers(kernel, wanted, networks, looking=looking)
         if looking and wanted.vxlans:
             raise_sysctls(NEIGHBOUR_LIMITS)

@@ -27,6 +27,7 @@ _UP, _LOOPBACK = 0x1, 0x8
 _MAC, _NAME, _MTU, _PEER, _MASTER, _PORT, _INFO, _PEER_NAMESPACE, _IN_NAMESPACE = 1, 3, 4, 5, 10, 12, 18, 37, 46
 _KIND, _DATA, _PORT_DATA = 1, 2, 5
 _PORT_HAIRPIN, _PORT_LEARNING = 4, 8
+_BRIDGE_FILTERED = 36  # IFLA_BR_NF_CALL_IPTABLES; kernels without bridge netfilter ignore it
 _VXLAN_ID, _VXLAN_LOCAL, _VXLAN_LEARNING, _VXLAN_PROXY, _VXLAN_PORT = 1, 4, 7, 11, 15
 
 _ADDRESS, _LOCAL, _BROADCAST = 1, 2, 4
@@ -137,7 +138,8 @@ def observe(kernel: NetlinkSocket, there: KernelState, wanted: Mapping[str, Brid
             bridge = wanted.get(link.name, Bridge("", ""))
             cidr = bridge.address if bridge.address in own else first
             cidr6 = bridge.address6 if bridge.address6 in own else ""
-            there.bridges[link.name] = Bridge(link.mac, cidr if link.up else "", cidr6)
+            filtered = bridge.filtered and link.found.nested(_INFO).nested(_DATA)[_BRIDGE_FILTERED] != b"\0"
+            there.bridges[link.name] = Bridge(link.mac, cidr if link.up else "", cidr6, filtered=filtered)
         elif link.name.startswith(VXLAN_PREFIX) or link.name == MESH_LINK:
             there.vxlans[link.name] = _vxlan(link, names.get(link.master, ""), first)
         elif link.name == WIREGUARD_LINK:
@@ -208,6 +210,8 @@ def set_bridge(kernel: NetlinkSocket, name: str, bridge: Bridge) -> None:
     existing = index_of(name)
     index = existing or add_link(kernel, name, "bridge", mac=bridge.mac, mtu=bridge.mtu)
     kernel.ask(_SET_LINK, _head(index, flags=_UP) + pack({_MAC: mac_bytes(bridge.mac)}))
+    if bridge.filtered:
+        kernel.ask(_NEW_LINK, _head(index) + pack({_INFO: {_KIND: b"bridge", _DATA: {_BRIDGE_FILTERED: b"\1"}}}))
     subnet = ipaddress.IPv4Interface(bridge.address).network
     broadcast = pack({_BROADCAST: subnet.broadcast_address.packed})
     kernel.ask(_NEW_ADDRESS, _address(index, bridge.address) + broadcast, _UPSERT)

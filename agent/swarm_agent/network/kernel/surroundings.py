@@ -20,6 +20,7 @@ from .firewalld import Firewalld
 from .host import read_sysctls
 
 _PATH_FILTER = "net/ipv4/conf/all/rp_filter"
+_BRIDGE_FILTER = "net/bridge/bridge-nf-call-iptables"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +34,7 @@ class Surroundings:
     strict_paths: bool = False
     uses: Sequence[HostUse] = ()
     bridges: Sequence[str] = ()  # ours
+    can_filter_bridges: bool = True
 
     def applied_to(self, facts: HostFacts) -> HostFacts:
         return replace(
@@ -41,6 +43,7 @@ class Surroundings:
             priority=first_priority(self.catch_alls),
             firewalld=self.firewalld,
             strict_paths=self.strict_paths,
+            can_filter_bridges=self.can_filter_bridges,
         )
 
 
@@ -57,4 +60,5 @@ def read(facts: HostFacts, firewalld: Firewalld) -> Surroundings:
         strict_paths=read_sysctls([_PATH_FILTER]).get(_PATH_FILTER) == "1",
         uses=[use for use in host_use.read() if use.is_vital],
         bridges=[name for _, name in socket.if_nameindex() if name.startswith(BRIDGE_PREFIX)],
+        can_filter_bridges=bool(read_sysctls([_BRIDGE_FILTER])),
     )

@@ -29,9 +29,7 @@ def add_exemptions(state: KernelState, facts: HostFacts, ports: Sequence[Fronten
     for protocol, number, address in (*_wanted(dns, ports), *own):
         rules.append(f"-d {address}/32 -p {protocol} -m {protocol} --dport {number} -j RETURN")
     routed = [port.number for port in ports if router and port.protocol == "tcp" and port.number in ROUTER_PORTS]
-    for number in dict.fromkeys(routed):
-        rules.append(f"-p tcp -m tcp --dport {number} -j RETURN")
-        state.problems.append(f"published port {number}/tcp: this host's router listens there; publish another port")
+    rules += [f"-p tcp -m tcp --dport {number} -j RETURN" for number in dict.fromkeys(routed)]
     for key in _CHAINS:
         if rules and state.chains.get(key):
             state.chains[key] = (*rules, *state.chains[key])

@@ -20,6 +20,7 @@ from . import iptables_balancer, ipvs_balancer, names
 from .encryption import LACKING, add_guards, add_wireguard
 from .frontends import merged
 from .held_ports import add_exemptions
+from .ingress import add_separation
 from .ipv6 import add_ipv6, ipv6_vips
 from .plan_cache import MAC, ForwardingEntries, PlanCache, PlanContext, ServicePart
 from .routing import mark_rules
@@ -67,6 +68,8 @@ def plan(tables: NetworkTables, facts: HostFacts, cache: PlanCache | None = None
     if encrypted:
         add_guards(state, facts)
     _add_frontends(state, facts, parts, context, router=tables.router)
+    on_ingress = {peer.gateway for _, peer in peers if peer.network_id == context.ingress_id}
+    add_separation(state, facts, context.ingress_id, on_ingress, {task for part in parts for task in part.routed})
     return state
 
 

@@ -17,6 +17,7 @@ from swarm_agent.model.rows import EndpointRow, with_stand_ins
 
 from .drain import OwnedRow
 from .frontends import Backends, FrontendPort, TaskPort, Vip, grouped, ports_of, task_ports, vips_of
+from .ingress import RoutedTask, routed_tasks
 from .names import MESH_LINK, PUBLISH_TABLE, vxlan_name
 from .state import KernelState
 
@@ -74,6 +75,7 @@ class ServicePart:
     ports: Mapping[FrontendPort, Backends]
     vips: Mapping[Vip, Backends]
     task_ports: frozenset[TaskPort]  # of the tasks on this host
+    routed: frozenset[RoutedTask]  # likewise
 
 
 class PlanCache:
@@ -118,7 +120,9 @@ def _part(owned: Sequence[OwnedRow], context: PlanContext, checked: Mapping[Endp
     ports = grouped(usable, lambda row: ports_of(row, context.ingress_id))
     behind = grouped(with_stand_ins(usable), vips_of)
     vips = {vip: backends for vip, backends in behind.items() if vip.network_id in context.networks}
-    return ServicePart(owned, errors, problems, inactive, active, ports, vips, task_ports(own))
+    return ServicePart(
+        owned, errors, problems, inactive, active, ports, vips, task_ports(own), routed_tasks(own, context.ingress_id)
+    )
 
 
 def endpoint_error(row: EndpointRow) -> str:

@@ -38,6 +38,7 @@ class Bridge:
     address: str
     address6: str = ""
     mtu: int = field(default=0, compare=False)  # used only when the link is recreated
+    filtered: bool = False  # iptables sees the packets between its ports, whatever the host's setting is
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,6 +81,7 @@ class HostFacts:
     firewalld: bool = False  # whether firewalld filters packets in a table of its own
     strict_paths: bool = False  # whether conf.all.rp_filter is 1
     refused: Mapping[str, str] = field(default_factory=dict)  # network id → why this host must not have it
+    can_filter_bridges: bool = True  # whether br_netfilter is loaded
 
     @property
     def source(self) -> str:

@@ -207,6 +207,10 @@ class Task(Stored, frozen=True):
     cleared: bool = msgspec.field(default=False, name="_Cleared")
     # The managed volumes that the task mounts, as of its assignment.
     claims: list[VolumeClaim] = msgspec.field(default_factory=list, name="_Claims")
+    # It is a routed task of an update that has not completed. It fails unless it opens its routed ports in time.
+    on_trial: bool = msgspec.field(default=False, name="_OnTrial")
+    # Its service had routes when the task was asked to stop. `service_labels` may be older than them.
+    was_routed: bool = msgspec.field(default=False, name="_WasRouted")
 
     @property
     def name(self) -> str:

@@ -26,10 +26,10 @@ from swarm_agent.engine import EngineError, EngineGone, EngineRefusal
 from swarm_agent.images.references import image_reference
 from swarm_agent.model import times
 from swarm_agent.model.errors import BadRequest, reason_of
-from swarm_agent.model.extensions import follows_compose, start_within
+from swarm_agent.model.extensions import START_WITHIN, follows_compose, start_within
 from swarm_agent.model.objects import Config, Network, Node, PortStatus, Secret, Task, TaskStatus
 from swarm_agent.model.project_folders import content_mounts
-from swarm_agent.model.rows import EndpointRow, web_port
+from swarm_agent.model.rows import EndpointRow, listeners_of, web_ports
 from swarm_agent.model.specs import ContainerSpec
 from swarm_agent.model.states import TaskState
 from swarm_agent.volumes.errors import VolumeBusy, VolumeError
@@ -42,6 +42,7 @@ from .files import Confinement, FilesError, FileStore, MissingDependency, confin
 from .gotemplate import TemplateError
 from .observe import ContainerView, HealthState, Life, default_gateway, endpoint_row, view_of
 from .pull import Puller
+from .routed_ports import closed_port, open_choice
 from .socket_mounts import redirected, wants_agent
 from .sockets import LISTEN_TIMEOUT, ROUTED_TIMEOUT, SERVE_TIMEOUT, until_drained, until_listening
 from .task_state import Decision, Step, TaskFacts
@@ -53,6 +54,8 @@ T = TypeVar("T")
 
 RETRY_SECONDS = 1.0  # between retries of a stop or removal that the engine refused
 VOLUME_RETRY_SECONDS = 0.25  # between looks at a volume that is sealed or in use
+TRIAL_SECONDS = 180.0  # for an update's task to open its routed ports, unless its label START_WITHIN says otherwise
+ALL_PORTS = range(1 << 16)
 RESUME_SECONDS = 5.0  # between inspections of a container whose health is unknown after a pause
 
 
@@ -120,6 +123,7 @@ class Runner:
         self.unhealthy = False
         self.leaving = False
         self._patient_until = math.inf  # monotonic; set when the engine first calls the container unhealthy
+        self._awaited_since = math.inf  # monotonic; when the wait for its routed ports began
         self._changed = asyncio.Event()
         self._sequence = itertools.count(1)
         self._view_number = 0  # the sequence number of the inspection that `view` comes from
@@ -447,24 +451,51 @@ class Runner:
             self._fail(f"starting container failed: {error}")
 
     async def _activate(self, view: ContainerView) -> None:
-        """Enable traffic as soon as the server listens. A passed healthcheck already proves that it does."""
+        """Enable traffic as soon as the server listens. Outside a trial, a passed healthcheck proves that it does."""
         gateway = await asyncio.to_thread(_gateway, view.pid) if len(self.task.networks_attachments) > 1 else ""
         row = endpoint_row(self.task, view, active=True, gateway=gateway)
-        if row.addresses and view.health is HealthState.NONE and self.status.state is TaskState.STARTING:
-            published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
-            wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
-            if row.web_protocol and (routed := web_port(row)):
-                wanted, timeout = {routed}, ROUTED_TIMEOUT
-            if wanted:
-                ready = until_listening(view.pid, wanted, timeout)
-                if not await self._interruptible(ready, still=lambda: self.view == view):
-                    log.info(
-                        "task %s (%s): does not listen on its port yet; sending traffic anyway",
-                        self.task.id,
-                        self.task.name,
-                    )
+        if row.addresses and self.status.state is TaskState.STARTING:
+            on_trial = self.task.on_trial and bool(listeners_of(row))
+            if on_trial or (web_ports(row) and view.health is HealthState.NONE):
+                fault = open_choice(row) or await self._until_routable(view, row)
+            else:
+                fault = await self._until_listening(view, row) if view.health is HealthState.NONE else ""
+            if fault and on_trial:
+                self.unhealthy = True
+                await self._stop(view)
+                self._fail(fault)
+                return
+            if fault:
+                log.info("task %s (%s): %s; sending traffic anyway", self.task.id, self.task.name, fault)
         await self.host.networks.activate(row)
         self.row = row
+
+    async def _until_listening(self, view: ContainerView, row: EndpointRow) -> str:
+        """Wait for a published or exposed port. Returns "", or what is wrong."""
+        published = {port.target for port in row.ports if port.mode != "host" and port.protocol == "tcp"}
+        wanted, timeout = (published, LISTEN_TIMEOUT) if published else (view.exposed, SERVE_TIMEOUT)
+        if not wanted:
+            return ""
+        listens = await self._interruptible(until_listening(view.pid, wanted, timeout), still=lambda: self.view == view)
+        return "" if listens else "does not listen on its port yet"
+
+    async def _until_routable(self, view: ContainerView, row: EndpointRow) -> str:
+        """Wait for the routed ports. Returns "", or what is wrong."""
+        self._awaited_since = min(self._awaited_since, time.monotonic())
+        trial = start_within(self.task.service_labels) / times.SECOND or TRIAL_SECONDS
+        while True:
+            left = self._awaited_since + (trial if self.task.on_trial else ROUTED_TIMEOUT) - time.monotonic()
+            check = closed_port(self.task, row, view.pid, min(left, LISTEN_TIMEOUT))
+            if not (fault := await self._interruptible(check, still=lambda: self.view == view)):
+                return ""
+            if left <= LISTEN_TIMEOUT:
+                advice = f" after {trial:.0f} s; for a slower start, set {START_WITHIN}"
+                return fault + advice if self.task.on_trial else fault
+            if self.status.err != (text := f"Waiting: {fault}"):
+                self._report(Decision(Step.REPORT, self.status.state, self.status.message, text))
+            if self.row is None or not self.row.early:  # it may need its peers, or its own name, before it listens
+                self.row = msgspec.structs.replace(row, active=False, early=True)
+                await self.host.networks.activate(self.row)
 
     async def _stop(self, view: ContainerView) -> None:
         """Disable traffic, drain open requests, then stop the container. All of it fits in the stop grace period:
@@ -478,7 +509,8 @@ class Runner:
             runs = self.view is not None and self.view.life is Life.RUNNING  # it may have ended meanwhile
             if self.row.addresses and runs and not self.unhealthy:
                 began = time.monotonic()
-                await until_drained(view.pid, grace / 2)
+                routed = web_ports(self.row) or (ALL_PORTS if self.task.was_routed else ())
+                await until_drained(view.pid, grace / 2, routed)
                 grace = max(grace // 2, math.ceil(grace - (time.monotonic() - began)))
         try:
             await self.host.engine.stop(view.id, grace)

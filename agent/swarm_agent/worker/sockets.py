@@ -16,7 +16,7 @@ import logging
 import socket
 import struct
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Container, Sequence
 from dataclasses import dataclass
 
 from swarm_agent.netlink import NetlinkSocket, attributes, socket_inside
@@ -30,12 +30,15 @@ sending new traffic to the task."""
 LISTEN_TIMEOUT = 5.0
 """Seconds to wait for a task with published ports to listen. A slower task needs a healthcheck."""
 ROUTED_TIMEOUT = 30.0
-"""The same for the port to which routers connect. Web applications often need longer, and that port must open."""
+"""The same for the port to which routers connect. Web applications often need longer."""
 SERVE_TIMEOUT = 0.5
 """The same for a task that is reached only through its VIP and whose image exposes ports."""
 QUIET = 0.25
 """Seconds without data after which a connection counts as idle, if the server sent last. Shorter than any keep-alive,
 longer than the pause between the parts of a response."""
+ROUTED_QUIET = 30.0
+"""The same on a routed port. Routers close their idle connections to a task that stops, so an open one probably carries
+an answer that streams. The limit is for the other clients of that port."""
 FIRST_DATA_TIMEOUT = 2.0
 """Seconds that a client may take between connecting and sending its first data. A busy client needs more than QUIET. A
 browser that connects in advance delays a stop by at most this time."""
@@ -75,7 +78,20 @@ async def until_listening(pid: int, ports: Collection[int], timeout: float) -> b
     return await _poll(pid, timeout, lambda found: not listening(found).isdisjoint(ports), times=1)
 
 
-async def until_drained(pid: int, timeout: float) -> bool:
+async def snapshot(pid: int) -> Sequence[Socket] | None:
+    """The container's sockets; None if they cannot be read."""
+    probe = await asyncio.to_thread(Probe.open, pid) if pid else None
+    if probe is None:
+        return None
+    try:
+        return await asyncio.to_thread(probe.sockets)
+    except OSError:
+        return None
+    finally:
+        probe.close()
+
+
+async def until_drained(pid: int, timeout: float, routed: Container[int] = ()) -> bool:
     """Wait until all connections to the server are idle. Returns False after `timeout` seconds.
 
     Two consecutive checks must agree, because a packet may be in flight during the first.
@@ -84,7 +100,7 @@ async def until_drained(pid: int, timeout: float) -> bool:
 
     def idle(found: Sequence[Socket]) -> bool:
         known.update(listening(found))
-        return not busy(found, known)
+        return not busy(found, known, routed)
 
     return await _poll(pid, timeout, idle, times=2)
 
@@ -115,20 +131,21 @@ def listening(sockets: Sequence[Socket]) -> set[int]:
     return {one.port for one in sockets if one.state == _LISTEN and not one.loopback}
 
 
-def busy(sockets: Sequence[Socket], ports: Collection[int]) -> list[Socket]:
+def busy(sockets: Sequence[Socket], ports: Collection[int], routed: Container[int] = ()) -> list[Socket]:
     """The connections to these ports that should not be closed now: data is queued, the client sent last, or data was
-    transferred a moment ago. Idle keep-alive connections do not count."""
-    return [one for one in sockets if one.port in ports and not one.loopback and _is_busy(one)]
+    transferred a moment ago. Idle keep-alive connections do not count, except on the `routed` ports."""
+    return [one for one in sockets if one.port in ports and not one.loopback and _is_busy(one, one.port in routed)]
 
 
-def _is_busy(one: Socket) -> bool:
+def _is_busy(one: Socket, is_routed: bool) -> bool:
     if one.state == _LISTEN:
         return False
     if one.state == _SYN_RECEIVED or one.unread or one.unsent:
         return True
     if one.state not in (_ESTABLISHED, _CLOSE_WAIT):  # the only states in which the server can still respond
         return False
-    return one.received < one.sent or min(one.received, one.sent) < (FIRST_DATA_TIMEOUT if one.new else QUIET)
+    quiet = FIRST_DATA_TIMEOUT if one.new else ROUTED_QUIET if is_routed and one.state == _ESTABLISHED else QUIET
+    return one.received < one.sent or min(one.received, one.sent) < quiet
 
 
 class Probe(NetlinkSocket):

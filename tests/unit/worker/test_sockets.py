@@ -10,7 +10,16 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pytest
 
-from swarm_agent.worker.sockets import QUIET, Probe, Socket, busy, listening, until_drained, until_listening
+from swarm_agent.worker.sockets import (
+    QUIET,
+    ROUTED_QUIET,
+    Probe,
+    Socket,
+    busy,
+    listening,
+    until_drained,
+    until_listening,
+)
 
 LISTEN, ESTABLISHED, SYN_RECEIVED, FIN_WAIT2, CLOSE_WAIT = 10, 1, 3, 5, 8
 LONG = QUIET * 10
@@ -43,6 +52,12 @@ def test_only_externally_reachable_ports_count_as_listening() -> None:
 )
 def test_a_connection_is_busy_while_an_answer_may_be_due(connection: Socket, under_way: bool) -> None:
     assert busy([connection], {80}) == ([connection] if under_way else [])
+
+
+def test_on_a_routed_port_an_answer_may_pause_for_long() -> None:
+    forgotten = Socket(ESTABLISHED, 80, False, received=ROUTED_QUIET, sent=ROUTED_QUIET)
+    closed, elsewhere = (Socket(*one, False, received=LONG, sent=LONG) for one in ((CLOSE_WAIT, 80), (ESTABLISHED, 81)))
+    assert busy([IDLE, forgotten, closed, elsewhere], {80, 81}, routed={80}) == [IDLE]
 
 
 class Shown:

@@ -17,9 +17,10 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from swarm_agent.manager.predicates import accepts_tasks, is_live, mode_of
+from swarm_agent.manager.predicates import UpdatePhase, accepts_tasks, is_live, mode_of, update_state
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Service, Task, UpdateStatus
+from swarm_agent.model.routes import routing
 from swarm_agent.model.states import TaskState
 from swarm_agent.model.times import rfc3339
 from swarm_agent.store.tx import Tx
@@ -111,10 +112,19 @@ class ServicePlan:
                 return
             yield item
 
+    @property
+    def _is_routed(self) -> bool:
+        return routing(self.service.spec.labels) is not None
+
+    @property
+    def is_on_trial(self) -> bool:
+        """The value of `Task.on_trial` for a task with the current spec."""
+        return self._is_routed and update_state(self.service) in (UpdatePhase.UPDATING, UpdatePhase.PAUSED)
+
     def create(self, cause: Cause, **fields: Any) -> Task:
         """Add a task from the service's current spec. `fields` override the task's defaults."""
         task = new_task(self.service, new_id(self._rng), self.now_text, self.cluster)
-        task = replace(task, cause=cause.value, **fields)
+        task = replace(task, cause=cause.value, on_trial=self.is_on_trial, **fields)
         if self.gate.needs:
             task = self._gated(task)
         if restart_policy(task.spec).max_attempts:
@@ -137,7 +147,7 @@ class ServicePlan:
             return task
         if any(is_live(other) or not self.is_outdated(other) for other in self._history(task)):
             return task
-        return replace(with_version_of(task, old), cleared=True)
+        return replace(with_version_of(task, old), cleared=True, on_trial=False)
 
     def _history(self, task: Task) -> list[Task]:
         """The other tasks in the slot of a task that is not stored yet, oldest first."""
@@ -172,7 +182,8 @@ class ServicePlan:
     def desire(self, task: Task, state: TaskState) -> None:
         """Advance a task's desired state. An earlier state is ignored, because desired states only advance."""
         if state.rank > self.tasks[task.id].desired_state.rank:
-            self.change(task, desired_state=state)
+            stops = state.rank >= TaskState.SHUTDOWN.rank
+            self.change(task, desired_state=state, was_routed=stops and self._is_routed)
 
     def remove(self, tasks: Iterable[Task]) -> None:
         """Mark tasks for removal while there is room. The reaper deletes them when they have stopped."""

@@ -293,7 +293,7 @@ def _start(plan: ServicePlan, tasks: list[Task], update_id: str, order: str) -> 
     stop_first = order != "start-first" or any(replaces_in_place(plan, task) for task in outdated)
     if ready:
         # A restart already created a task with the current spec. Adopt it; it starts when its delay is over.
-        plan.change(ready[-1], update=update_id)
+        plan.change(ready[-1], update=update_id, on_trial=plan.is_on_trial)
     else:
         state = TaskState.READY if stop_first else TaskState.RUNNING
         plan.create_after(tasks[-1], Cause.UPDATE, desired_state=state, update=update_id)

@@ -1,0 +1,38 @@
+"""Only the tasks of an update fail for a closed routed port. A version that has served may take its time."""
+
+import asyncio
+
+from swarm_agent.model.objects import Network
+from swarm_agent.model.routes import HOST
+from swarm_agent.model.specs import NetworkSpec
+from tests.sim.orchestration_world import update_config
+from tests.sim.simulated import simulated
+from tests.unit.manager.updates import started, updated
+
+
+async def routed(w, **fields):
+    await w.store.update(lambda tx: tx.create(Network(id="ingress", spec=NetworkSpec(name="ingress", ingress=True))))
+    return await started(w, 1, labels={HOST: "shop.test"}, **fields)
+
+
+@simulated
+async def test_first_tasks_and_restarts_are_not_on_trial(w):
+    service = await routed(w)
+    await w.set_image(service, "good:2")
+    await updated(w, service)
+    (task,) = w.running(service)
+    await w.hosts[task.node_id].kill(task.id)
+    await asyncio.sleep(60)
+    assert {one.cause: one.on_trial for one in w.tasks(service)} == {"scale": False, "update": True, "restart": False}
+
+
+@simulated
+async def test_a_paused_update_stays_on_trial_and_its_rollback_does_not(w):
+    service = await routed(w, update_config=update_config(failure_action="pause"))
+    await w.set_image(service, "crash")
+    await updated(w, service, "paused")
+    await asyncio.sleep(20)
+    assert {one.on_trial for one in w.tasks(service) if one.cause == "restart"} == {True}
+    await w.roll_back(service)
+    await updated(w, service, "rollback_completed")
+    assert [one.on_trial for one in w.running(service)] == [False]

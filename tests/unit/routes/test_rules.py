@@ -1,5 +1,6 @@
 """The labels for further routes, guards, redirects and own proxies: what is refused, and what the routers get."""
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -143,3 +144,12 @@ async def test_below_level_4_no_router_gets_a_route_with_rules(cluster):
     await store_labels(cluster, "shop", full({"allow": "10.0.0.1"}))
     assert table_of(cluster).routes == ()
     assert "need feature level 4" in cluster.route("a.test").problems[0]
+
+
+async def test_below_level_4_the_table_has_only_what_release_0_5_writes(cluster):
+    """Managers of both releases compare a router's digest with their own, and an upgrade waits until they agree."""
+    await add_router(cluster, level=3)
+    await cluster.declare("shop", full({"protocol": "http"}), Mode={"Replicated": {"Replicas": 0}})
+    table = msgspec.to_builtins(route_table(cluster.store.view()))
+    assert table.keys() <= {"Digest", "Routes", "Certificates", "Thumbprint"}
+    assert list(table["Routes"][0]) == ["Host", "Path", "ServiceID", "ServiceName"]

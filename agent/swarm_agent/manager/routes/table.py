@@ -20,6 +20,7 @@ from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.extensions import port_addresses, publish_nodes
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Cluster, Node, Secret, Service
+from swarm_agent.model.route_rules import NO_RULES
 from swarm_agent.model.routes import (
     HOST,
     SEND_PROXY,
@@ -94,7 +95,8 @@ def is_too_new(view: Reader, service: Service) -> bool:
 
 
 def _resolved(view: Reader, service: Service, declared: DeclaredRoute) -> Iterator[HttpRoute]:
-    spec, rules = service.spec, declared.rules
+    # msgspec leaves out only the default object itself. Managers of release 0.5 must compute the same digest.
+    spec, rules = service.spec, NO_RULES if declared.rules == NO_RULES else declared.rules
     route = HttpRoute(
         "", declared.path, service.id, spec.name, declared.port, declared.protocol, declared.listener, rules
     )

@@ -136,3 +136,9 @@ def test_a_secret_that_a_label_names_is_created_but_not_mounted():
         {"a": {"labels": labels}}, secrets={name: {"environment": "KEY"} for name in ("chain", "key", "x")}
     )
     assert sorted(found["secrets"]) == ["chain", "key"] and found["services"]["a"]["secrets"] == []
+
+
+def test_a_route_with_https_prefers_the_exposed_port_443():
+    labels = {"swarm.http.host": "a.test", "swarm.http.protocol": "https"}
+    found = translated({"a": {"labels": labels, "expose": ["80", "443"]}})
+    assert found["services"]["a"]["labels"]["swarm.http.port"] == "443"

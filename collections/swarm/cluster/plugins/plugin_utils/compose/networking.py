@@ -48,7 +48,7 @@ def routed_port(service: Node, labels: dict[str, str], objects: Objects) -> dict
     if HOST_LABEL not in labels or ROUTED_PORT in labels:
         return {}
     ports = {it.removesuffix("/tcp") for it in service.get("expose", []) if not it.endswith(("/udp", "/sctp"))}
-    ports = {"80"} & ports or ports
+    ports = {"443" if labels.get("swarm.http.protocol") == "https" else "80"} & ports or ports
     if len(ports) == 1 and min(ports).isdecimal() and not objects.stack_file:
         return {ROUTED_PORT: min(ports)}
     if ports:

@@ -175,8 +175,3 @@ def default_port(row: EndpointRow, protocol: str) -> int:
 def web_ports(row: EndpointRow) -> set[int]:
     """The ports of all `listeners_of` the task."""
     return {port or default_port(row, protocol) for port, protocol in listeners_of(row).values()} - {0}
-
-
-def web_port(row: EndpointRow, labelled: int = 0) -> int:
-    """The port of the first route. `labelled` counts only for a task that is older than the route."""
-    return (row.web_port if row.web_protocol else labelled) or default_port(row, row.web_protocol)

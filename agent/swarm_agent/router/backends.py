@@ -79,7 +79,7 @@ def _digest(*texts: str) -> str:
     return hashlib.sha256("\n".join(texts).encode()).hexdigest()[:24]
 
 
-class Backends:
+class RouteBackends:
     """`own` has the backends with rules by name, and `slotted` the keys of the listeners that need a slot."""
 
     def __init__(self, table: RouteTable, proxies: Iterable[OwnProxy]) -> None:

@@ -22,7 +22,7 @@ import msgspec
 from swarm_agent.model.routes import OwnProxy, RouteTable, ServedCertificate
 
 from . import config, files
-from .backends import Backends, is_for_tasks, slot_name
+from .backends import RouteBackends, is_for_tasks, slot_name
 from .certificates import Certificates
 from .config import Frame, Site
 from .failures import Failures
@@ -70,7 +70,7 @@ class Proxy:
         self._written: Plan | None = None
         self._is_open = self.configured and config.CLOSED_SOCKET not in files.read(site.config)
         self._basis: tuple[RouteTable, tuple[OwnProxy, ...]] = (RouteTable(), ())
-        self._backends = Backends(*self._basis)
+        self._backends = RouteBackends(*self._basis)
         self._frame = Frame(site, 0)
         self._owners: dict[str, str] = {}  # the service of each backend, until its counters have been read
         self._failed = ("", 0.0)  # the frame that did not load, and when to try it again
@@ -168,7 +168,7 @@ class Proxy:
         """Give each route a backend."""
         table = plan.table
         if (table, plan.own_proxies) != self._basis:
-            self._basis, self._backends = (table, plan.own_proxies), Backends(table, plan.own_proxies)
+            self._basis, self._backends = (table, plan.own_proxies), RouteBackends(table, plan.own_proxies)
         self._slots.assign(self._backends.slotted)
         self._owners |= self._present_owners()
         self._frame = Frame(

@@ -9,7 +9,7 @@ from pathlib import Path
 UNUSABLE = frozenset({"auto", "gransy", "localzone", "oci", "qcloud", "route53", "softlayer"})
 """`auto` guesses, and the others need libraries that the agent does not have."""
 
-_OPTION = re.compile(r"([a-z][a-z0-9_-]{0,63})[ \t]*=[ \t]*([^=].*)")
+_OPTION = re.compile(r"""([a-z][a-z0-9_-]{0,63})\s*=\s*+(?:"(.+?)"\s*|'(.+?)'\s*|([^=].*?))(?:\s#.*)?""")
 
 
 def providers() -> list[str]:
@@ -20,18 +20,17 @@ def providers() -> list[str]:
 
 
 def read_options(text: str) -> dict[str, str]:
-    """Parse lines of OPTION=VALUE. Raises ValueError, whose text never quotes the input."""
+    """Parse lines of OPTION=VALUE, as in a .env file. Raises ValueError, whose text never quotes the input."""
     options: dict[str, str] = {}
     for number, line in enumerate(map(str.strip, text.removeprefix("\ufeff").splitlines()), start=1):
         if not line or line.startswith("#"):
             continue
         if (found := _OPTION.fullmatch(line)) is None:
             raise ValueError(f"line {number} is not OPTION=VALUE with an option in lower case, such as auth_token=…")
-        name, value = found[1].replace("-", "_"), found[2]
+        name = found[1].replace("-", "_")
         if name in options:
             raise ValueError(f"line {number} repeats an option")
-        is_quoted = len(value) > 2 and value[0] == value[-1] and value[0] in "\"'"
-        options[name] = value[1:-1] if is_quoted else value
+        options[name] = found[2] or found[3] or found[4].rstrip()
     if not options:
         raise ValueError("it has no line OPTION=VALUE, such as auth_token=…")
     return options

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarm_agent.manager.routes import orders
 from tests.unit.api.conftest import door, engine, swarm  # noqa: F401
 from tests.unit.ports import free_port
 from tests.unit.routes.kit import Cluster
@@ -14,7 +15,8 @@ def http_port():
 
 
 @pytest.fixture
-async def cluster(swarm, http_port):  # noqa: F811
+async def cluster(swarm, http_port, monkeypatch):  # noqa: F811
+    monkeypatch.setattr(orders, "RETRIES", (0.01,) * len(orders.RETRIES))
     cluster = Cluster(swarm, http_port)
     await cluster.start()
     yield cluster

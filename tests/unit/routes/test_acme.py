@@ -15,7 +15,7 @@ import pytest
 from aiohttp import web
 
 from swarm_agent.cli.client import CommandError
-from swarm_agent.manager.routes import orders, schedule
+from swarm_agent.manager.routes import schedule
 from swarm_agent.manager.routes.schedule import DAY, HOUR, MINUTE
 from swarm_agent.model.certificates import Issuers
 from swarm_agent.model.times import SECOND, rfc3339
@@ -112,11 +112,6 @@ class Ca:
             return web.json_response({"suggestedWindow": window}, headers={"Retry-After": "21600"})
 
         self.faults[ADVICE] = answer
-
-
-@pytest.fixture(autouse=True)
-def short_retries(monkeypatch):
-    monkeypatch.setattr(orders, "RETRIES", (0.01,) * len(orders.RETRIES))
 
 
 @pytest.fixture(scope="module")

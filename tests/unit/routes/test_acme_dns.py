@@ -19,9 +19,9 @@ from tests.support.knot import KEY, Knot
 from tests.support.waiting import until
 from tests.unit.ports import free_port
 from tests.unit.routes.kit import handshake, serve
-from tests.unit.routes.test_acme import CHALLENGE, ORDER, SHOP, ca, issue, server, short_retries
+from tests.unit.routes.test_acme import CHALLENGE, ORDER, SHOP, ca, issue, server
 
-__all__ = ["ca", "server", "short_retries"]
+__all__ = ["ca", "server"]
 
 WILDCARD, RECORD = "*.example.com", "_acme-challenge.example.com"
 PRIMARY, SECONDARY, NOBODY = (f"127.{os.getpid() % 250 + 1}.{os.getpid() // 250 % 250}.{last}" for last in (53, 54, 55))
@@ -172,6 +172,8 @@ async def test_wrong_settings_are_refused_at_once(cluster):
     await cluster.secret("dns", "auth_token=x")
     await cluster.secret("bare", "precious==")
     good = {"acme.dns_provider": "ddns", "acme.dns_secret": "dns"}
+    with pytest.raises(CommandError, match="level"):
+        await cluster.set(good)
     await cluster.store.update(lambda tx: levels.raise_to(tx, V0_6))
     for setting, value, reason in (
         ("secret", "", "needs both"),
@@ -189,8 +191,8 @@ async def test_wrong_settings_are_refused_at_once(cluster):
 
 
 def test_options_are_read_as_people_write_them():
-    text = '\ufeff# A comment\r\n\r\n auth-token = "a=b#c==" \r\nzone_id=7'
-    assert read_options(text) == {"auth_token": "a=b#c==", "zone_id": "7"}
+    text = '\ufeff# A comment\r\n\r\n auth-token = "a=b #c=="  # new\r\nzone_id=7#8  # ours'
+    assert read_options(text) == {"auth_token": "a=b #c==", "zone_id": "7#8"}
 
 
 def test_a_leader_imports_no_dns_library_and_each_listed_provider_can_be_loaded():

@@ -29,10 +29,9 @@ from tests.unit.routes.test_acme import (
     failure,
     issue,
     server,
-    short_retries,
 )
 
-__all__ = ["ca", "server", "short_retries"]
+__all__ = ["ca", "server"]
 
 STATE, AUTHORIZATION, NONCE = "my-order", "authZ", "nonce-plz"
 POSTS = (ACCOUNT, ORDER, STATE, AUTHORIZATION, CHALLENGE, FINALIZE, DOWNLOAD)
@@ -288,8 +287,7 @@ async def test_renew_overrules_the_check_for_a_first_certificate(cluster, ca):
     cluster.dns[SHOP], ca.own_dns[SHOP] = [SILENT], [ROUTER]
     await cluster.service("shop", host=SHOP)
     await until(lambda: cluster.record(SHOP).misdirected)
-    await cluster.door.call("POST", f"/swarm-agent/v1/routes/{SHOP}/renew")
-    await cluster.new_certificate(SHOP)
+    assert "has a new certificate" in await cluster.ctl("route", "renew", SHOP)
 
 
 async def test_a_name_that_has_moved_away_is_given_up_a_month_after_its_certificate(cluster, ca):

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import re
+import ssl
 import subprocess
 
 import aiohttp
@@ -16,7 +17,7 @@ from swarm_agent.model.rows import PortRow
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.router import config
 from tests.support.loopback_servers import web_server
-from tests.support.router_rig import SHOP, certificate, haproxy, idle, rig, route, welcome_of
+from tests.support.router_rig import SHOP, certificate, haproxy, idle, rig, route, unverified, welcome_of
 from tests.support.waiting import until
 
 __all__ = ["haproxy", "idle", "rig"]
@@ -206,6 +207,24 @@ async def test_an_own_proxy_gets_all_names_without_a_route(rig):
         assert (await waiting)[0] == "other.test "
         await rig.serve(own_proxies=())
         assert "No service has a route" in await rig.curl("other.test", "/tls")
+
+
+async def test_a_handshake_that_arrives_in_parts_does_not_go_to_the_own_proxy(rig):
+    """With post-quantum keys, a browser's first message needs two packets."""
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = unverified().wrap_bio(incoming, outgoing, server_hostname="shop.test")
+    async with own_proxy(rig):
+        reader, writer = await asyncio.open_connection("127.0.0.1", rig.site.https_port)
+        with contextlib.closing(writer):
+            while not reader.at_eof():
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    client.do_handshake()
+                    break
+                writer.write(outgoing.read(60))
+                await asyncio.sleep(0.2)
+                writer.write(outgoing.read())
+                incoming.write(await reader.read(65536))
+    assert ssl.DER_cert_to_PEM_cert(client.getpeercert(binary_form=True)) == rig.table.certificates[0].chain
 
 
 async def test_an_own_proxy_can_learn_the_clients_address(rig):

@@ -192,7 +192,7 @@ class Frame:
             *self._binds(self.site.https_port),
             *self._expect_proxy(),
             "tcp-request inspect-delay 10s",
-            "tcp-request content accept unless { req.ssl_hello_type 1 }",
+            "tcp-request content accept unless { req.ssl_sni -m found }",  # it waits for the whole message
             "tcp-request content set-var(txn.host) req.ssl_sni,lower,rtrim(.)",
             *self._claimed("tcp-request content"),
             *(f"use_backend {own.name} if !claimed{here}" for _, own, here in self._own_proxies(HTTPS_PORT, "dst")),

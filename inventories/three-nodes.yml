@@ -18,6 +18,7 @@ all:
     # swarm_unlock_key: ""
     # swarm_router: false
     # swarm_router_firewall: true
+    # swarm_router_notice: 0
     # swarm_certificates_root_cert: ""
     # swarm_certificates_root_key: ""
     # swarm_certificates_expiry: "90d"

@@ -33,3 +33,15 @@
         services: "{{ drain_checks_services | default(true) }}"
         wait_timeout: "{{ swarm_drain_timeout | int }}"
       when: not ansible_check_mode
+
+    - name: Read the node
+      swarm.cluster.swarm_node_info:
+        name: ["{{ target_node.id }}"]
+      register: drain_found
+      when: swarm_router_notice | int > 0
+
+    - name: Give load balancers notice
+      ansible.builtin.include_tasks: tasks/router_notice.yml
+      vars:
+        notice_nodes: "{{ drain_found.nodes }}"
+      when: drain_found is not skipped

@@ -35,6 +35,12 @@
       when: remove_found.nodes | rejectattr('Summary.state', 'eq', 'down') | length > 0
       register: remove_drained
 
+    - name: Give load balancers notice
+      ansible.builtin.include_tasks: tasks/router_notice.yml
+      vars:
+        notice_nodes: "{{ remove_found.nodes }}"
+      when: remove_drained is not skipped
+
     - name: Read the managed volumes
       swarm.cluster.swarm_volume_info:
       register: remove_volumes

@@ -24,6 +24,23 @@
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_before
 
+- name: Let the router's health address fail
+  swarm.cluster.swarm_node:
+    name: "{{ upgrade_node }}"
+    labels: {swarm.cluster.leaving: upgrade}
+  delegate_to: "{{ upgrade_asked }}"
+  register: upgrade_leaving
+  when:
+    - agent_router | bool and swarm_router_notice | int > 0
+    - (agent_run.actions + upgrade_engine.actions | default([])) | length > 0
+    - (upgrade_before.nodes[0].Spec.Labels | default({})).get('swarm.cluster.leaving', 'upgrade') == 'upgrade'
+
+- name: Give load balancers notice
+  ansible.builtin.include_tasks: router_notice.yml
+  vars:
+    notice_nodes: "{{ upgrade_before.nodes }}"
+  when: upgrade_leaving is not skipped
+
 # If this run is interrupted, the label shows the next run that the playbook drained the node, not the user.
 - name: Drain the node
   swarm.cluster.swarm_node:
@@ -64,3 +81,17 @@
     labels_to_remove: [swarm.cluster.upgrade]
   delegate_to: "{{ upgrade_asked }}"
   when: upgrade_drained is changed or 'swarm.cluster.upgrade' in upgrade_before.nodes[0].Spec.Labels | default({})
+
+- name: Let the router's health address pass again
+  swarm.cluster.swarm_node:
+    name: "{{ upgrade_node }}"
+    labels_to_remove: [swarm.cluster.leaving]
+  delegate_to: "{{ upgrade_asked }}"
+  register: upgrade_back
+  when: upgrade_leaving is changed or (upgrade_before.nodes[0].Spec.Labels | default({})).get('swarm.cluster.leaving') == 'upgrade'
+
+- name: Let load balancers return before the next router leaves
+  ansible.builtin.include_tasks: router_notice.yml
+  vars:
+    notice_nodes: "{{ upgrade_before.nodes }}"
+  when: upgrade_back is changed

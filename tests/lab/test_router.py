@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -130,6 +131,10 @@ def curl(host, url, *options):
     return int(told[-3:]), told[:-3]
 
 
+def health(host):
+    return curl(host, f"http://{host.address}{HEALTH_PATH}")[0]
+
+
 def test_a_project_with_guards_and_its_own_proxy(lab, site, tmp_path):
     def deploy(user):
         (tmp_path / "users").write_text(f"{user}:{SESAME}\n")
@@ -160,9 +165,6 @@ def test_a_project_with_guards_and_its_own_proxy(lab, site, tmp_path):
 
 
 def test_no_post_fails_while_the_only_task_is_replaced_or_its_volume_moves(lab, site):
-    def health(host):
-        return curl(host, f"http://{host.address}{HEALTH_PATH}")[0]
-
     labels = "--label swarm.http.host=only.test --label swarm.volumes=managed"
     site.first.docker(f"service create --name only {labels} --mount src=only,dst=/data {QUICKLY} whoami")
     site.everywhere("only.test")
@@ -270,7 +272,13 @@ def test_no_post_fails_through_ten_updates_a_drain_a_renewal_and_an_upgrade(lab,
         eventually(lambda: settled(site) and "host3" not in {task["node"] for task in running(site.first, "shop")})
         site.first.docker("node update --availability active host3")
         site.first.exec(f"swarmctl route renew {SHOP}")
-        play("playbooks/upgrade.yml", "-e", json.dumps({"swarm_agent_archive": archive, "swarm_router": True}))
+        variables = {"swarm_agent_archive": archive, "swarm_router": True, "swarm_router_notice": 1}
+        with ThreadPoolExecutor() as pool:
+            upgrade = pool.submit(play, "playbooks/upgrade.yml", "-e", json.dumps(variables))
+            eventually(lambda: upgrade.done() or health(site.first) == 503, 600, every=0.5)
+            assert not upgrade.done(), upgrade.result()
+        upgrade.result()
+        eventually(lambda: {health(host) for host in lab} == {200})
         update(site, "--force")
     print(f"{clients.by.total()} POSTs")
     assert clients.failures == []

@@ -28,6 +28,7 @@ swarm_backup_folders: ["/var/backups", "/mnt"]
 swarm_unlock_key: ""
 swarm_router: false
 swarm_router_firewall: true
+swarm_router_notice: 0
 swarm_certificates_root_cert: >-
   {{ certificates_root_cert if q("ansible.builtin.varnames", "^certificates_root_cert$")
      else "" }}

@@ -99,6 +99,12 @@ swarm_variables:
       alone.
     type: bool
     default: true
+  swarm_router_notice:
+    description: >-
+      Seconds for which a router's health address fails before a drain ends, or a removal or an upgrade begins. Set it if a
+      load balancer checks several routers.
+    type: int
+    default: 0
 
   # Certificates
   swarm_certificates_root_cert:

@@ -232,7 +232,6 @@ async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_o
     ("line", "words"),
     [
         ("ports: ['2377:80']", "reserved for the cluster"),
-        ("ports: ['80:80']", "belongs to the router on first"),
         ("ports: ['7000:80']", "already in use by service 'other'"),
         ("labels: [swarm.http.host=not a name]", "swarm.http.host"),
         ("labels: [swarm.task.start_within=soon]", "not a duration"),
@@ -244,7 +243,6 @@ async def test_a_renamed_service_is_pruned_before_its_successor_takes_its_port_o
     ],
 )
 async def test_what_the_cluster_would_refuse_is_refused_with_its_line(upgraded, module, command, project, line, words):
-    await module("swarm_node", name="first", labels={"swarm.http.router": "true"}, wait_timeout=0)
     await module(
         "swarm_service", name="other", image="i", publish=[{"published_port": 7000, "target_port": 1}], wait=False
     )
@@ -253,6 +251,15 @@ async def test_what_the_cluster_would_refuse_is_refused_with_its_line(upgraded, 
     code, output = await command()
     assert code == 1 and "error: compose.yaml:6: services.web." in output and words in output, output
     assert [len((await upgraded.call("GET", path))[1]) for path in ("/services", "/secrets", "/configs")] == [1, 0, 0]
+
+
+async def test_a_project_shares_port_80_with_the_routers(upgraded, module, stack, project):
+    await module("swarm_node", name="first", labels={"swarm.http.router": "true"}, wait_timeout=0)
+    (project / "compose.yaml").write_text(PROJECT.replace("8080:80", "80:80"))
+    result = await stack()
+    assert not result.get("failed"), result
+    (proxy,) = (await upgraded.call("GET", "/swarm-agent/v1/routes"))[1]["OwnProxies"]
+    assert (proxy["ServiceName"], proxy["Published"]) == ("shop_web", 80)
 
 
 async def test_a_dry_run_writes_nothing_and_sees_a_port_change_hands(upgraded, stack, command, project):

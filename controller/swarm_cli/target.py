@@ -58,6 +58,8 @@ def _is_local_engine(endpoint: Endpoint) -> bool:
     path = socket_of(endpoint)
     if not endpoint.url.startswith("unix://") or path.endswith(SOCKET):
         return False
+    if path in ENGINE_SOCKETS:
+        return True
     try:
         Client(path, 5).call("GET", "/swarm-agent/v1/level")
     except ClientError:

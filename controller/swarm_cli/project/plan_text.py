@@ -116,7 +116,8 @@ def address_lines(addresses: list[Json], urls: list[Json], stack: str) -> list[s
 def _address(entry: Json) -> str:
     first, *others = entry["hosts"] or ["?"]
     is_tcp = entry["protocol"] == "tcp"
-    address = f"{_WEB_PORTS.get(entry['target'], '') if is_tcp else ''}{first}:{entry['port']}"
+    scheme = _WEB_PORTS.get(443 if entry["port"] == 443 else entry["target"], "")
+    address = f"{scheme if is_tcp else ''}{first}:{entry['port']}"
     note = " (only from the hosts themselves)" if first.startswith("127.") else " (and on every other host)"
     note = note if others or first.startswith("127.") else ""
     return f"{address}{'' if is_tcp else '/' + entry['protocol']}{note}"

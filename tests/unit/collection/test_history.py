@@ -190,3 +190,17 @@ async def test_after_down_a_service_returns_to_the_host_that_has_its_path(shop):
     await shop("down")
     await shop.deploy(1, volumes=["/srv:/srv"])
     assert shop.spec().task_template.placement.constraints == ["node.hostname==second"]
+
+
+async def test_a_route_gets_its_old_users_and_the_loss_of_a_guard_is_told(shop):
+    users, labels = "swarm.http.routes.admin.basic_auth", {"swarm.http.host": "shop.test"}
+    await shop.deploy(1, labels=labels)
+    for name in ("first", "second"):
+        await shop("down")
+        shop.write(1, secrets=[], labels={**labels, "swarm.http.routes.admin.path": "/admin", users: "key"})
+        (shop.folder / "key").write_text(f"{name}:{run(['openssl', 'passwd', '-5', name]).out}")
+        await shop("deploy")
+    await shop("rollback --yes")
+    secret = shop.door.store.view().by_name(Secret, shop.spec().labels[users])
+    assert base64.b64decode(secret.spec.data).startswith(b"first:")
+    assert f"loses the guard {users}" in await shop("rollback 1 --dry-run")

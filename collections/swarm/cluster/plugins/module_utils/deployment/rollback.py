@@ -17,6 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import blobs, patch,
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ClientError
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import labels_of, read, write
 from ansible_collections.swarm.cluster.plugins.module_utils.registry_logins import LOGIN_LABEL
+from ansible_collections.swarm.cluster.plugins.module_utils.routes import split_label
 from ansible_collections.swarm.cluster.plugins.module_utils.service import IMAGE, force
 from ansible_collections.swarm.cluster.plugins.module_utils.service_table import OPTIONS
 from ansible_collections.swarm.cluster.plugins.module_utils.service_values import mode_of, mode_options
@@ -30,6 +31,7 @@ from .services import repeat_of
 from .standing import is_one_shot, needs_among, without_jobs
 from .state import State, mounts_in
 
+_GUARDS = ("swarm.http.allow", "swarm.http.basic_auth", "swarm.http.forward_auth")
 _CONSTRAINTS, _FORCED = "TaskTemplate.Placement.Constraints", "TaskTemplate.ForceUpdate"
 
 
@@ -167,7 +169,7 @@ def _rename(spec: Json, blob: Json, name: str) -> None:
     for entry in read(spec, f"TaskTemplate.ContainerSpec.{word}s") or []:
         if entry[f"{word}ID"] == blob["ID"]:
             entry[f"{word}Name"] = name
-    for label in set(blobs.SECRET_LABELS) & set(spec["Labels"]) if word == "Secret" and name != blob["Name"] else ():
+    for label in blobs.secret_labels(spec["Labels"]) if word == "Secret" and name != blob["Name"] else ():
         spec["Labels"][label] = ",".join(
             name if it.strip() == blob["Name"] else it for it in spec["Labels"][label].split(",")
         )
@@ -188,6 +190,8 @@ def _change(short: str, spec: Json, jobs: set[str], state: State, plan: Plan) ->
         plan.warnings.append(
             f"service {name} had {read(spec, IMAGE)} without a digest, so that may be a newer build now"
         )
+    if lost := sorted(it for it in labels_of(current).keys() - spec["Labels"].keys() if split_label(it)[1] in _GUARDS):
+        plan.warnings.append(f"service {name} loses the guard {', '.join(lost)}, so more clients may reach it")
     if spec["TaskTemplate"] != current.get("TaskTemplate"):
         repeat = None
     elif repeat:

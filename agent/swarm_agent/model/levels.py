@@ -8,7 +8,7 @@ lowers it. Whatever an older agent would drop or misread is used only from its l
 | 1 | 0.3 | |
 | 2 | 0.4 | signed rows, page tokens, images between hosts |
 | 3 | 0.5 | the stored level; agents that skip unknown messages |
-| 4 | 0.6 | volumes that take over anonymous ones; the return to former data; Compose's tasks; histories; runs |
+| 4 | 0.6 | kept folders; the return to former data; Compose's tasks; histories; runs; rules of routes; DNS-01 |
 """
 
 from __future__ import annotations

@@ -31,6 +31,7 @@ from cyclonedx.output.json import JsonV1Dot6
 from packageurl import PackageURL
 
 ROOT = Path(__file__).resolve().parents[1]
+UNDECLARED = {"requests-unixsocket": "Apache-2.0"}  # licences that stand only in a package's LICENSE file
 SOURCE = ROOT / "collections" / "swarm" / "cluster"
 sys.path[:0] = [str(ROOT / "agent"), str(SOURCE / "plugins" / "module_utils")]
 
@@ -97,7 +98,7 @@ def component(found: Distribution) -> Component:
     told = found.metadata
     name, version = told["Name"], told["Version"]
     classified = [text.split(" :: ")[-1] for text in told.get_all("Classifier", []) if text.startswith("License ::")]
-    licence = told.get("License-Expression") or told.get("License") or " ".join(classified)
+    licence = told.get("License-Expression") or told.get("License") or " ".join(classified) or UNDECLARED.get(name)
     return Component(
         name=name,
         version=version,

@@ -31,7 +31,7 @@
   delegate_to: "{{ upgrade_asked }}"
   register: upgrade_leaving
   when:
-    - agent_router | bool and swarm_router_notice | int > 0
+    - swarm_router_notice | int > 0 and agent_router | bool
     - (agent_run.actions + upgrade_engine.actions | default([])) | length > 0
     - (upgrade_before.nodes[0].Spec.Labels | default({})).get('swarm.cluster.leaving', 'upgrade') == 'upgrade'
 

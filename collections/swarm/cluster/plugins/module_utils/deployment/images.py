@@ -13,6 +13,8 @@ import contextlib
 import graphlib
 import json
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
 
 from ansible_collections.swarm.cluster.plugins.module_utils.client import ApiError, Client, ClientError, Unreachable
 from ansible_collections.swarm.cluster.plugins.module_utils.patch import read
@@ -26,6 +28,16 @@ Builder = Callable[[str, list[str]], None]
 """Runs `docker` with these arguments, and with the archive of this digest as its input. Raises ClientError."""
 BUILD_ENVIRONMENT = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
 """An attestation holds the time, so with it the same build would get a new id."""
+
+
+T = TypeVar("T")
+
+
+def for_each(ask: Callable[[str], T], names: Iterable[str]) -> dict[str, T]:
+    """Ask about several images at once, because each question is a round trip. sshd allows ten sessions."""
+    listed = sorted(names)
+    with ThreadPoolExecutor(5) as pool:
+        return dict(zip(listed, pool.map(ask, listed), strict=True))
 
 
 def repository_of(stack: str) -> str:
@@ -62,8 +74,8 @@ class BuiltImages:
                 or forced.intersection(build["bases"])
             ):
                 forced.add(digest)
-            elif digest not in self.found and (image := self._find(digest, in_use)):
-                self.found[digest] = image
+        answers = for_each(lambda digest: self._find(digest, in_use), self._builds.keys() - forced - self.found.keys())
+        self.found |= {digest: image for digest, image in answers.items() if image}
         for digest, build in reversed(self._builds.items()):
             for base in build["bases"] if digest not in self.found else ():
                 if "RepoTags" not in self.found.get(base, {}):  # a build needs its base on this host

@@ -17,7 +17,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils.service_values impor
 from ansible_collections.swarm.cluster.plugins.module_utils.stack import KINDS, NAMESPACE
 
 from .desired import Desired, Json, Options
-from .images import BuiltImages, declared_folders, image_ids
+from .images import BuiltImages, declared_folders, for_each, image_ids
 from .kept_folders import may_have_data
 from .state import LEVEL, Image, State, mounts_in
 
@@ -58,7 +58,7 @@ def read_state(access: Access, services: Services, built: BuiltImages, desired: 
     if not state.manager or state.level < LEVEL:
         return replace(state, images=images)
     asking = [short for short, given in desired.services.items() if may_have_data(given)]
-    declared = {it: declared_folders(access.client, it) for it in {images[short].reference for short in asking} - {""}}
+    declared = for_each(lambda it: declared_folders(access.client, it), {images[it].reference for it in asking} - {""})
     for short in asking:
         folders = declared.get(images[short].reference)
         images[short] = replace(images[short], folders=folders, is_unread=folders is None)

@@ -70,7 +70,7 @@ def _losses(stack: Stack, services: list[Json]) -> Iterator[str]:
     for service in (it for it in services if it["ID"] in running):
         scratch = {it.strip().rstrip("/") for it in labels_of(service).get("swarm.volumes.scratch", "").split(",")}
         with contextlib.suppress(ApiError):  # its host is down
-            for mount in stack.client.get(f"/containers/{running[service['ID']]}/json")["Mounts"]:
+            for mount in stack.client.get(f"/containers/{running[service['ID']]}/json").get("Mounts") or ():
                 if re.fullmatch(r"[0-9a-f]{64}", mount.get("Name", "")) and scratch.isdisjoint(
                     {"all", mount["Destination"]}
                 ):

@@ -49,7 +49,9 @@ def execute(session: Session, options: argparse.Namespace, output: Output) -> in
             stream = open_stream(path, "POST", f"/exec/{id_}/start", {"Tty": request["Tty"]})
             attach.carry(stream, request["Tty"], partial(client.post, f"/exec/{id_}/resize"))
             witness.confirm()
-            code = _exit_code(client, id_)
+            code = None
+            with contextlib.suppress(ClientError):
+                code = _exit_code(client, id_)
             witness.confirm()
             if code is None:
                 raise ClientError(attach.LOST)

@@ -11,7 +11,8 @@ from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.project impo
 from ansible_collections.swarm.cluster.plugins.plugin_utils.compose.translation import translate
 
 from swarm_agent.model.deployments import ABANDONED, KEPT, LISTED, Deployment, KeptService, Retired
-from swarm_agent.model.objects import Secret, Service
+from swarm_agent.model.objects import Network, NetworkAttachment, Secret, Service, Task, TaskStatus
+from swarm_agent.model.states import TaskState
 from swarm_agent.model.volumes import Volume
 from swarm_cli.main import main
 from swarm_cli.project import rollback
@@ -204,3 +205,18 @@ async def test_a_route_gets_its_old_users_and_the_loss_of_a_guard_is_told(shop):
     secret = shop.door.store.view().by_name(Secret, shop.spec().labels[users])
     assert base64.b64decode(secret.spec.data).startswith(b"first:")
     assert f"loses the guard {users}" in await shop("rollback 1 --dry-run")
+
+
+async def test_down_does_not_wait_for_a_task_on_a_lost_host(shop):
+    await shop.deploy(1)
+    view = shop.door.store.view()
+    lost = Task(
+        id="t",
+        service_id=view.by_name(Service, "shop_web").id,
+        node_id="n2",
+        status=TaskStatus(state=TaskState.RUNNING),
+        desired_state=TaskState.SHUTDOWN,
+        networks_attachments=[NetworkAttachment(network=view.by_name(Network, "shop_default"))],
+    )
+    await shop.door.store.update(lambda tx: [tx.create(make_node("n2", "second", state="down")), tx.create(lost)])
+    assert "may still run on second" in await shop("down --timeout 5") and shop.count(Secret) == 0

@@ -249,13 +249,18 @@ class Services:
             raise ClientError(f"service {service}: there is no {kind.lower()} {entry['name']}; create it first")
         return reference_to(entry, kind, found[0]["ID"] if found else "", prefix)
 
-    def remove(self, service, wait, timeout):
-        """Remove the service. With `wait`, wait until its tasks are gone."""
+    def remove(self, service, wait, timeout, skip_lost=False):
+        """Remove the service. With `wait`, wait until its tasks are gone. `skip_lost` only warns of those on hosts that
+        are down."""
         self.client.delete(f"/services/{service['ID']}")
         deadline = time.monotonic() + timeout
         while wait:
             left = [task for task in self.client.get("/tasks") if task.get("ServiceID") == service["ID"]]
-            if not left:
+            nodes = self.client.get("/nodes") if left and skip_lost else []
+            lost = {it["ID"]: read(it, "Description.Hostname") for it in nodes if read(it, "Status.State") == "down"}
+            if all(task.get("NodeID") in lost for task in left):
+                for host in sorted({lost[task["NodeID"]] for task in left}):
+                    self.warnings.append(f"{service['Spec']['Name']} may still run on {host}, until that host returns")
                 return
             if time.monotonic() > deadline:
                 states = ", ".join(f"{task['ID']} {task['Status']['State']}" for task in left)

@@ -46,9 +46,8 @@ class Applier:
             case DeclareService():
                 self._declare(change)
             case Remove("service"):
-                self._services.remove(
-                    change.found, bool(change.successors) or self._options.wait, self._options.timeout
-                )
+                wait = bool(change.successors) or self._options.wait  # a successor must not become a second writer
+                self._services.remove(change.found, wait, self._options.timeout, skip_lost=not change.successors)
             case Remove("network"):
                 networks.remove(self._access, change.found)
             case Remove():

@@ -94,4 +94,4 @@
   ansible.builtin.include_tasks: router_notice.yml
   vars:
     notice_nodes: "{{ upgrade_before.nodes }}"
-  when: upgrade_back is changed
+  when: upgrade_back is not skipped

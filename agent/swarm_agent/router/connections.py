@@ -90,7 +90,7 @@ class PortTests:
                 advice = f"make the server listen on 0.0.0.0, or name its port with the label {PORT}"
                 problem = f"the tasks refuse connections on port {server.port}; {advice}"
             except OSError:
-                problem = f"the router cannot reach the tasks on port {server.port}; run `swarmctl netcheck`"
+                problem = f"the router cannot reach the tasks on port {server.port}; run the playbook netcheck.yml"
             else:
                 self._passed.add(server)
                 return ""

@@ -82,6 +82,7 @@ stopping = threading.Event()
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
+    wbufsize = -1  # no proxy can repeat a request whose server dies between the headers and the body
 
     def setup(self) -> None:
         super().setup()
@@ -107,6 +108,7 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(text)
+        self.wfile.flush()
         connections.rest(self)
 
     do_GET = do_HEAD = do_POST = do_PUT = do_DELETE = answer

@@ -87,6 +87,6 @@ def _cause(server: Server, streak: _Streak) -> str:
     if answers.errors + answers.invalid + answers.unconnected < IN_A_ROW:
         return ""
     if answers.unconnected > answers.errors + answers.invalid:
-        return f"the tasks no longer accept connections on port {port}; see their logs, and run `swarmctl netcheck`"
+        return f"the tasks no longer accept connections on port {port}; see their logs, and run netcheck.yml"
     what = "status 5xx" if answers.errors >= answers.invalid else "no valid answer"
     return f"the tasks gave {what} to all recent requests; see their logs"

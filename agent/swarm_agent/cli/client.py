@@ -105,6 +105,15 @@ class Agent:
         """Send a GET, or a POST if there is a body, and decode the JSON response."""
         return json.loads(self.call("GET" if body is None else "POST", path, body))
 
+    def optional(self, path: str) -> Any:
+        """The answer of a route that older agents lack; None if it is refused."""
+        try:
+            return self.json(path)
+        except NoAnswer:
+            raise
+        except CommandError:
+            return None
+
     def set_label(self, name: str, value: str) -> None:
         """Set a cluster label, or remove it if the value is empty. Other settings stay unchanged."""
         swarm = self.json("/swarm")

@@ -12,7 +12,7 @@ from rich.table import Column, Table
 from swarm_agent.model.extensions import REBALANCE
 from swarm_agent.model.words import counted
 
-from .client import Agent, CommandError, Commands, NoAnswer, add_command, add_json, plain_table
+from .client import Agent, CommandError, Commands, add_command, add_json, plain_table
 from .overlaps import show_overlaps
 from .problems import show_problems
 
@@ -50,7 +50,7 @@ def status(agent: Agent, console: Console, as_json: bool = False) -> None:
     if not swarm.get("NodeID"):
         return
     console.print(f"node {swarm['NodeID']} at {swarm['NodeAddr']}")
-    if levels := _optional(agent, "/swarm-agent/v1/level"):
+    if levels := agent.optional("/swarm-agent/v1/level"):
         console.print(
             f"feature level: cluster {levels.get('Cluster') or 'unknown'}, this host's agent {levels['Agent']}"
         )
@@ -62,16 +62,6 @@ def status(agent: Agent, console: Console, as_json: bool = False) -> None:
         console.print(services_table(agent))
         show_problems(agent, console)
     show_overlaps(agent, console)
-
-
-def _optional(agent: Agent, path: str) -> Any:
-    """The answer of a route that older agents lack; None if it is refused."""
-    try:
-        return agent.json(path)
-    except NoAnswer:
-        raise
-    except CommandError:
-        return None
 
 
 def nodes_table(agent: Agent) -> Table:

@@ -1,4 +1,4 @@
-"""The routes of backups, restores and recoveries. model/backups.py lists them."""
+"""The routes of backups, restores and recoveries. model/backup_api.py lists them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from swarm_agent.manager.backups import jobs, restores
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.volumes.records import find_volume
-from swarm_agent.model.backups import BackupRequest, Backups, BackupState, RefreshRequest, Started, VolumeRestoreRequest
+from swarm_agent.model.backup_api import BackupRequest, Backups, RefreshRequest, Started, VolumeRestoreRequest
+from swarm_agent.model.backups import BackupState
 from swarm_agent.store.tx import Tx
 
 from .context import Context

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_agent.engine import EngineHttp, EngineRefusal
-from swarm_agent.model.backups import COMMAND, MAX_PAUSE
+from swarm_agent.model.backup_labels import COMMAND, MAX_PAUSE
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 
 from . import thaw

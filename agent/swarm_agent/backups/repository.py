@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from swarm_agent.model.backup_keys import Keys, read_keys
-from swarm_agent.model.backups import KEYS, SFTP, Access
+from swarm_agent.model.backup_labels import KEYS, SFTP
+from swarm_agent.model.backup_messages import Access
 from swarm_agent.volumes import programs
 
 from .errors import BackupError

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 from rich.console import Console
 
-from swarm_agent.model.backups import BUSY
+from swarm_agent.model.backup_api import BUSY
 from swarm_agent.model.times import SECOND, parse_rfc3339
 from swarm_agent.model.words import counted
 

@@ -12,7 +12,7 @@ from typing import Any, TypeVar, get_args
 import msgspec
 
 from . import levels
-from .backups import BackupOrders, BackupReport
+from .backup_messages import BackupOrders, BackupReport
 from .host_use import HostUse
 from .message import SessionMessage
 from .objects import Config, Network, Node, NodeDescription, Secret, Task, TaskStatus

@@ -14,7 +14,7 @@ from swarm_agent.dataplane.data_plane import DataPlane
 from swarm_agent.identity.state import SavedState
 from swarm_agent.images.exchange import GREETING
 from swarm_agent.images.sharing import ImageSharing
-from swarm_agent.model.backups import BackupOrders
+from swarm_agent.model.backup_messages import BackupOrders
 from swarm_agent.model.errors import NO_SWARM, Unavailable
 from swarm_agent.model.routes import RouterNews, Routes
 from swarm_agent.model.session import Assignments, Welcome

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from swarm_agent.manager.backups.health import health
 from swarm_agent.manager.volumes.listing import listing
 from swarm_agent.manager.volumes.unmanaged import warnings_of
-from swarm_agent.model.backups import BackupHealth, BackupState
+from swarm_agent.model.backup_api import BackupHealth
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node, Service, Task
 from swarm_agent.model.volumes import CopyInfo, HostVolumes, MovePhase, Volume, VolumeInfo, VolumeState, mounts_of
 from swarm_agent.store.view import Change, Reader

@@ -15,7 +15,8 @@ from swarm_agent.manager.backups.orders import orders_for
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import BackupReport, BackupState, JobProgress, PartResult, Snapshot
+from swarm_agent.model.backup_messages import BackupReport, JobProgress, PartResult
+from swarm_agent.model.backups import BackupState, Snapshot
 from swarm_agent.model.objects import AgentDescription, Cluster, Node, NodeDescription, NodeStatus
 from swarm_agent.model.specs import NodeSpec
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339

@@ -14,7 +14,8 @@ from swarm_agent.backups import restic as restic_module
 from swarm_agent.backups.download import download
 from swarm_agent.backups.errors import BackupError
 from swarm_agent.backups.restic import NoRepository, Restic
-from swarm_agent.model.backups import Access, Snapshot
+from swarm_agent.model.backup_messages import Access
+from swarm_agent.model.backups import Snapshot
 from swarm_agent.volumes.programs import measure, succeed
 from tests.support import programs, s3
 from tests.support.volume_hosts import fill, inventory

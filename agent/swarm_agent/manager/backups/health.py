@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from swarm_agent.manager.volumes.records import found_on, services_of
 from swarm_agent.manager.volumes.unmanaged import folders_outside
-from swarm_agent.model.backups import BackupHealth, BackupState, JobAction
+from swarm_agent.model.backup_api import BackupHealth
+from swarm_agent.model.backups import BackupState, JobAction
 from swarm_agent.model.cron import Schedule
 from swarm_agent.model.times import SECOND, parse_rfc3339, rfc3339
 from swarm_agent.model.volumes import Volume

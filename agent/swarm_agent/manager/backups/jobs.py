@@ -9,17 +9,9 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.predicates import is_live, is_running, node_is_lost
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import (
-    BUSY,
-    PASSWORD,
-    REPOSITORY,
-    BackupState,
-    Job,
-    JobAction,
-    JobOutcome,
-    Snapshot,
-    Started,
-)
+from swarm_agent.model.backup_api import BUSY, Started
+from swarm_agent.model.backup_labels import PASSWORD, REPOSITORY
+from swarm_agent.model.backups import BackupState, Job, JobAction, JobOutcome, Snapshot
 from swarm_agent.model.errors import Conflict
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node, Task

@@ -10,7 +10,8 @@ from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import HostReports
 from swarm_agent.manager.reconcile.key_loop import Clock
 from swarm_agent.manager.reconcile.single_loop import SingleLoop
-from swarm_agent.model.backups import BackupReport, BackupState, JobProgress
+from swarm_agent.model.backup_messages import BackupReport, JobProgress
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.errors import Conflict, NotFound
 from swarm_agent.model.objects import Service
 from swarm_agent.model.times import rfc3339

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.feeds import Feed
-from swarm_agent.model.backups import BackupOrders, BackupState, JobOrder, Part
+from swarm_agent.model.backup_messages import BackupOrders, JobOrder, Part
+from swarm_agent.model.backups import BackupState
 from swarm_agent.model.objects import Node
 from swarm_agent.model.volumes import DataOrigin, Volume
 from swarm_agent.store.view import Reader

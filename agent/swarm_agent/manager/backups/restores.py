@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from swarm_agent.manager.control.lookup import candidates, find
 from swarm_agent.manager.predicates import accepts_tasks, node_is_lost
 from swarm_agent.manager.volumes import listing, records, targets
-from swarm_agent.model.backups import BackupState, Job, JobAction, Recovery, Snapshot, Started, VolumeRestoreRequest
+from swarm_agent.model.backup_api import Recovery, Started, VolumeRestoreRequest
+from swarm_agent.model.backups import BackupState, Job, JobAction, Snapshot
 from swarm_agent.model.errors import BadRequest, Conflict, NotFound
 from swarm_agent.model.ids import new_id
 from swarm_agent.model.objects import Node

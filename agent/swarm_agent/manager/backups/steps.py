@@ -10,16 +10,8 @@ from msgspec.structs import replace
 from swarm_agent.manager.control import backup_plans as plans
 from swarm_agent.manager.control import levels
 from swarm_agent.manager.volumes import records
-from swarm_agent.model.backups import (
-    MAX_LISTED,
-    BackupState,
-    Job,
-    JobAction,
-    JobOutcome,
-    JobProgress,
-    PartResult,
-    Snapshot,
-)
+from swarm_agent.model.backup_messages import JobProgress, PartResult
+from swarm_agent.model.backups import MAX_LISTED, BackupState, Job, JobAction, JobOutcome, Snapshot
 from swarm_agent.model.errors import ClusterError
 from swarm_agent.model.levels import V0_6
 from swarm_agent.model.objects import Node

@@ -8,9 +8,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.manager.predicates import is_live
-from swarm_agent.model import backups, volumes
+from swarm_agent.model import backup_labels, volumes
 from swarm_agent.model.backup_keys import read_keys
-from swarm_agent.model.backups import Access, BackupPlan
+from swarm_agent.model.backup_messages import Access
+from swarm_agent.model.backups import BackupPlan
 from swarm_agent.model.depends_on import STACK
 from swarm_agent.model.errors import InvalidArgument, concerning
 from swarm_agent.model.kept_folders import is_inside, is_kept
@@ -41,7 +42,7 @@ def uses(view: Reader) -> dict[str, Coverage]:
 
 def _plan(view: Reader, spec: ServiceSpec) -> BackupPlan | None:
     """The service's plan with the full names of its secrets. A secret of the service's own stack goes first."""
-    plan = backups.plan_of(spec.labels)
+    plan = backup_labels.plan_of(spec.labels)
     if plan is None or STACK not in spec.labels:
         return plan
 
@@ -68,14 +69,14 @@ def _names(spec: ServiceSpec, plan: BackupPlan, slot: int) -> tuple[str, ...]:
 
 def access(view: Reader, plan: BackupPlan, name: str) -> Access:
     """The repository of the volume `name`. Raises ValueError if a secret is missing or unusable."""
-    password = _secret(view, backups.PASSWORD, plan.password_secret)
+    password = _secret(view, backup_labels.PASSWORD, plan.password_secret)
     if not password.strip():
-        raise ValueError(f"label {backups.PASSWORD}: secret {plan.password_secret} holds only white space")
-    keys = _secret(view, backups.KEYS, plan.keys_secret) if plan.keys_secret else b""
+        raise ValueError(f"label {backup_labels.PASSWORD}: secret {plan.password_secret} holds only white space")
+    keys = _secret(view, backup_labels.KEYS, plan.keys_secret) if plan.keys_secret else b""
     try:
         read_keys(plan.repository, keys)
     except ValueError as error:
-        raise ValueError(f"label {backups.KEYS}: secret {plan.keys_secret} is not valid: {error}") from None
+        raise ValueError(f"label {backup_labels.KEYS}: secret {plan.keys_secret} is not valid: {error}") from None
     return Access(f"{plan.repository}/{name}", password, keys)
 
 
@@ -101,13 +102,13 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
     if stored is not None and not volumes.is_managed(stored.labels) and _ours(spec) == _ours(stored):
         return
     container = spec.task_template.container_spec
-    if container is not None and backups.REPOSITORY in container.labels and not _ours(spec) and stored is None:
+    if container is not None and backup_labels.REPOSITORY in container.labels and not _ours(spec) and stored is None:
         raise InvalidArgument(
-            f"label {backups.REPOSITORY} has no effect on containers; make it a label of the service "
+            f"label {backup_labels.REPOSITORY} has no effect on containers; make it a label of the service "
             "(--label, or deploy.labels in a stack file)"
         )
     try:
-        if backups.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
+        if backup_labels.read_plan(spec.labels) is not None and (plan := _plan(view, spec)) is not None:
             _check_mounts(spec, plan)
             _check_others(view, spec, plan)
             access(view, plan, "")
@@ -116,7 +117,7 @@ def check_service(view: Reader, spec: ServiceSpec, stored: ServiceSpec | None = 
 
 
 def _ours(spec: ServiceSpec) -> dict[str, str]:
-    return {name: text for name, text in spec.labels.items() if name.startswith(backups.PREFIX)}
+    return {name: text for name, text in spec.labels.items() if name.startswith(backup_labels.PREFIX)}
 
 
 def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
@@ -124,22 +125,22 @@ def _check_mounts(spec: ServiceSpec, plan: BackupPlan) -> None:
     if not volumes.is_managed(spec.labels):
         raise ValueError(f"only managed volumes are backed up; add the label {volumes.LABEL}={volumes.MANAGED}")
     if missing := sorted(set(plan.targets) - {mount.target for mount in mounts}):
-        raise ValueError(f"label {backups.VOLUMES}: the service mounts no managed volume at {missing[0]}")
+        raise ValueError(f"label {backup_labels.VOLUMES}: the service mounts no managed volume at {missing[0]}")
     if not mounts:
         raise ValueError("the service has no named volume to back up")
     if plan.command and len(mounts) > 1:
         raise ValueError(
-            f"the output of {backups.COMMAND} is the backup of one volume, but the service has {len(mounts)}; "
-            f"name its path in {backups.VOLUMES}"
+            f"the output of {backup_labels.COMMAND} is the backup of one volume, but the service has {len(mounts)}; "
+            f"name its path in {backup_labels.VOLUMES}"
         )
 
 
 def _check_others(view: Reader, spec: ServiceSpec, plan: BackupPlan) -> None:
     names = set(_names(spec, plan, 1))
     for other in view.all(Service):
-        theirs = backups.plan_of(other.spec.labels) if other.spec.name != spec.name else None
+        theirs = backup_labels.plan_of(other.spec.labels) if other.spec.name != spec.name else None
         if theirs is not None and (shared := names.intersection(_names(other.spec, theirs, 1))):
             raise ValueError(
                 f"service {other.spec.name} already backs up volume {min(shared)}; "
-                f"leave it out with {backups.VOLUMES}, or remove the backup labels of one service"
+                f"leave it out with {backup_labels.VOLUMES}, or remove the backup labels of one service"
             )

@@ -1,0 +1,85 @@
+"""The JSON of the endpoints for backups. Paths are below /swarm-agent/v1/:
+
+    GET    volumes/NAME/backups           Backups; the list is as the last job found it
+    POST   volumes/NAME/backups           BackupRequest → Started         swarmctl volume backup
+    DELETE volumes/NAME/backups           ends the running job            swarmctl volume backup --cancel
+    POST   volumes/NAME/backups/refresh   RefreshRequest → Started        swarmctl volume backups
+    POST   volumes/NAME/restore           VolumeRestoreRequest → Started  swarmctl volume restore
+    GET    recovery/NODE?node=TARGET      list[Recovery]                  swarmctl volume recover
+
+A client polls the first path until `Outcomes` has its job.
+"""
+
+from __future__ import annotations
+
+from .backups import Job, JobOutcome, Snapshot
+from .base import Object, always
+
+BUSY = "busy"
+"""The kind of the refusal while a volume has another job. Clients may wait and try again."""
+
+
+class BackupHealth(Object, frozen=True):
+    """Whether a volume's backups work. `state`: none (no labels), waiting (for the first one), ok, failed, overdue."""
+
+    state: str = always(lambda: "none")
+    running: bool = always(bool)
+    failed: bool = always(bool)
+    overdue: bool = always(bool)
+    last: Snapshot | None = None
+    schedule: str = ""
+    next_at: str = ""
+    problem: str = ""  # one sentence if it has failed or is overdue
+    warning: str = ""  # one sentence if the last backup depends on one host, or lacks a folder
+
+
+class Backups(Object, frozen=True):
+    volume: str = always(str)
+    repository: str = always(str)
+    series: str = always(str)
+    generation: int = always(int)
+    health: BackupHealth = always(BackupHealth)
+    job: Job | None = None
+    outcomes: list[JobOutcome] = always(list)
+    snapshots: list[Snapshot] = always(list)
+    listed_at: str = ""
+
+
+class BackupRequest(Object, frozen=True):
+    init: bool = False  # create the repository again although it has held backups
+
+
+class RefreshRequest(Object, frozen=True):
+    node: str = ""  # the host that reads the repository; the default is the owner, or any other if it is lost
+
+
+class VolumeRestoreRequest(Object, frozen=True):
+    snapshot: str = ""  # an id or its beginning; the default is the newest backup
+    to: str = ""  # the name of a new volume
+    node: str = ""  # where the data goes; the default is the owner
+    replace_generation: int | None = None  # consent to replace the volume's data, which has this generation
+    dry_run: bool = False
+
+
+class Started(Object, frozen=True):
+    """A new job. After a dry run, `job` is empty."""
+
+    job: str = always(str)
+    volumes: list[str] = always(list)
+    hostname: str = always(str)
+    snapshot: Snapshot | None = None
+    generation: int = 0
+    warnings: list[str] = []
+
+
+class Recovery(Object, frozen=True):
+    """What a recovery would do with one volume of a lost host. `problem` says why no node can take it."""
+
+    volume: str = always(str)
+    generation: int = always(int)
+    node_id: str = always(str)
+    hostname: str = always(str)
+    configured: bool = always(bool)  # it has a repository
+    snapshot: Snapshot | None = None
+    problem: str = ""
+    warnings: list[str] = []
